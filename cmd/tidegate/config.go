@@ -47,12 +47,19 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 	}
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, origins, err := s.load(cmd)
+		warnings := []config.Problem{}
+		if err == nil {
+			warnings = append(warnings, origins.Warnings()...)
+		}
 		if *asJSON {
-			return printProblems(cmd.OutOrStdout(), err)
+			return printProblems(cmd.OutOrStdout(), warnings, err)
 		}
 		if err != nil {
 			return err
+		}
+		for _, p := range warnings {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n  what to do: %s\n", p, p.Hint)
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "configuration is ok: source %s, %s, %s\n", cfg.Source.Name,
 			count(len(cfg.Outboxes), "outbox", "outboxes"), count(len(cfg.Streams), "stream", "streams"))
@@ -61,13 +68,13 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
-// printProblems prints {"problems": […]}. If there are any, it returns the error that carries the exit code.
-func printProblems(w io.Writer, err error) error {
+// printProblems prints {"problems": […], "warnings": […]}. If there are problems, it returns the error that carries the exit code.
+func printProblems(w io.Writer, warnings []config.Problem, err error) error {
 	problems := config.Problems{}
 	if err != nil && !errors.As(err, &problems) {
 		return err
 	}
-	if err := printJSON(w, map[string]any{"problems": problems}); err != nil {
+	if err := printJSON(w, map[string]any{"problems": problems, "warnings": warnings}); err != nil {
 		return err
 	}
 	if len(problems) > 0 {

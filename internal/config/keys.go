@@ -186,7 +186,7 @@ func Keys() []Key {
 	}
 }
 
-// keysByPath returns every key by its path, with the type of its field, and those that name the file of a secret.
+// keysByPath returns every key by its path, with the type of its field, also the deprecated ones and those that name the file of a secret.
 func keysByPath() map[string]Key {
 	keys := map[string]Key{}
 	for _, k := range Keys() {
@@ -194,6 +194,10 @@ func keysByPath() map[string]Key {
 		if k.Secret {
 			keys[k.Path+fileSuffix] = Key{Path: k.Path + fileSuffix, field: reflect.TypeFor[string]()}
 		}
+	}
+	for _, k := range DeprecatedKeys() {
+		k.field = reflect.TypeFor[string]()
+		keys[k.Path] = k
 	}
 	example := Config{Streams: make([]Stream, 1), Outboxes: make([]Outbox, 1)}
 	eachKey(reflect.ValueOf(example), "", func(path string, field reflect.Value) {

@@ -56,10 +56,11 @@ func Load(o Options) (*Config, *Origins, error) {
 	}
 	l.derive(cfg)
 	l.check(cfg)
+	warnings := l.checkDeprecated()
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()
 	}
-	return cfg, &Origins{l.values}, nil
+	return cfg, &Origins{l.values, warnings}, nil
 }
 
 // loader is the state while a configuration is read.
@@ -83,7 +84,13 @@ type value struct {
 func (l *loader) isGiven(path string) bool { return l.values[path].source > 0 }
 
 // Origins records where each value of a configuration came from.
-type Origins struct{ values map[string]value }
+type Origins struct {
+	values   map[string]value
+	warnings []Problem
+}
+
+// Warnings returns a problem for each deprecated key that was given. They do not make the configuration invalid.
+func (o *Origins) Warnings() []Problem { return o.warnings }
 
 // Of returns the origin of a key, such as "slot.name" or "streams[0].name": "default", "tidegate.yaml:12", "environment
 // TIDEGATE_SLOT_NAME" or "flag --slot". It returns "" for a key that does not exist, or does not apply to its outbox.
