@@ -110,7 +110,7 @@ func TestPathsExist(t *testing.T) {
 
 func TestConfigurationKeysExist(t *testing.T) {
 	known := map[string]bool{}
-	for _, k := range config.Keys() {
+	for _, k := range append(config.Keys(), config.DeprecatedKeys()...) {
 		for path := k.Path; ; path = path[:strings.LastIndexByte(path, '.')] {
 			known[path] = true // the group of a key may be named too
 			if !strings.Contains(path, ".") {

@@ -79,7 +79,7 @@ func acceptPlan(ctx context.Context, a *accept.Acceptance, flags acceptFlags, w 
 func printAcceptance(w io.Writer, a *accept.Acceptance, flags acceptFlags, accepted bool) error {
 	if *flags.json {
 		return printJSON(w, map[string]any{
-			"source": a.Source, "findings": a.Findings, "events": a.Events,
+			"source": a.Source, "findings": findingsJSON(a.Findings), "events": a.Events,
 			"continues_from": a.From, "accepted": accepted,
 		})
 	}

@@ -24,7 +24,7 @@ func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
 		{want: []string{"found: timeline 1 ended", "lost: 25 events", "25 events in the streams", "and 5 more"}, events: 20},
 		{list: true, events: 25},
 		{accepted: true, want: []string{"tidegate run resumes from LSN 0/5100"}, events: 20},
-		{asJSON: true, want: []string{`"continues_from": "0/5100"`, `"accepted": false`}, events: 25},
+		{asJSON: true, want: []string{`"continues_from": "0/5100"`, `"accepted": false`, `"lost": "25 events"`, `"given_up": "25 events"`}, events: 25},
 	} {
 		var out bytes.Buffer
 		yes := false

@@ -42,8 +42,9 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Print everything that is wrong with the configuration",
-		Long:  "Prints every problem with its key, value, origin and fix. It connects to no server. Exit code 2 if there is a problem.",
-		Args:  noArgs,
+		Long: "Prints every problem with its key, value, origin and fix. It connects to no server. Exit code 2 if there is a problem.\n" +
+			"A deprecated key gets a warning, which does not change the exit code.",
+		Args: noArgs,
 	}
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -74,7 +75,7 @@ func printProblems(w io.Writer, warnings []config.Problem, err error) error {
 	if err != nil && !errors.As(err, &problems) {
 		return err
 	}
-	if err := printJSON(w, map[string]any{"problems": problems, "warnings": warnings}); err != nil {
+	if err := printJSON(w, map[string]any{"problems": problemsJSON(problems), "warnings": warnings}); err != nil {
 		return err
 	}
 	if len(problems) > 0 {

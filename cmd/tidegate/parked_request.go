@@ -57,6 +57,7 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	q.filter.addFlags(cmd)
 	cmd.Flags().BoolVar(&q.all, "all", false, "every parked row")
 	cmd.Flags().DurationVar(&q.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
+	q.addNoWait(cmd)
 	q.json = addJSON(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if chosen := q.all || q.filter != (parkedFilter{}); chosen == (len(args) > 0) {
@@ -120,7 +121,10 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 	}
 	switch done := count(len(rows)-len(refused), "row", "rows"); {
 	case *q.json:
-		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})
+		err = printJSON(w, map[string]any{
+			"rows": len(rows), "refused": refused, "answered": answered,
+			"wish": q.action, "note": requestNote(answered), // deprecated
+		})
 	case !answered:
 		_, err = fmt.Fprintf(w, "requested: %s %s. No bridge has finished it yet; the running or the next one will\n", q.action, done)
 	case q.action == parking.Retry:

@@ -48,7 +48,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 				return natsError(err)
 			}
 			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), render.Content(r, first))
+				return printJSON(cmd.OutOrStdout(), p.shownRow(r, first))
 			}
 			shown := shownValue
 			if *full {

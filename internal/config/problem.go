@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,15 +16,6 @@ type Problem struct {
 	Origin string `json:"origin"` // where the value came from
 	Reason string `json:"reason"`
 	Hint   string `json:"hint,omitempty"` // how to fix it
-}
-
-// MarshalJSON writes the hint under its deprecated name too.
-func (p Problem) MarshalJSON() ([]byte, error) {
-	type fields Problem
-	return json.Marshal(struct {
-		fields
-		Mend string `json:"mend,omitempty"`
-	}{fields(p), p.Hint})
 }
 
 // String returns key, value, origin and reason on one line, without the hint.

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/relay"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -80,13 +81,17 @@ func (f *Facts) shape(i int, o relay.Examined, t *table) Finding {
 	case o.OrderBy != "" && !t.has(o.OrderBy):
 		return found(Fail, fmt.Sprintf("order_by names column %s, which does not exist", o.OrderBy), step(Config, "outboxes[%d].order_by: \"\"", i))
 	}
+	unnamed := ""
+	if names := source.UnnamedColumns(binding); len(names) > 0 {
+		unnamed = "; published by default: " + strings.Join(names, ", ")
+	}
 	if !binding.IdentifiesRows() {
-		finding := found(Warn, fmt.Sprintf("column %s is not a uuid, and no created_at is mapped", binding.IDColumn()),
+		finding := found(Warn, fmt.Sprintf("column %s is not a uuid, and no created_at is mapped%s", binding.IDColumn(), unnamed),
 			step(Config, "outboxes[%d].columns.created_at: <the column with the time of the insert>", i))
 		finding.Why = "if an id is reused, for example after TRUNCATE … RESTART IDENTITY, the new row may be dropped as a duplicate"
 		return finding
 	}
-	return ok("%d columns, including all that are mapped", len(t.columns))
+	return ok("%d columns, including all that are mapped%s", len(t.columns), unnamed)
 }
 
 // missingColumns returns how many mapped columns the table lacks.

@@ -245,7 +245,7 @@ func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 		p.Pub.Msg = part
 		s.Send(p, now)
 	}
-	state.Content = parking.Content{} // the messages have it now
+	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
 	r.Stored = done
 	s.Send(r, now)
 }

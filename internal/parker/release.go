@@ -194,7 +194,7 @@ func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 		s.setBusy(kept)
 		kept.stateWrite = s.ReserveBucketWrite([]byte(kept.Name))
 	}
-	kept.State, kept.Content = as, parking.Content{}
+	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
 	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
 		s.remove(kept)
 		s.count--
@@ -239,7 +239,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	if why == nil {
 		s.finishReserved(kept.stateWrite)
-		kept.stateWrite, kept.Content = nil, parking.Content{}
+		kept.stateWrite, kept.Content = nil, parking.Content{CommittedAt: kept.Content.CommittedAt}
 		s.clearBusy(kept, now)
 		return
 	}

@@ -51,11 +51,12 @@ type Row struct {
 	Name, ID, AggregateType, AggregateID, EventType string
 
 	// Queue orders the rows of an aggregate. It is the revision at which the row was first written.
-	Queue    uint64
-	Revision uint64
-	ParkedAt time.Time
-	Content  Content
-	Parts    int // number of separate entries with the content, if that is too large for one message; otherwise 0
+	Queue     uint64
+	Revision  uint64
+	ParkedAt  time.Time
+	ChangedAt time.Time // when the entry was written; set by Read
+	Content   Content
+	Parts     int // number of separate entries with the content, if that is too large for one message; otherwise 0
 }
 
 // Content is the row as the database sent it. It has no columns if the row was larger than publish.max_row. The row is then read
@@ -144,6 +145,7 @@ const (
 	headerQueue     = "Tidegate-Queue"
 	headerParts     = "Tidegate-Parts"
 	headerParkedAt  = "Tidegate-Parked-At"
+	headerCommitted = "Tidegate-Row-Committed-At" // repeats Content.CommittedAt for lists; older entries lack it
 )
 
 const (
@@ -214,6 +216,9 @@ func (r *Row) fillHeaders(m *event.Message) {
 	if r.Queue != 0 {
 		add(headerQueue, strconv.FormatUint(r.Queue, 10))
 	}
+	if at := r.Content.CommittedAt; !at.IsZero() {
+		add(headerCommitted, at.UTC().Format(time.RFC3339Nano))
+	}
 	if !r.ParkedAt.IsZero() {
 		add(headerParkedAt, r.ParkedAt.UTC().Format(time.RFC3339Nano))
 	}
@@ -249,7 +254,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 		Table: get(headerTable), Key: get(headerKey), Run: get(headerRun), Late: get(event.HeaderLate),
 		State: State(get(headerState)), Reason: get(headerReason), Aggregate: get(headerAggregate),
 		ID: get(event.HeaderID), AggregateType: get(event.HeaderAggregateType), AggregateID: get(event.HeaderAggregateID),
-		EventType: get(event.HeaderEventType), Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At,
+		EventType: get(event.HeaderEventType), Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
 	}
 	if !named || r.State == "" {
 		return nil, false
@@ -260,6 +265,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	if at, err := time.Parse(time.RFC3339Nano, get(headerParkedAt)); err == nil {
 		r.ParkedAt = at
 	}
+	r.Content.CommittedAt, _ = time.Parse(time.RFC3339Nano, get(headerCommitted))
 	r.Parts, _ = strconv.Atoi(get(headerParts))
 	r.Hash, _ = strconv.ParseInt(get(headerHash), 10, 64)
 	r.Place, _ = strconv.ParseInt(get(headerPlace), 10, 64)

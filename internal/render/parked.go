@@ -25,6 +25,12 @@ type Row struct {
 	EventType     string        `json:"event_type"`
 	Reason        string        `json:"reason"`
 	ParkedAt      string        `json:"parked_at"`
+	CommittedAt   string        `json:"committed_at"` // "" if unknown
+
+	// These fields are deprecated.
+	Position  string `json:"position"` // the same as Name
+	Attempts  int    `json:"attempts"` // 1 if the row has failed, else 0: retries are not counted
+	ChangedAt string `json:"changed_at"`
 }
 
 // Rows returns the JSON of parked rows, never null.
@@ -37,14 +43,21 @@ func Rows(rows []*parking.Row) []Row {
 }
 
 func rowOf(r *parking.Row) Row {
-	return Row{r.Queue, r.Name, r.State, r.Table, r.ID, r.AggregateType, r.AggregateID, r.EventType, r.Reason, Time(r.ParkedAt)}
+	row := Row{
+		ID: r.Queue, Name: r.Name, State: r.State, Table: r.Table, RowID: r.ID, AggregateType: r.AggregateType, AggregateID: r.AggregateID,
+		EventType: r.EventType, Reason: r.Reason, ParkedAt: Time(r.ParkedAt), CommittedAt: Time(r.Content.CommittedAt),
+		Position: r.Name, ChangedAt: Time(r.ChangedAt),
+	}
+	if r.Reason != "" {
+		row.Attempts = 1
+	}
+	return row
 }
 
 // RowContent is a parked row with its values.
 type RowContent struct {
 	Row
 	WaitsBehind uint64   `json:"waits_behind"` // number of a parked row; 0 if there is none
-	CommittedAt string   `json:"committed_at"`
 	Columns     []Column `json:"columns"`
 }
 
@@ -66,7 +79,7 @@ func Content(r *parking.Row, first uint64) *RowContent {
 		}
 		columns = append(columns, j)
 	}
-	return &RowContent{rowOf(r), first, Time(r.Content.CommittedAt), columns}
+	return &RowContent{rowOf(r), first, columns}
 }
 
 // TypeName returns the name of a built-in type of PostgreSQL.

@@ -47,6 +47,8 @@ type Outbox struct {
 	// first of them. UnreadableKey is its hash.
 	UnreadableAggregate []byte
 	UnreadableKey       string
+
+	unnamedLogged bool
 }
 
 // New returns the source for a configuration that config.Load has validated. Errors are *exitcode.Error.

@@ -91,9 +91,11 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 		if len(columns) == 0 {
 			continue
 		}
-		if _, err := o.Table.BindColumns(columns); err != nil {
+		binding, err := o.Table.BindColumns(columns)
+		if err != nil {
 			return err
 		}
+		s.LogUnnamed(o, binding)
 		if o.OrderBy != "" && !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == o.OrderBy }) {
 			return &event.SchemaError{Table: o.Table.Name, Column: o.OrderBy, Reason: "set as order_by, but not in the table"}
 		}
