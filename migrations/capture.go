@@ -162,6 +162,9 @@ func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table
 	if err := lock(ctx, db, nil); err != nil {
 		return err
 	}
+	if err := refuseNewer(ctx, db); err != nil {
+		return err
+	}
 	t, err := readTable(ctx, db, name)
 	if err != nil {
 		return err

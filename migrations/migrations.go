@@ -1,6 +1,6 @@
 // Package migrations creates the tables that tidegate provides: the outboxes, an example table of features, and the table of
-// applied migrations in schema tidegate. It never changes an existing table and has no down migrations: tables with an
-// application's rows must be dropped by hand.
+// applied migrations in schema tidegate. It adds missing columns to the outboxes of an earlier release, and changes no other existing
+// table. It has no down migrations: tables with an application's rows must be dropped by hand.
 package migrations
 
 import (
@@ -95,7 +95,7 @@ type Result struct {
 }
 
 // Up applies all pending migrations to the database of conn. It may run any number of times, and in several processes at once:
-// they run one after the other, and later ones find nothing to do.
+// they run one after the other, and later ones find nothing to do. It returns ErrNewer for the database of a later release.
 func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	var r Result
 	config, err := parse(conn)
@@ -127,6 +127,9 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	before, err := outboxes(ctx, guard)
 	if err != nil {
 		return nil, err
+	}
+	if err := r.completeFormat1(ctx, guard); err != nil {
+		return &r, err
 	}
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
@@ -169,6 +172,9 @@ func lock(ctx context.Context, conn *pgx.Conn, waiting func()) error {
 
 // prepare creates what the migrations need. It returns the schema of PostGIS, or "" if that is not installed.
 func prepare(ctx context.Context, conn *pgx.Conn, o Options) (gis string, err error) {
+	if err := refuseNewer(ctx, conn); err != nil {
+		return "", err
+	}
 	if o.CreatePostGIS {
 		if _, err := conn.Exec(ctx, "CREATE EXTENSION IF NOT EXISTS postgis"); err != nil {
 			return "", fmt.Errorf("create extension postgis: %w", err)

@@ -238,7 +238,8 @@ func describe(t *testing.T, conn *pgx.Conn) string {
 		SELECT string_agg(line, E'\n' ORDER BY line) FROM (
 			SELECT format('%s.%s %s %s %s %s', c.relname, a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attidentity,
 			              pg_get_expr(d.adbin, d.adrelid)) AS line
-			  FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 LEFT JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum
+			  FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+			  LEFT JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum
 			 WHERE c.relname IN ('outbox', 'features', 'feature_outbox', 'schema_version') AND c.relkind = 'r'
 			UNION ALL SELECT indexdef FROM pg_indexes WHERE tablename IN ('outbox', 'features', 'feature_outbox', 'schema_version')
 			UNION ALL SELECT format('%s %s', relname, reloptions) FROM pg_class WHERE relname IN ('outbox', 'features', 'feature_outbox')

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-const scriptHead = `-- The tables of tidegate. Run this as a role that may create them. It can run again: existing tables are not changed.
+const scriptHead = `-- The tables of tidegate. Run this as a role that may create them. It can run again.
+-- It adds missing columns to the outboxes of an earlier tidegate, and changes no other existing table.
 -- It records what it applied, for "tidegate migrate status" and "tidegate migrate up".
 
 `
@@ -33,13 +34,17 @@ func Script(createPostGIS bool) (string, error) {
 			return "", err
 		}
 		fmt.Fprintf(&b, "\n-- %d: %s\n", m.Version, m.Name)
+		begin := "BEGIN;\n" + lockTimeout + refuseNewerSQL() // CREATE INDEX locks its table even if the index exists
+		if t, old := format1Tables[m.Version]; old {
+			fmt.Fprintf(&b, "-- If an earlier tidegate created %s, it lacks a column.\n%s%sCOMMIT;\n", t.name, begin, t.upgrade())
+		}
 		switch {
 		case m.PostGIS && createPostGIS:
-			b.WriteString("CREATE EXTENSION IF NOT EXISTS postgis;\n")
+			begin += "CREATE EXTENSION IF NOT EXISTS postgis;\n"
 		case m.PostGIS:
 			b.WriteString("-- This step needs PostGIS (CREATE EXTENSION postgis;). Without it, the step fails and changes nothing.\n")
 		}
-		fmt.Fprintf(&b, "BEGIN;\n%s%sCOMMIT;\n", text, note(m.Version))
+		fmt.Fprintf(&b, "%s%s%sCOMMIT;\n", begin, text, note(m.Version))
 	}
 	return b.String(), nil
 }

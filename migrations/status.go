@@ -22,7 +22,7 @@ type Status struct {
 	AppliedAt time.Time // zero unless applied
 }
 
-// List returns the state of every migration. It changes nothing in the database.
+// List returns the state of every migration, or ErrNewer. It changes nothing in the database.
 func List(ctx context.Context, conn string) ([]Status, error) {
 	config, err := parse(conn)
 	if err != nil {
@@ -34,6 +34,9 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		return nil, err
 	}
 	defer db.Close(context.WithoutCancel(ctx))
+	if err := refuseNewer(ctx, db); err != nil {
+		return nil, err
+	}
 	applied, err := appliedAt(ctx, db)
 	if err != nil {
 		return nil, err
@@ -45,7 +48,11 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 	var all []Status
 	for _, m := range All() {
 		s := Status{Migration: m, State: Pending}
-		if at, done := applied[m.Version]; done {
+		incomplete, err := m.incomplete(ctx, db)
+		if err != nil {
+			return nil, err
+		}
+		if at, done := applied[m.Version]; done && !incomplete {
 			s.State, s.AppliedAt = Applied, at
 		} else if m.PostGIS && gis == "" {
 			s.State = NeedsPostGIS

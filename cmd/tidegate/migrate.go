@@ -32,7 +32,7 @@ func newMigrateCmd(s *settings) *cobra.Command {
 		Use:   "migrate",
 		Short: "Create the outbox tables",
 		Long: "Creates the tables public.outbox, public.features and public.feature_outbox, and the function tidegate.emit in a schema of its own.\n" +
-			"It does not change tables that exist.\n" +
+			"It adds missing columns to the outboxes of an earlier tidegate, and changes no other table that exists.\n" +
 			"\n" +
 			"The last two tables need the extension PostGIS. If it is missing, they are skipped and reported. If the configuration has an outbox of\n" +
 			"kind feature, that is an error.",
@@ -214,6 +214,8 @@ func explainMigration(err error) error {
 	switch errors.As(err, &pg); {
 	case errors.Is(err, migrations.ErrNoPostGIS):
 		e.Err, e.Hint = err, installPostGIS
+	case errors.Is(err, migrations.ErrNewer):
+		e.Hint = "run this command with the newer tidegate; nothing was changed"
 	case pg != nil && (pg.Code == "0A000" || pg.Code == "58P01"):
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
 	case pg != nil && pg.Code == "42501" && !errors.As(err, &connect):
