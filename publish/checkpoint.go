@@ -40,6 +40,8 @@ type Checkpoint struct {
 	// was verified yet, or if an older version wrote the checkpoint.
 	Catalog   json.RawMessage
 	WrittenAt time.Time
+
+	format1 *event.Position // see Format1
 }
 
 // Parked records what ParkedBucket held, so that the next session notices rows that were removed by hand.
@@ -142,18 +144,22 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 }
 
 func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
+	if err := checkVersion(data); err != nil {
+		return nil, "", err
+	}
 	var e checkpointEntry
 	if err := json.Unmarshal(data, &e); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint: %w", err)
-	}
-	if e.Version != checkpointVersion {
-		return nil, "", fmt.Errorf("decode checkpoint of source %q: version is %d, want %d",
-			e.Source, e.Version, checkpointVersion)
 	}
 	cp = &Checkpoint{
 		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
 		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
 		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, WrittenAt: e.WrittenAt,
+	}
+	if e.Version == 1 {
+		if err := cp.decodeFormat1(data); err != nil {
+			return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
+		}
 	}
 	if e.CommittedAt != nil {
 		cp.CommittedAt = *e.CommittedAt

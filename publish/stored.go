@@ -30,7 +30,7 @@ func (m *Message) MsgID() string { return m.Header.Get(event.HeaderMsgID) }
 
 // ID returns the parsed Nats-Msg-Id. ok is false if the message does not belong to the source.
 func (m *Message) ID(source string) (id event.MsgID, ok bool) {
-	id, ok = event.ParseMsgID(m.MsgID())
+	id, ok = event.ParseMsgID(m.encodedID())
 	return id, ok && id.Source == source
 }
 

@@ -82,7 +82,13 @@ func (t *Tail) Has(msgID, aggregate []byte, p event.Position) (seq uint64, ok bo
 	if p.Compare(t.Highest) > 0 {
 		return 0, false
 	}
-	seq, ok = t.stored[t.placeOf(string(msgID), aggregate, p)]
+	id := string(msgID)
+	if seq, ok = t.stored[t.placeOf(id, aggregate, p)]; ok {
+		return seq, true
+	}
+	if id, ok = undatedID(id); ok {
+		seq, ok = t.stored[t.placeOf(id, aggregate, p)]
+	}
 	return seq, ok
 }
 
@@ -124,7 +130,7 @@ func (t *Tail) Add(m *Message) {
 		aggregate = t.scratch
 	}
 	p := m.Position()
-	t.stored[t.placeOf(m.MsgID(), aggregate, p)] = m.Seq
+	t.stored[t.placeOf(m.encodedID(), aggregate, p)] = m.Seq
 	if p.IsZero() {
 		return
 	}

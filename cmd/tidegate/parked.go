@@ -13,7 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/grants"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/relay"
@@ -62,11 +64,26 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 		return natsError(err)
 	}
 	defer conn.Close()
+	if err := checkFormat(ctx, b, conn); err != nil {
+		return err
+	}
 	p := &parked{source: cfg.Source.Name, conn: conn}
 	if p.rows, err = parking.List(ctx, conn, p.source); err != nil {
 		return natsError(err)
 	}
 	return do(ctx, p)
+}
+
+// checkFormat returns an error if the source's state is of another format, whose parked rows would be missed or misread.
+func checkFormat(ctx context.Context, b *relay.Relay, conn *publish.Conn) error {
+	if b.Polls() {
+		return errorpolicy.ToExit(b.CheckPolledFormat(ctx, conn))
+	}
+	cp, err := conn.ReadCheckpoint(ctx, b.Config.Source.Name)
+	if err != nil {
+		return natsError(err)
+	}
+	return format1.RequireUpgraded(cp)
 }
 
 func natsError(err error) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/poller"
@@ -117,6 +118,9 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	a.Next.Catalog = catalog
 	if drifted != nil {
 		a.Findings = append(a.Findings, *drifted)
+	}
+	if lost := format1.Lost(kept, srv); lost != nil {
+		a.Findings = append(a.Findings, *lost)
 	}
 	return nil
 }

@@ -14,6 +14,9 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
+	if err := a.source.CheckPolledFormat(ctx, a.conn); err != nil {
+		return err
+	}
 	if a.notes, err = poller.FindLostNotes(ctx, a.source, a.conn); err != nil {
 		return errorpolicy.FromNATS(err)
 	}

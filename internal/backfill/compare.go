@@ -144,7 +144,7 @@ func (f *Found) Clean() bool {
 	return true
 }
 
-// Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 60
+// Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 75
 // bytes for each, and compared in parts.
 func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 	seed := maphash.MakeSeed()
@@ -182,8 +182,8 @@ type run struct {
 	*Comparison
 	found    *Found
 	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate; the row's key
-	messages *spool // side, stream sequence, flags; the row's key
+	rows     *spool // side, ordinal, place, aggregate, its id; the row's key. The bucket is that of the row's id
+	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
 	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
 	key      []byte
 }

@@ -5,17 +5,19 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // pair is a row and its first message.
 type pair struct {
-	side      int
-	ordinal   int64 // position among the selected rows, from 1; 0: not selected
-	place     int64 // position among all rows
-	aggregate uint64
-	seq       uint64 // stream sequence of its first message; 0: none
+	side        int
+	ordinal     int64 // position among the selected rows, from 1; 0: not selected
+	place       int64 // position among all rows
+	aggregate   uint64
+	aggregateID uint64 // see storedKey
+	seq         uint64 // stream sequence of its first message; 0: none
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -30,7 +32,8 @@ type joined struct {
 // extra is a message whose row is not in the snapshot.
 type extra struct {
 	Finding
-	key         string
+	storedKey
+	side        int
 	beforeTable bool // the message is older than the table's oldest row
 }
 
@@ -77,15 +80,15 @@ func (r *run) join(ctx context.Context) error {
 // load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
 func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
 	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 4, func(n []uint64, key []byte) error {
+	err := r.rows.read(bucket, 5, func(n []uint64, key []byte) error {
 		p := b.pair(r.rowKey(int(n[0]), string(key)), key)
-		p.side, p.ordinal, p.place, p.aggregate = int(n[0]), int64(n[1]), int64(n[2]), n[3]
+		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	err = r.messages.read(bucket, 3, func(n []uint64, key []byte) error {
+	err = r.messages.read(bucket, 5, func(n []uint64, key []byte) error {
 		i, seq, flags := int(n[0]), n[1], n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
@@ -93,7 +96,8 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 		case flags&redelivered != 0:
 		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
 		case !known:
-			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, string(key), flags&beforeTable != 0})
+			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
+			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags&beforeTable != 0})
 		case b.pairs[at].seq != 0:
 			twice(i, Finding{Duplicated, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, b.pairs[at].seq})
 		default:
@@ -101,6 +105,7 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 		}
 		return nil
 	})
+	r.joinUndated(b, twice)
 	return b, err
 }
 

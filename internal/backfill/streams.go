@@ -25,7 +25,7 @@ const (
 // stream begins.
 type firsts struct {
 	side int
-	keys []string
+	keys []storedKey
 }
 
 const maxFirsts = 1000
@@ -97,25 +97,26 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
 	if late != "" {
 		counts.Late++
 	}
-	if p.Commit >= r.Upto {
+	if p.Commit >= r.Upto || HadNoRow(p) {
 		flags |= unseen
 	}
 	if made := earlier(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {
 		flags |= beforeTable
 	}
+	aggType, aggID, _ := m.Aggregate()
+	stored := storedKey{id.Key, hashID(aggID), m.At}
 	if f := &r.firsts[i]; len(f.keys) < maxFirsts {
-		f.keys = append(f.keys, id.Key)
+		f.keys = append(f.keys, stored)
 	}
 	if id.Reused {
 		flags |= reused
 	}
-	if err := r.messages.add(r.rowKey(i, id.Key), []byte(id.Key), uint64(i), m.Seq, flags); err != nil {
+	if err := r.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, uint64(m.At.UnixMicro())); err != nil {
 		return err
 	}
 	if late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo {
 		return nil
 	}
-	aggType, aggID, _ := m.Aggregate()
 	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))
 	return r.places.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.places.seed, key))
 }
@@ -141,8 +142,10 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 		return nil
 	}
 	if s.order != "" {
-		for _, key := range r.firsts[i].keys {
-			place, err := s.lookUpPlace(ctx, r.Tx, event.KeyID(key), key)
+		for _, m := range r.firsts[i].keys {
+			place, err := s.lookUpPlace(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
+				return m.isOf(string(key), hashID(aggregateID))
+			})
 			if errors.Is(err, pgx.ErrNoRows) {
 				continue
 			}

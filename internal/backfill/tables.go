@@ -57,14 +57,14 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		}
 		aggregate := uint64(0)
 		if s.limited {
-			r.key = event.AggregateKey(r.key[:0], s.Table.Name, row[4].Data, row[5].Data)
+			r.key = event.AggregateKey(r.key[:0], s.Table.Name, row[5].Data, row[4].Data)
 			aggregate = maphash.Bytes(r.rows.seed, r.key)
 		}
 		rank := place
 		if s.order == "" {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}
-		return r.rows.add(r.rowKey(i, string(key)), key, uint64(i), uint64(n), uint64(rank), aggregate)
+		return r.rows.add(r.rowKey(i, undated(string(key))), key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(row[4].Data))
 	})
 }
 
@@ -73,13 +73,13 @@ func (s *side) selected() string {
 	return s.cond.sql() + " AND " + column(s.binding.IDColumn()) + " IS NOT NULL"
 }
 
-// keys returns a SELECT of id, created_at, whether the row is selected, whether it is unpublished and, if needed, the
-// aggregate, in the table's order.
+// keys returns a SELECT of id, created_at, whether the row is selected, whether it is unpublished, the aggregate's id and, if
+// needed, its type, in the table's order.
 func (s *side) keys() string {
-	columns := []string{s.idAndCreated(), s.cond.sql(), column(s.Table.PublishedAt) + " IS NULL"}
+	typ, id := s.binding.AggregateColumns()
+	columns := []string{s.idAndCreated(), s.cond.sql(), column(s.Table.PublishedAt) + " IS NULL", column(id)}
 	if s.limited {
-		typ, id := s.binding.AggregateColumns()
-		columns = append(columns, column(typ), column(id))
+		columns = append(columns, column(typ))
 	}
 	return "SELECT " + strings.Join(columns, ", ") + " FROM " + s.name + " AS t" + s.orderBy()
 }

@@ -162,19 +162,20 @@ func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) (string, error
 	if s.order == "" {
 		return "", &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
 	}
-	place, err := s.lookUpPlace(ctx, tx, id, "")
+	place, err := s.lookUpPlace(ctx, tx, id, nil)
 	if errors.Is(err, pgx.ErrNoRows) || notOfType(err) {
 		return "", &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
 	}
 	return place, err
 }
 
-// lookUpPlace does the same for the row that has an id and, unless that is empty, a key. The error is pgx.ErrNoRows if there is
+// lookUpPlace does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
 // none.
-func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id, key string) (place string, err error) {
-	sql := fmt.Sprintf("SELECT %s, %s::text FROM %s AS t WHERE %s = $1", s.idAndCreated(), column(s.order), s.name, column(s.binding.IDColumn()))
+func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place string, err error) {
+	_, aggregateID := s.binding.AggregateColumns()
+	sql := fmt.Sprintf("SELECT %s, %s::text, %s FROM %s AS t WHERE %s = $1", s.idAndCreated(), column(s.order), column(aggregateID), s.name, column(s.binding.IDColumn()))
 	err = readRows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
-		if key == "" || string(s.binding.AppendKey(nil, row[0].Data, row[1].Data)) == key {
+		if matches == nil || matches(s.binding.AppendKey(nil, row[0].Data, row[1].Data), row[3].Data) {
 			place = string(row[2].Data)
 		}
 		return nil

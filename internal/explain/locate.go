@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -151,7 +152,7 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 func (x *explaining) isCopy(m *publish.Message) bool {
 	id, ok := m.ID(x.Config.Source.Name)
 	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
-		(x.event.Key == nil || id.Key == string(x.event.Key))
+		(x.event.Key == nil || backfill.IsOf(m, id.Key, &x.event))
 }
 
 // findParked looks for the row in the bucket of parked rows.

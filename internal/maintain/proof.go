@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -127,6 +128,9 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 	cp, err := conn.ReadCheckpoint(ctx, name)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
+	}
+	if err := format1.RequireUpgraded(cp); err != nil {
+		return nil, err
 	}
 	unproven := func(why, hint string) error {
 		return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", name, why), Hint: hint}

@@ -127,7 +127,7 @@ func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now
 	}{
 		{parking.Rows(source), func(e *publish.Message) bool {
 			r, ok := parking.Read(source, e)
-			if ok && r.State.Unresolved() {
+			if ok && (r.State.Unresolved() || r.CheckState() != nil) {
 				unresolved[r.Name] = true
 			}
 			return ok && r.State == parking.Released && isOld(r, saved) && (!b.Polls() || now.Sub(e.At) > answeredFor)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -36,6 +37,9 @@ func ReadRows(ctx context.Context, bucket *publish.Stream, source string, cp *pu
 		if !ok {
 			continue
 		}
+		if err := r.CheckState(); err != nil {
+			return nil, err
+		}
 		rows = append(rows, r)
 		if r.Queue <= cp.Parked.Upto && (r.State.Unresolved() || r.Revision > cp.Parked.Upto) {
 			known++
@@ -49,6 +53,23 @@ func ReadRows(ctx context.Context, bucket *publish.Stream, source string, cp *pu
 	}
 	slices.SortFunc(rows, func(a, b *Row) int { return cmp.Compare(a.Queue, b.Queue) })
 	return rows, nil
+}
+
+// CheckState returns an error if the row has a state of a newer format. Such a row must not count as resolved.
+func (r *Row) CheckState() error {
+	if r.State.Unresolved() || r.State == Discarded || r.State == Released {
+		return nil
+	}
+	return Newer(BucketKey(r.Source, r.Name), fmt.Sprintf("state %q", r.State))
+}
+
+// Newer returns the error for an entry of a newer format. unknown is what this program does not know in it.
+func Newer(key, unknown string) error {
+	return &exitcode.Error{
+		Code: exitcode.NATS,
+		Err:  fmt.Errorf("read key %s of KV bucket %s: a newer tidegate has written it: this program does not know %s", key, publish.ParkedBucket, unknown),
+		Hint: "run the tidegate version that wrote it. Do not delete it",
+	}
 }
 
 // Find returns the row that ref names: by its name, by the number that List shows (Queue), or as "schema.table:id". If several

@@ -80,6 +80,9 @@ func ReadRequest(e *publish.Message) (*Request, error) {
 	if err := json.Unmarshal(e.Data, &r); err != nil {
 		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
 	}
+	if r.Action != Retry && r.Action != Discard && r.Action != Publish {
+		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
+	}
 	return &r, nil
 }
 

@@ -31,6 +31,9 @@ func (p *Poller) loadParked(ctx context.Context) error {
 			return err
 		}
 		if r, ok := parking.Read(p.Config.Source.Name, e); ok {
+			if err := r.CheckState(); err != nil {
+				return err
+			}
 			p.parked.seen = e.Seq
 			p.parked.add(r)
 		}
@@ -49,6 +52,9 @@ func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 		if !ok {
 			p.parked.seen = e.Seq
 			continue
+		}
+		if err := r.CheckState(); err != nil {
+			return released, err
 		}
 		p.parked.seen = r.Revision
 		if p.parked.add(r) {

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/parker"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/pipeline"
@@ -90,6 +91,10 @@ func (b *Relay) start(ctx context.Context) error {
 		if err := b.checkReplay(ctx, sql, cp); err != nil {
 			return err
 		}
+	}
+	state := format1.State{Source: b.Source, SQL: sql, NATS: b.Conn, Checkpoint: cp}
+	if err := state.Upgrade(ctx, b.Checkpoints, srv); err != nil {
+		return err
 	}
 	return b.runSession(ctx, next, cp, sql, srv, streams, schemaErr)
 }

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -63,11 +64,24 @@ func (s *Source) MarkPolled(ctx context.Context, conn *publish.Conn) error {
 	return errorpolicy.FromNATS(err)
 }
 
-// polledMark returns the entry that MarkPolled has written, nil if there is none.
+// CheckPolledFormat returns an error if a newer tidegate has changed the format of a polling source's state.
+func (s *Source) CheckPolledFormat(ctx context.Context, conn *publish.Conn) error {
+	_, err := polledMark(ctx, conn, s.Config.Source.Name)
+	return errorpolicy.FromNATS(err)
+}
+
+// polledFormat is the format of a polling source's state. Its mark is empty; that of a later format is {"version": n}.
+const polledFormat = 2
+
+// polledMark returns the entry that MarkPolled has written, nil if there is none. A mark of a newer format is an error.
 func polledMark(ctx context.Context, conn *publish.Conn, source string) (*publish.Message, error) {
 	mark, err := conn.Get(ctx, parking.PolledKey(source))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, nil
+	}
+	var format struct{ Version int }
+	if mark != nil && json.Unmarshal(mark.Data, &format) == nil && format.Version > polledFormat {
+		return nil, parking.Newer(mark.Key(), fmt.Sprintf("version %d", format.Version))
 	}
 	return mark, err
 }

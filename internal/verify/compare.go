@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -41,7 +42,9 @@ func (v *Verifier) Close() {
 
 func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 	if v.conn == nil {
-		v.conn, err = v.DialNATS(ctx, publish.Hooks{})
+		if v.conn, err = v.DialNATS(ctx, publish.Hooks{}); err == nil && v.Polls() {
+			return v.CheckPolledFormat(ctx, v.conn)
+		}
 	}
 	return errorpolicy.FromNATS(err)
 }
@@ -167,14 +170,19 @@ func (v *verifying) report(p backfill.Progress) {
 }
 
 func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*backfill.Found, error) {
-	parked, err := v.ParkedRows(ctx, v.conn)
-	if err != nil {
-		return nil, err
-	}
 	cp, err := v.conn.ReadCheckpoint(ctx, v.Config.Source.Name)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
+	inTable, err := (&format1.State{Source: v.Source, SQL: v.now, NATS: v.conn, Checkpoint: cp}).Parked(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inBucket, err := v.ParkedRows(ctx, v.conn)
+	if err != nil {
+		return nil, err
+	}
+	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
 	sides, err := v.Sides(ctx, v.conn, cp)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)

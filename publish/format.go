@@ -1,0 +1,71 @@
+package publish
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// checkVersion returns an error unless this program reads the version of a checkpoint. It reads nothing else, because a newer
+// version may give the other fields another type.
+func checkVersion(data []byte) error {
+	var e struct{ Version int }
+	switch err := json.Unmarshal(data, &e); {
+	case err != nil:
+		return fmt.Errorf("decode checkpoint: %w", err)
+	case e.Version > checkpointVersion:
+		return fmt.Errorf("a newer tidegate has written it: its version is %d, and this program reads up to %d", e.Version, checkpointVersion)
+	case e.Version < 1:
+		return fmt.Errorf("decode checkpoint: version is %d, want 1 to %d", e.Version, checkpointVersion)
+	}
+	return nil
+}
+
+// Format1 reports whether the checkpoint was read from an entry of version 1, whose parked rows are in PostgreSQL. parkedUpTo is
+// the end of the WAL when they last changed, zero if there never were any. Save always writes the current version. cp may be nil.
+func (cp *Checkpoint) Format1() (parkedUpTo event.Position, ok bool) {
+	if cp == nil || cp.format1 == nil {
+		return event.Position{}, false
+	}
+	return *cp.format1, true
+}
+
+// decodeFormat1 reads the fields that only version 1 has.
+func (cp *Checkpoint) decodeFormat1(data []byte) error {
+	var e struct {
+		ParkedUpTo string                 `json:"parked_upto"`
+		Witnesses  map[string]Fingerprint `json:"witnesses"`
+	}
+	err := json.Unmarshal(data, &e)
+	cp.Fingerprints, cp.format1 = e.Witnesses, &event.Position{}
+	if err == nil && e.ParkedUpTo != "" {
+		*cp.format1, err = event.ParsePosition(e.ParkedUpTo)
+	}
+	return err
+}
+
+// encodedID returns the Nats-Msg-Id with '@' and ';' in the row's id encoded. Format 1 left them as they are.
+func (m *Message) encodedID() string {
+	msgID, id := m.MsgID(), m.Header.Get(event.HeaderID)
+	if !strings.ContainsAny(id, "@;") {
+		return msgID
+	}
+	parts := strings.SplitN(msgID, "/", 3)
+	marks, plain := strings.CutPrefix(parts[len(parts)-1], id)
+	raw, ok := event.DecodeHeaderValue(id)
+	if len(parts) < 3 || !plain || !ok {
+		return msgID
+	}
+	return parts[0] + "/" + parts[1] + "/" + string(event.AppendKey(nil, []byte(raw), event.Undated)) + marks
+}
+
+// undatedID returns a message id without the time in its key, as format 1 wrote it. ok is false if it has no time.
+func undatedID(msgID string) (id string, ok bool) {
+	at := strings.LastIndexByte(msgID, '@')
+	if at < 0 || strings.Count(msgID[:at], "/") < 2 {
+		return "", false
+	}
+	return msgID[:at] + strings.TrimLeft(msgID[at+1:], "-0123456789"), true
+}
