@@ -3,11 +3,11 @@ package surface_test
 import (
 	"crypto/sha256"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -26,10 +26,10 @@ func TestCommandsAndFlagsOnlyGrow(t *testing.T) {
 	program, now := testkit.Binary(t), offers{}
 	var visit func(command string)
 	visit = func(command string) {
-		code, help := program.Run(t, time.Minute, testkit.Call{Args: strings.Fields(command + " --help")[1:]})
-		_, usage, found := strings.Cut(help, "Usage:\n")
-		if code != 0 || !found {
-			t.Fatalf("%s --help: exit code %d\n%s", command, code, help)
+		help, err := exec.CommandContext(t.Context(), program.Path(), strings.Fields(command + " --help")[1:]...).CombinedOutput()
+		_, usage, found := strings.Cut(string(help), "Usage:\n")
+		if err != nil || !found {
+			t.Fatalf("%s --help: %v\n%s", command, err, help)
 		}
 		for _, m := range flags.FindAllStringSubmatch(usage, -1) {
 			now.add(command, strings.TrimSuffix(m[2]+"="+m[3], "="))

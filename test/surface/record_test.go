@@ -54,7 +54,7 @@ func onlyGrows(t *testing.T, name string, now offers) {
 	file := "testdata/released/" + name + ".txt"
 	record := fileText(t, file)
 	if gone := now.lacks(record); len(gone) > 0 {
-		t.Fatalf("released, but gone or changed; keep it working, and list it in docs/deprecated.md:\n%s", gone)
+		t.Fatalf("released, but gone or changed; restore it (see The public surface in CONTRIBUTING.md):\n%s", gone)
 	}
 	if *recordRelease {
 		record = now.String()
