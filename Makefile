@@ -5,7 +5,7 @@ PROMTOOL := bin/tools/promtool
 PAGE := internal/console/page
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-versions verify-large incidents faults lint fmt cover fuzz bench bench-cluster bench-growth clean
+.PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-upgrade test-versions verify-large incidents faults lint fmt cover fuzz bench bench-cluster bench-growth clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -60,6 +60,17 @@ test-console: build ## test the console in Chromium (SOAK=1h RATE=50 SCREENSHOTS
 
 test-release: setup ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
+
+RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer
+
+test-upgrade: setup $(RELEASED) ## upgrade from every release under load, and count lost events (needs the git history)
+	go test -count=1 -vet=off -parallel 3 -timeout 15m -v -tags upgrade $(FLAGS) ./test/upgrade
+
+bin/released/%/tidegate:
+	test/upgrade/build.sh $* ./cmd/tidegate $@
+
+bin/released/%/consumer: test/upgrade/consumer/main.go
+	test/upgrade/build.sh $* ./test/upgrade/consumer $@
 
 test-versions: setup ## run the protocol tests on every supported PostgreSQL and nats-server (ONLY='13 18 nats-2.9.10')
 	@scripts/test-versions.sh

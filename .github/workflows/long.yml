@@ -12,9 +12,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-console, test-versions, incidents, examples, verify-large, faults]
+        target: [test-long, test-console, test-upgrade, test-versions, incidents, examples, verify-large, faults]
     steps:
       - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
+        with:
+          fetch-depth: 0 # test-upgrade builds the released commits
       - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
           go-version-file: go.mod

@@ -36,6 +36,18 @@ func PlainBinary(t testing.TB) *Program {
 	return program(t, plainBinary)
 }
 
+// Build builds another program of this module, such as "/test/upgrade/consumer".
+func Build(t testing.TB, pkg string) *Program {
+	t.Helper()
+	return program(t, func() (string, error) { return build(filepath.Base(pkg), pkg) })
+}
+
+// ProgramAt returns a program that is built already, such as an earlier release.
+func ProgramAt(t testing.TB, path string) *Program {
+	t.Helper()
+	return program(t, func() (string, error) { return filepath.Abs(path) })
+}
+
 var (
 	plainBinary = sync.OnceValues(func() (string, error) { return build("tidegate", "/cmd/tidegate") })
 	raceBinary  = sync.OnceValues(func() (string, error) { return build("tidegate-race", "/cmd/tidegate", "-race") })

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Builds a program of a released commit from the git history: build.sh COMMIT PACKAGE OUTPUT. OUTPUT is relative to the repository.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+commit=$1 package=$2 output=$PWD/$3
+
+if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+	echo "commit $commit is not in the git history: clone the repository, or run git fetch --unshallow" >&2
+	exit 1
+fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+git archive "$commit" | tar -x -C "$work"
+# The consumer stands for an application: the same code is built with the packages of each release.
+mkdir -p "$work/test/upgrade"
+cp -R test/upgrade/consumer "$work/test/upgrade/"
+go -C "$work" build -buildvcs=false -o "$output" "$package"

@@ -1,0 +1,149 @@
+//go:build upgrade
+
+package upgrade_test
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/audit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+)
+
+func TestUpgradeFromFormat1LosesNothing(t *testing.T) {
+	t.Parallel()
+	s := install(t, format1, "wal")
+	s.undated = true
+	bridge := s.runWithParkedRows()
+	s.insert("repaired", "created", 1)
+	s.insert("repaired", "changed", 2)
+	s.exec("INSERT INTO feature_outbox (feature_id, feature_version, event_type, routing_key) VALUES (3, 1, $1, 'no cell')", unwanted)
+	end := s.write(announceMove)
+	s.awaitProgress()
+	s.killDuringRepair(bridge, "repaired")
+
+	s.upgrade()
+	s.discard(s.today, "3")
+	s.exec("SELECT tidegate.emit('order', 'emitted', 'created', '{}')")
+	end()
+	s.finish()
+}
+
+// The release's capture triggers write events throughout. A consumer with the release's inbox is killed too, with events parked.
+func TestUpgradeFromFormat2LosesNothing(t *testing.T) {
+	t.Parallel()
+	consumer := testkit.Build(t, "/test/upgrade/consumer")
+	for _, kind := range []string{"wal", "poll"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := install(t, format2, kind)
+			s.exec(`CREATE TABLE carts (id int PRIMARY KEY, total int NOT NULL DEFAULT 0);
+				INSERT INTO carts SELECT generate_series(0, 4);
+				CREATE TABLE applied (seq bigserial, msg_id text, aggregate_type text, aggregate_id text,
+					CONSTRAINT fails CHECK ((aggregate_type, aggregate_id) <> ('carts', '0')))`)
+			capture := func(p *testkit.Program) {
+				s.migrate(p, "capture", "public.features")
+				s.migrate(p, "capture", "public.carts", "--columns", "total")
+			}
+			capture(s.old)
+			bridge := s.runWithParkedRows()
+			consume := testkit.Call{Args: []string{s.url, s.nats.URL()}}
+			oldConsumer := format2.program(t, "consumer").Start(t, consume)
+			end := s.write(moveFeature, "UPDATE carts SET total = total + 1 WHERE id = $1::int % 5")
+			s.awaitTrue("SELECT count(*) > 500 FROM applied")
+			s.awaitTrue("SELECT count(*) > 2 FROM tidegate_inbox.parked")
+			oldConsumer.Kill(t)
+			s.kill(bridge)
+
+			s.exec("ALTER TABLE applied DROP CONSTRAINT fails")
+			consumer.Start(t, consume)
+			s.upgrade()
+			capture(s.today)
+			s.awaitProgress()
+			end()
+			s.finish()
+			s.awaitTrue("SELECT count(*) = (SELECT sum(total) FROM carts) FROM outbox WHERE aggregate_type = 'carts'")
+			s.awaitTrue("SELECT count(*) = (SELECT sum(version - 1) FROM features) FROM feature_outbox")
+			s.awaitAll("inbox", func() []audit.Message {
+				return testkit.Column[audit.Message](t, s.url, `SELECT json_build_object('Sequence', seq, 'ID', msg_id,
+					'AggregateType', aggregate_type, 'AggregateID', aggregate_id) FROM applied ORDER BY seq`)
+			})
+		})
+	}
+}
+
+// The release and today's program take over from each other, after a kill and after a clean stop. Each resolves rows that the other has
+// parked, at the request of the other's command. With polling, both publish at the same time.
+func TestRollingUpgradeLosesNothing(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"wal", "poll"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := install(t, format2, kind)
+			active := s.run(s.old)
+			s.park(retried, discarded)
+			end := s.write(announceMove)
+			takeOver := func(next *testkit.Program, stop func(*testkit.Process)) {
+				standby := s.start(next, "run")
+				standby.WaitReady(t, timeout)
+				s.awaitProgress()
+				stop(active)
+				active = standby
+				s.awaitActive(active)
+				s.awaitProgress()
+			}
+			cleanly := func(p *testkit.Process) { env.Stop(t, p) }
+
+			s.grant(s.today)
+			takeOver(s.today, s.kill)
+			s.migrate(s.today, "up")
+			s.discard(s.old, discarded)
+			s.park("retried-by-release", "discarded-by-release")
+
+			takeOver(s.old, s.kill)
+			s.limitMessages(-1)
+			s.retry(s.today, "retried-by-release")
+			s.discard(s.today, "discarded-by-release")
+
+			takeOver(s.today, cleanly)
+			takeOver(s.old, cleanly)
+			takeOver(s.today, cleanly)
+			s.retry(s.old, retried)
+			end()
+			s.finish()
+			s.command(s.old, "verify", "--all")
+		})
+	}
+}
+
+// runWithParkedRows starts the release's bridge, and returns when it has parked and discarded rows.
+func (s *installation) runWithParkedRows() *testkit.Process {
+	s.Helper()
+	s.env = map[string]string{"TIDEGATE_PUBLISH_MAX_ROW": "64KiB"}
+	bridge := s.run(s.old)
+	s.env = nil
+	s.insert(retried, "created", 1)
+	s.park(retried, discarded, discardedBefore, retryRequested, discardRequested, withoutValues)
+	s.discard(s.old, discardedBefore)
+	return bridge
+}
+
+// upgrade replaces the killed bridge of runWithParkedRows by today's, with the same configuration, and resolves the parked rows.
+func (s *installation) upgrade() {
+	s.Helper()
+	s.leaveRequests()
+	checkListed := s.rememberListed()
+
+	s.command(s.today, "config", "check")
+	s.grant(s.today)
+	s.killFirstStarts()
+	s.awaitDuplicateWindow()
+	s.run(s.today)
+	s.migrate(s.today, "up")
+	s.awaitProgress()
+
+	checkListed()
+	s.retry(s.today, retried)
+	s.retry(s.today, withoutValues)
+	s.discard(s.today, discarded)
+}
