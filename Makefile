@@ -88,6 +88,7 @@ faults: setup ## inject faults for an hour, and count lost events (ROUNDS=3 SEED
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
+	scripts/bundle.sh check
 	$(LINT) run --allow-parallel-runners ./...
 
 fmt: $(LINT) ## format the code

@@ -25,10 +25,12 @@ const createVersionTable = "CREATE TABLE IF NOT EXISTS " + versionTable + ` (
 `
 
 // Script returns all migrations as SQL for psql or any other client, one transaction each. It has the same effect as Up.
-func Script(createPostGIS bool) (string, error) {
+func Script(createPostGIS bool) (string, error) { return script(All(), createPostGIS) }
+
+func script(steps []Migration, createPostGIS bool) (string, error) {
 	var b strings.Builder
 	b.WriteString(scriptHead + createSchema + createVersionTable + note(0))
-	for _, m := range spatialLast(All()) {
+	for _, m := range spatialLast(steps) {
 		text, err := m.sql()
 		if err != nil {
 			return "", err

@@ -42,6 +42,18 @@ type Checkpoint struct {
 	WrittenAt time.Time
 
 	format1 *event.Position // see Format1
+
+	// Deprecated: Use Position.
+	W event.Position
+	// Deprecated: Use Fingerprints.
+	Witnesses map[string]Fingerprint
+	// Deprecated: Use ForeignUpTo.
+	OtherHistory map[string]uint64
+	// Floor is where the WAL ended when the caller last parked rows in PostgreSQL. It is saved and loaded.
+	//
+	// Deprecated: The bridge parks rows in NATS: see Parked.
+	Floor  event.Position
+	agreed renamed
 }
 
 // Parked records what ParkedBucket held, so that the next session notices rows that were removed by hand.
@@ -58,13 +70,13 @@ func (cp *Checkpoint) Behind(known *Checkpoint) bool {
 	if c := cp.AcceptedAt.Compare(known.AcceptedAt); c != 0 {
 		return c < 0
 	}
-	return cp.Confirmable < known.Confirmable || cp.Position.Compare(known.Position) < 0
+	return cp.Confirmable < known.Confirmable || cp.Normalized().Position.Compare(known.Normalized().Position) < 0
 }
 
 // Newest returns the highest stream sequence that the checkpoint records for a stream, 0 if there is none. The stream's mark may be
 // lower.
 func (cp *Checkpoint) Newest(stream string) uint64 {
-	return max(cp.Streams[stream].Seq, cp.Fingerprints[stream].Seq)
+	return max(cp.Streams[stream].Seq, cp.Normalized().Fingerprints[stream].Seq)
 }
 
 // Identity identifies the slot to which a source's outbox positions belong. A database that was restored from a dump has another
@@ -102,6 +114,7 @@ type checkpointEntry struct {
 	Position     string                 `json:"w,omitempty"`
 	CommittedAt  *time.Time             `json:"committed_at,omitempty"`
 	Confirmable  string                 `json:"confirmable"`
+	Floor        string                 `json:"parked_upto,omitempty"`
 	Streams      map[string]Mark        `json:"streams"`
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
@@ -117,6 +130,10 @@ type checkpointEntry struct {
 }
 
 func (cp *Checkpoint) encode(writer string) ([]byte, error) {
+	cp, err := cp.normalize()
+	if err != nil {
+		return nil, fmt.Errorf("encode checkpoint of source %q: %w", cp.Source, err)
+	}
 	e := checkpointEntry{
 		Version:      checkpointVersion,
 		Source:       cp.Source,
@@ -132,6 +149,9 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	}
 	if !cp.Position.IsZero() {
 		e.Position = cp.Position.String()
+	}
+	if !cp.Floor.IsZero() {
+		e.Floor = cp.Floor.String()
 	}
 	if !cp.CommittedAt.IsZero() {
 		e.CommittedAt = &cp.CommittedAt
@@ -167,11 +187,16 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	if cp.Confirmable, err = decoder.ParseLSN(e.Confirmable); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
 	}
+	if e.Floor != "" {
+		if cp.Floor, err = event.ParsePosition(e.Floor); err != nil {
+			return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
+		}
+	}
 	if e.Position == "" {
-		return cp, e.Writer, nil
+		return cp.Normalized(), e.Writer, nil
 	}
 	if cp.Position, err = event.ParsePosition(e.Position); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint of source %q: %w", e.Source, err)
 	}
-	return cp, e.Writer, nil
+	return cp.Normalized(), e.Writer, nil
 }

@@ -66,7 +66,7 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, got := openCheckpoints(t, c); !reflect.DeepEqual(got, want) {
+	if _, got := openCheckpoints(t, c); !reflect.DeepEqual(got, want.Normalized()) {
 		t.Fatalf("got  %+v\nwant %+v", got, want)
 	}
 	bare := &Checkpoint{Source: "app.prod"}
@@ -235,7 +235,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 			}
 			refuseFirstRequest(t, c, refusal)
 			cp, err := k.Load(testContext(t), "app.prod")
-			if err != nil || !reflect.DeepEqual(cp, testCheckpoint()) {
+			if err != nil || !reflect.DeepEqual(cp, testCheckpoint().Normalized()) {
 				t.Fatalf("got %+v, %v", cp, err)
 			}
 			if err := k.Save(testContext(t), testCheckpoint()); err != nil {

@@ -134,10 +134,7 @@ func (k *Checkpoints) gone() error {
 }
 
 // copied returns a shallow copy. That is enough, because the maps of a checkpoint are replaced and never changed.
-func copied(cp *Checkpoint) *Checkpoint {
-	c := *cp
-	return &c
-}
+func copied(cp *Checkpoint) *Checkpoint { return cp.Normalized() }
 
 // Save writes the checkpoint. The error is a *ConflictError if another process has written the entry, and a *LostCheckpointError if
 // the entry was deleted or set back. After any other error the outcome is unknown, and the next Save resolves it.

@@ -97,9 +97,10 @@ func isVerdict(err error) bool {
 		stolen  *ConflictError
 		foreign *ForeignAckError
 		forged  *ForgedAckError
+		dup     *DuplicateError
 	)
 	return errors.As(err, &lost) || errors.As(err, &point) || errors.As(err, &stolen) || errors.As(err, &foreign) ||
-		errors.As(err, &forged)
+		errors.As(err, &forged) || errors.As(err, &dup)
 }
 
 func classifyCode(code, errCode int) (Class, string) {

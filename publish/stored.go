@@ -23,6 +23,17 @@ type Message struct {
 	Header  nats.Header
 	Data    []byte    // nil if only headers were read
 	At      time.Time // when it was stored, by the server's clock
+
+	// Deprecated: Only ReadMessages fills this. Use At.
+	StoredAt time.Time
+	// Deprecated: Only ReadMessages fills this. Use ID.
+	Table, Run string
+	// Deprecated: Only ReadMessages fills this. Use ID.
+	Left bool
+	// Deprecated: Only ReadMessages fills this. Use Aggregate.
+	AggregateType, AggregateID string
+	// Deprecated: Only ReadMessages fills this. Use Header with event.HeaderLate.
+	Late string
 }
 
 // MsgID returns the Nats-Msg-Id, "" if there is none.

@@ -53,6 +53,10 @@ func (r *Route) ownHeaders(ev *event.Event) {
 		r.add(event.HeaderPosition, start)
 	}
 	r.addConstant(event.HeaderLate, ev.Late)
+	//nolint:staticcheck // for callers of the deprecated Binding.FillUnannounced
+	if ev.Position.IsUnannounced() {
+		r.addConstant(event.HeaderUnannounced, "1")
+	}
 	if ev.PayloadNull {
 		r.addConstant(event.HeaderNull, "1")
 	}

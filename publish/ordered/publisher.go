@@ -96,7 +96,7 @@ func (p *Publisher) Open(cp *publish.Checkpoint, t *publish.Tail) {
 	if cp == nil {
 		cp = &none
 	}
-	p.tracker.open(t, cp.Streams[t.Stream.Name], cp.Position)
+	p.tracker.open(t, cp.Streams[t.Stream.Name], cp.Normalized().Position)
 }
 
 // Add queues a row for sending. Rows must be added in the order of their positions, because checkpoints cover them in the order
