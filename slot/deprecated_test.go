@@ -9,7 +9,7 @@ import (
 )
 
 func TestDeprecatedNamesWork(t *testing.T) {
-	if !errors.Is(wire.ErrMalformed, ErrMalformed) {
+	if !errors.Is(ErrMalformed, wire.ErrMalformed) {
 		t.Error("ErrMalformed is not the error that a stream returns")
 	}
 	c := newSlot(t, testkit.SharedPostgres(t))
