@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -91,11 +92,20 @@ func (c *Conn) ReadTail(ctx context.Context, s *Stream, after uint64, source str
 // Deprecated: Use [Stream.VerifyMark].
 func (c *Conn) VerifyMark(ctx context.Context, s *Stream, m Mark) error { return s.VerifyMark(ctx, m) }
 
-// VerifyDuplicate reports whether the message at a stream sequence is r's own event.
+// VerifyDuplicate reports whether the message at a stream sequence has r's id and, if both have one, r's outbox position.
 //
-// Deprecated: Use [Stream.VerifyDuplicate].
+// Deprecated: Use [Stream.VerifyDuplicate], which compares the content.
 func (c *Conn) VerifyDuplicate(ctx context.Context, s *Stream, seq uint64, r *Row) (same bool, err error) {
-	return s.VerifyDuplicate(ctx, seq, r)
+	stored, err := s.get(ctx, seq)
+	if err != nil {
+		return false, err
+	}
+	if stored == nil {
+		return s.VerifyDuplicate(ctx, seq, r)
+	}
+	there := stored.Header.Get(event.HeaderPosition)
+	elsewhere := func(h event.Header) bool { return h.Name == event.HeaderPosition && there != "" && h.Value != there }
+	return stored.MsgID() == r.Outgoing().ID && !slices.ContainsFunc(r.Msg.Headers, elsewhere), nil
 }
 
 // Copy is a message that a stream holds.

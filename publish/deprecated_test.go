@@ -117,3 +117,16 @@ func TestDeprecatedChecksNoticeALoss(t *testing.T) {
 		t.Errorf("duplicate of a lost message: %v", err)
 	}
 }
+
+func TestDeprecatedVerifyDuplicateComparesPositions(t *testing.T) {
+	ctx, c := testContext(t), connect(t, startServer(t, nil))
+	s, r, other := ensure(t, c, StreamConfig{Name: "S"}, "x.*"), testRow("a", 1), testRow("a", 2)
+	seq := put(t, c, r)
+	r.Msg.Body = []byte("looked up again")
+	other.Msg.SetID(r.Msg.ID)
+	for row, want := range map[*Row]bool{r: true, other: false} {
+		if same, err := c.VerifyDuplicate(ctx, s, seq, row); same != want || err != nil {
+			t.Errorf("row at %s: same %v, %v", row.Position, same, err)
+		}
+	}
+}
