@@ -103,19 +103,21 @@ var permissions = regexp.MustCompile(`(?ms)^ {6}permissions: .*?^ {6}}`)
 // grant applies the output of a program's init --sql and init --nats.
 func (s *installation) grant(p *testkit.Program) {
 	s.Helper()
-	output := func(flag string) string {
-		path := filepath.Join(s.TempDir(), "output")
-		s.command(p, "init", flag, "--output", path)
-		text, err := os.ReadFile(path)
-		must(s, err)
-		return string(text)
-	}
-	leastprivilege.RunScript(s, s.url, output("--sql"))
-	block := permissions.FindString(output("--nats"))
+	leastprivilege.RunScript(s, s.url, s.initOutput(p, "--sql"))
+	block := permissions.FindString(s.initOutput(p, "--nats"))
 	if block == "" {
 		s.Fatal("init --nats prints no permissions")
 	}
 	s.nats.Permit(s, block)
+}
+
+func (s *installation) initOutput(p *testkit.Program, flag string) string {
+	s.Helper()
+	path := filepath.Join(s.TempDir(), "output")
+	s.command(p, "init", flag, "--output", path)
+	text, err := os.ReadFile(path)
+	must(s, err)
+	return string(text)
 }
 
 // run starts a bridge, and waits until it publishes.

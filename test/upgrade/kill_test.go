@@ -74,7 +74,7 @@ func (s *installation) block(event string, cause func()) (unblock func()) {
 	}
 }
 
-// killDuringRepair deletes the messages of aggregates. It kills a bridge of format 1 so that the rows which verify --repair hands
+// killDuringRepair deletes the messages of an aggregate. It kills a bridge of format 1 so that the rows which verify --repair hands
 // over to it stay in tidegate.parked.
 func (s *installation) killDuringRepair(bridge *testkit.Process, aggregate string) {
 	s.Helper()

@@ -40,6 +40,17 @@ func (s *installation) park(aggregates ...string) {
 	}, "rows of %v are parked", aggregates)
 }
 
+const parkedFeature = "3"
+
+// parkFeature lets the running bridge park an event of a feature. Nothing else may be published meanwhile.
+func (s *installation) parkFeature() {
+	s.Helper()
+	s.limitMessages(100)
+	s.exec("INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES (" + parkedFeature + ", 1, 'surveyed')")
+	testkit.Eventually(s, timeout, func() bool { return len(s.listed(s.old, "parked", parkedFeature)) == 1 }, "a feature's event is parked")
+	s.limitMessages(-1)
+}
+
 // resolve runs a subcommand of parked for each parked row of an aggregate.
 func (s *installation) resolve(p *testkit.Program, aggregate string, args ...string) {
 	s.Helper()
@@ -75,7 +86,11 @@ func (s *installation) leaveRequests() {
 func (s *installation) rememberListed() (check func()) {
 	s.Helper()
 	list := func(p *testkit.Program, waiting string) []parkedRow {
-		return slices.Concat(s.listed(p, "discarded", discardedBefore), s.listed(p, "parked", retried, discarded, withoutValues), s.listed(p, waiting, retried, discarded))
+		return slices.Concat(
+			s.listed(p, "discarded", discardedBefore),
+			s.listed(p, "parked", retried, discarded, withoutValues, parkedFeature),
+			s.listed(p, waiting, retried, discarded, parkedFeature),
+		)
 	}
 	before := list(s.old, s.from.waiting)
 	return func() {

@@ -8,25 +8,36 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 )
 
+// The tables are migrated while the release's bridge is still running, as docs/upgrade.md says, or only after today's has started.
 func TestUpgradeFromFormat1LosesNothing(t *testing.T) {
 	t.Parallel()
-	s := install(t, format1, "wal")
-	s.undated = true
-	bridge := s.runWithParkedRows()
-	s.insert("repaired", "created", 1)
-	s.insert("repaired", "changed", 2)
-	s.exec("INSERT INTO feature_outbox (feature_id, feature_version, event_type, routing_key) VALUES (3, 1, $1, 'no cell')", unwanted)
-	end := s.write(announceMove)
-	s.awaitProgress()
-	s.killDuringRepair(bridge, "repaired")
+	for name, migrateFirst := range map[string]bool{"migrate first": true, "migrate last": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := install(t, format1, "wal")
+			s.undated = true
+			bridge := s.runWithParkedRows()
+			s.insert("repaired", "created", 1)
+			s.insert("repaired", "changed", 2)
+			end := s.write(announceMove)
+			s.awaitProgress()
+			if migrateFirst {
+				s.migrate(s.today, "up")
+				// The permissions in NATS have to wait: today's do not allow the reply subjects of this bridge.
+				leastprivilege.RunScript(t, s.url, s.initOutput(s.today, "--sql"))
+				s.awaitProgress()
+			}
+			s.killDuringRepair(bridge, "repaired")
 
-	s.upgrade()
-	s.discard(s.today, "3")
-	s.exec("SELECT tidegate.emit('order', 'emitted', 'created', '{}')")
-	end()
-	s.finish()
+			s.upgrade()
+			s.exec("SELECT tidegate.emit('order', 'emitted', 'created', '{}')")
+			end()
+			s.finish()
+		})
+	}
 }
 
 // The release's capture triggers write events throughout. A consumer with the release's inbox is killed too, with events parked.
@@ -63,7 +74,7 @@ func TestUpgradeFromFormat2LosesNothing(t *testing.T) {
 			end()
 			s.finish()
 			s.awaitTrue("SELECT count(*) = (SELECT sum(total) FROM carts) FROM outbox WHERE aggregate_type = 'carts'")
-			s.awaitTrue("SELECT count(*) = (SELECT sum(version - 1) FROM features) FROM feature_outbox")
+			s.awaitTrue("SELECT count(*) = (SELECT sum(version - 1) FROM features) FROM feature_outbox WHERE event_type = 'changed'")
 			s.awaitAll("inbox", func() []audit.Message {
 				return testkit.Column[audit.Message](t, s.url, `SELECT json_build_object('Sequence', seq, 'ID', msg_id,
 					'AggregateType', aggregate_type, 'AggregateID', aggregate_id) FROM applied ORDER BY seq`)
@@ -94,9 +105,9 @@ func TestRollingUpgradeLosesNothing(t *testing.T) {
 			}
 			cleanly := func(p *testkit.Process) { env.Stop(t, p) }
 
+			s.migrate(s.today, "up")
 			s.grant(s.today)
 			takeOver(s.today, s.kill)
-			s.migrate(s.today, "up")
 			s.discard(s.old, discarded)
 			s.park("retried-by-release", "discarded-by-release")
 
@@ -122,6 +133,7 @@ func (s *installation) runWithParkedRows() *testkit.Process {
 	s.env = map[string]string{"TIDEGATE_PUBLISH_MAX_ROW": "64KiB"}
 	bridge := s.run(s.old)
 	s.env = nil
+	s.parkFeature()
 	s.insert(retried, "created", 1)
 	s.park(retried, discarded, discardedBefore, retryRequested, discardRequested, withoutValues)
 	s.discard(s.old, discardedBefore)
@@ -145,5 +157,6 @@ func (s *installation) upgrade() {
 	checkListed()
 	s.retry(s.today, retried)
 	s.retry(s.today, withoutValues)
+	s.retry(s.today, parkedFeature)
 	s.discard(s.today, discarded)
 }
