@@ -5,7 +5,7 @@ PROMTOOL := bin/tools/promtool
 PAGE := internal/console/page
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-upgrade test-versions verify-large incidents faults lint fmt cover fuzz bench bench-cluster bench-growth clean
+.PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -85,6 +85,9 @@ faults: setup ## inject faults for an hour, and count lost events (ROUNDS=3 SEED
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \
 		go test -count=1 -timeout 90m -parallel 3 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
+
+chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1); logs of failures go to bin/chaos
+	SEEDS=$(or $(SEEDS),20) SEED=$(SEED) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 90m -parallel 4 -v $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff

@@ -1,0 +1,110 @@
+// Package chaos_test lets seeded faults overlap, while two bridges, an operator, maintain and an inbox work. Then it compares a
+// ledger of all committed rows with the stream and with the consumer's table. `make chaos` runs it.
+package chaos_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/audit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
+)
+
+func TestMain(m *testing.M) { testkit.Main(m) }
+
+const (
+	stormLength = 25 * time.Second
+	patience    = 3 * time.Minute // for the recovery; longer than PostgreSQL keeps the locks of a silent connection
+)
+
+// setting returns a number from the environment, or 1.
+func setting(t *testing.T, name string) uint64 {
+	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), "1"), 10, 64)
+	if err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	return n
+}
+
+// variant is what a run is made of. Four seeds in a row cover every combination.
+type variant struct {
+	kind string // source.kind
+	seed uint64
+}
+
+func (v variant) servers() int      { return []int{3, 1}[v.seed%2] }
+func (v variant) published() string { return []string{"mark", "delete"}[v.seed/2%2] }
+func (v variant) keepsRows() bool   { return v.kind == "wal" || v.published() == "mark" }
+
+func TestOverlappingFaultsLoseNothing(t *testing.T) {
+	testkit.Long(t)
+	for n := range setting(t, "SEEDS") {
+		for _, kind := range []string{"wal", "poll"} {
+			v := variant{kind, setting(t, "SEED") + n}
+			t.Run(fmt.Sprintf("%s-%d", kind, v.seed), func(t *testing.T) {
+				t.Parallel()
+				run(t, v)
+			})
+		}
+	}
+}
+
+func run(t *testing.T, v variant) {
+	s := newSystem(t, v)
+	writer, endPoison := load.Write(t, s.URL, 30, v.seed), s.writePoison()
+	operator := s.operate()
+	faults := s.storm(rand.New(rand.NewPCG(v.seed, 0)))
+	writer.End()
+	endPoison()
+	s.settle()
+
+	stream, consumer := s.Compare(t), s.compareConsumer()
+	t.Logf("%s seed %d, %d servers, %d faults, %d retries, %d discards; stream: %s; consumer: %s",
+		v.kind, v.seed, v.servers(), faults, operator.retries.Load(), operator.discards.Load(), stream, consumer)
+	if !stream.Clean() || !consumer.Clean() {
+		t.Errorf("rows and events differ; repeat it with make chaos SEED=%d SEEDS=1", v.seed)
+	}
+	if stream.Committed == 0 || operator.retries.Load() == 0 || operator.discards.Load() == 0 {
+		t.Error("no row was committed, retried or discarded: the run proves too little")
+	}
+	for _, b := range s.bridges {
+		b.WaitReady(t, patience)
+	}
+	for _, b := range s.bridges {
+		env.Stop(t, b.Process)
+	}
+}
+
+// settle waits until the consumer has every row, and the outbox is empty: maintain or polling deletes what is published or
+// discarded. If that does not happen, the comparison still has to show what is missing.
+func (s *system) settle() {
+	const query = `SELECT (SELECT count(*) FROM outbox) || ' rows in the outbox, ' ||
+		(SELECT count(*) FROM ledger) - (SELECT count(DISTINCT id) FROM applied) || ' not applied'`
+	for end := time.Now().Add(patience); ; s.pass(500 * time.Millisecond) {
+		switch left := testkit.Value[string](s.t, s.URL, query); {
+		case left == "0 rows in the outbox, 0 not applied":
+			return
+		case time.Now().After(end):
+			s.t.Errorf("%s after the last fault: %s", patience, left)
+			return
+		}
+	}
+}
+
+// compareConsumer compares the ledger with the effects of the inbox's handler, in their order.
+func (s *system) compareConsumer() *audit.Report {
+	ledger := s.Ledger(s.t)
+	const query = `SELECT json_build_object('Sequence', n, 'ID', id, 'AggregateType', aggregate_type, 'AggregateID', aggregate_id) FROM applied ORDER BY n`
+	for _, m := range testkit.Column[audit.Message](s.t, s.URL, query) {
+		ledger.Store(m)
+	}
+	report := ledger.Report()
+	return &report
+}

@@ -1,0 +1,131 @@
+package chaos_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/audit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+)
+
+const config = `
+source: {name: app, kind: %s}
+postgres: {url: "{{.PG}}"}
+nats: {url: "{{.NATS}}"}
+streams: [{name: OUTBOX, duplicate_window: 2s, max_age: 1h, replicas: %d}]
+outboxes: [{table: public.outbox}]
+`
+
+// The ledger has every committed row that is to be published. Rows are born old, so maintain deletes each as early as it may.
+const setup = `
+ALTER TABLE outbox ALTER created_at SET DEFAULT now() - interval '30 days';
+CREATE TABLE ledger AS SELECT id, seq, aggregate_type, aggregate_id FROM outbox;
+CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql AS
+	'BEGIN INSERT INTO ledger VALUES (NEW.id, NEW.seq, NEW.aggregate_type, NEW.aggregate_id); RETURN NULL; END';
+CREATE TRIGGER record AFTER INSERT ON outbox FOR EACH ROW WHEN (NEW.event_type <> '` + hopeless + `') EXECUTE FUNCTION record();
+CREATE TABLE applied (n bigserial, id text, aggregate_type text, aggregate_id text);
+`
+
+// system is everything that runs. Only the test's goroutine changes it.
+type system struct {
+	*env.System
+	variant
+	t            *testing.T
+	servers      []*testkit.NATSServer
+	bridges      [2]*bridge
+	maintain     *testkit.Process // nil if polling deletes the rows
+	stopConsumer func()
+}
+
+// bridge is an instance with links of its own.
+type bridge struct {
+	*testkit.Process
+	name     string
+	config   string
+	pg, nats []*testkit.Proxy
+	killed   bool
+}
+
+func newSystem(t *testing.T, v variant) *system {
+	s := &system{t: t, variant: v}
+	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.servers()), Setup: setup, Table: audit.Outbox(env.Source)}
+	o.Table.From = "public.ledger"
+	o.Postgres = []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")} // so that a standby takes over within a fault
+	if v.kind == "poll" {
+		o.Config += "poll: {published: " + v.published() + "}\n"
+	}
+	if v.servers() > 1 {
+		c := testkit.StartNATSCluster(t, leastprivilege.NATS(t, o.Config))
+		o.NATSURL, o.AdminURL, o.JS, o.Servers = c.BridgeURL(), c.URL(), c.JetStream(t), c.Servers[:]
+	}
+	if s.System, s.servers = env.New(t, o), o.Servers; s.NATS != nil {
+		s.servers = []*testkit.NATSServer{s.NATS}
+	}
+	for i := range s.bridges {
+		s.bridges[i] = s.newBridge(fmt.Sprint("bridge ", i), o.Config)
+		s.launch(s.bridges[i])
+		s.bridges[i].WaitReady(t, patience)
+	}
+	if v.keepsRows() {
+		s.maintain = s.start("maintain", testkit.Call{
+			Args: []string{"maintain", "--every", "2s"}, Config: s.Config + "retention: {keep: 48h}\n", Env: map[string]string{"TIDEGATE_POSTGRES_URL": s.URL},
+		})
+	}
+	s.consume()
+	return s
+}
+
+func (s *system) newBridge(name, template string) *bridge {
+	link, pgURL := testkit.ProxyURL(s.t, s.Role.URL)
+	b := &bridge{name: name, pg: []*testkit.Proxy{link}}
+	var urls []string
+	for _, server := range s.servers {
+		link, url := testkit.ProxyURL(s.t, server.BridgeURL())
+		b.nats, urls = append(b.nats, link), append(urls, url)
+	}
+	b.config = testkit.ConfigText(s.t, template, map[string]string{"PG": pgURL, "NATS": strings.Join(urls, ",")})
+	return b
+}
+
+func (s *system) launch(b *bridge) {
+	b.Process, b.killed = s.start(b.name, testkit.Call{Args: []string{"run"}, Config: b.config}), false
+}
+
+// start starts tidegate. If the run fails, its whole output is saved in the folder that LOGS names.
+func (s *system) start(name string, call testkit.Call) *testkit.Process {
+	p := s.Program.Start(s.t, call)
+	s.t.Cleanup(func() {
+		if dir := os.Getenv("LOGS"); dir != "" && s.t.Failed() {
+			file := fmt.Sprintf("%s-%d-%s-%d.log", s.kind, s.seed, strings.ReplaceAll(name, " ", ""), p.PID())
+			s.check(os.MkdirAll(dir, 0o750))
+			s.check(os.WriteFile(filepath.Join(dir, file), []byte(p.Log()), 0o600))
+		}
+	})
+	return p
+}
+
+// pass lets the load continue for a while. No fault here is a reason for a process to exit.
+func (s *system) pass(d time.Duration) {
+	<-time.After(d)
+	for _, b := range s.bridges {
+		if !b.killed && !b.Running() {
+			s.t.Fatalf("%s has exited", b.name)
+		}
+	}
+	if s.maintain != nil && !s.maintain.Running() {
+		s.t.Fatal("maintain has exited")
+	}
+}
+
+func (s *system) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}

@@ -1,0 +1,136 @@
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// The stream's max_msg_size changes between two limits. An event of type large fits the higher one, and is retried until it is
+// published. A hopeless one fits neither, and is discarded.
+const (
+	lowLimit, highLimit = 2 << 10, 8 << 10
+	large, hopeless     = "large", "hopeless"
+)
+
+// every repeats a step, which may fail during a fault, until the returned function is called or the test ends.
+func (s *system) every(interval time.Duration, do func(context.Context)) (end func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ctx.Err() == nil {
+			bounded, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
+			do(bounded)
+			cancel()
+			select {
+			case <-ctx.Done():
+			case <-time.After(interval):
+			}
+		}
+	})
+	end = func() { cancel(); running.Wait() }
+	s.t.Cleanup(end)
+	return end
+}
+
+func (s *system) pool() *pgxpool.Pool {
+	pool, err := pgxpool.New(context.Background(), s.URL)
+	s.check(err)
+	s.t.Cleanup(pool.Close)
+	return pool
+}
+
+func (s *system) limitMessages(ctx context.Context, size int32) error {
+	stream, err := s.JS.Stream(ctx, env.Stream)
+	if err == nil {
+		c := stream.CachedInfo().Config
+		c.MaxMsgSize = size
+		_, err = s.JS.UpdateStream(ctx, c)
+	}
+	return err
+}
+
+// writePoison writes the events of a few aggregates, some of which cannot be published.
+func (s *system) writePoison() (end func()) {
+	testkit.Eventually(s.t, patience, func() bool { return s.limitMessages(s.t.Context(), lowLimit) == nil }, "the stream is limited")
+	pool, random, n := s.pool(), rand.New(rand.NewPCG(s.seed, 1)), 0
+	return s.every(50*time.Millisecond, func(ctx context.Context) {
+		kind, size := "changed", 1
+		switch n++; n % 30 {
+		case 1:
+			kind, size = hopeless, highLimit
+		case 2, 17:
+			kind, size = large, lowLimit
+		}
+		pool.Exec(ctx, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, $2, to_jsonb(repeat('x', $3)))`,
+			fmt.Sprint("poison", random.IntN(12)), kind, size)
+	})
+}
+
+// operator counts the rows whose retry or discard was requested.
+type operator struct{ retries, discards atomic.Int64 }
+
+// operate retries every parked row, and discards a hopeless one after that.
+func (s *system) operate() *operator {
+	conn, err := publish.Connect(s.t.Context(), publish.Config{Name: "operator", URL: s.Admin}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	s.check(err)
+	s.t.Cleanup(conn.Close)
+	o, retried, round := &operator{}, map[string]bool{}, 0
+	s.every(700*time.Millisecond, func(ctx context.Context) {
+		if round++; round%3 == 0 {
+			s.limitMessages(ctx, []int32{lowLimit, highLimit}[round%2])
+		}
+		rows, _ := parking.List(ctx, conn, env.Source)
+		var retry, discard []parking.Ref
+		for _, r := range rows {
+			switch {
+			case r.State != parking.Parked:
+			case r.EventType == hopeless && retried[r.Name]:
+				discard = append(discard, r.Ref())
+			default:
+				retry, retried[r.Name] = append(retry, r.Ref()), true
+			}
+		}
+		if _, err := parking.Ask(ctx, conn, env.Source, parking.Retry, retry); err == nil {
+			o.retries.Add(int64(len(retry)))
+		}
+		if _, err := parking.Ask(ctx, conn, env.Source, parking.Discard, discard); err == nil {
+			o.discards.Add(int64(len(discard)))
+		}
+	})
+	return o
+}
+
+// consume starts an inbox that records each event in the table applied. A stopped one may still be ending when the next begins.
+func (s *system) consume() {
+	if s.stopConsumer == nil {
+		testkit.Exec(s.t, s.URL, inbox.Schema)
+	}
+	consumer, err := inbox.New(s.JS, inbox.Pgx(s.pool(), func(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
+		_, err := tx.Exec(ctx, "INSERT INTO applied (id, aggregate_type, aggregate_id) VALUES ($1, $2, $3)", e.ID, e.AggregateType, e.AggregateID)
+		return err
+	}), inbox.Config{Name: "chaos", Stream: env.Stream, Logger: slog.New(slog.DiscardHandler)})
+	s.check(err)
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := consumer.Run(ctx); err != nil {
+			s.t.Errorf("the inbox has ended: %v", err)
+		}
+	})
+	s.stopConsumer = cancel
+	s.t.Cleanup(running.Wait)
+}
