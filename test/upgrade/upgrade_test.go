@@ -40,6 +40,32 @@ func TestUpgradeFromFormat1LosesNothing(t *testing.T) {
 	}
 }
 
+// Today's standby leaves the state alone while the release's bridge is active.
+func TestStandbyTakesOverFromFormat1(t *testing.T) {
+	t.Parallel()
+	s := install(t, format1, "wal")
+	s.undated = true
+	// The default has changed. With the same prefix, today's permissions suffice for both programs.
+	s.env = map[string]string{"TIDEGATE_NATS_INBOX_PREFIX": "_INBOX"}
+	bridge := s.run(s.old)
+	s.park(retried)
+	end := s.write(announceMove)
+	s.migrate(s.today, "up")
+	s.grant(s.today)
+	standby := s.start(s.today, "run")
+	standby.WaitLog(t, timeout, "standing by")
+	s.park(discarded)
+	s.awaitProgress()
+	s.kill(bridge)
+
+	s.awaitActive(standby)
+	s.limitMessages(-1)
+	s.retry(s.today, retried)
+	s.discard(s.today, discarded)
+	end()
+	s.finish()
+}
+
 // The release's capture triggers write events throughout. A consumer with the release's inbox is killed too, with events parked.
 func TestUpgradeFromFormat2LosesNothing(t *testing.T) {
 	t.Parallel()
