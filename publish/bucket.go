@@ -116,7 +116,8 @@ func (c *Conn) Put(ctx context.Context, key string, data []byte, revision uint64
 	return ack.Sequence, nil
 }
 
-// Purge removes the entry of a key, unless the key was written again after revision.
+// Purge removes the entry of a key, unless the key was written again after revision. If the key was ever overwritten, a crash of
+// nats-server can bring back one of its older entries.
 func (c *Conn) Purge(ctx context.Context, key string, revision uint64) error {
 	var answer struct{}
 	request := jetstream.StreamPurgeRequest{Subject: parkedSubject(key), Sequence: revision + 1}

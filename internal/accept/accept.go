@@ -265,7 +265,7 @@ func (a *Acceptance) surveyStream(ctx context.Context, st *publish.Stream, cp *p
 	err := publish.ConfirmLoss(ctx, nil, func() error {
 		err := watch.Check(ctx, cp.Streams[st.Name])
 		if err == nil && st.Name == publish.ParkedStream {
-			_, err = parking.ReadRows(ctx, st, a.source.Config.Source.Name, cp)
+			_, err = parking.ReadRows(ctx, a.conn, st, a.source.Config.Source.Name, cp)
 		}
 		return err
 	})

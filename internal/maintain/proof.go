@@ -195,5 +195,5 @@ func parkedRows(ctx context.Context, conn *publish.Conn, source string, cp *publ
 	if err != nil {
 		return nil, err
 	}
-	return parking.ReadRows(ctx, bucket, source, cp)
+	return parking.ReadRows(ctx, conn, bucket, source, cp)
 }

@@ -2,7 +2,6 @@ package parker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -17,7 +16,7 @@ func (s *Parker) Load(ctx context.Context) error {
 	var rows []*parking.Row
 	saved := s.Saved()
 	err := s.ConfirmLoss(ctx, func(ctx context.Context) (err error) {
-		rows, err = parking.ReadRows(ctx, s.Resources.Bucket, s.Resources.Config.Source.Name, &saved)
+		rows, err = parking.ReadRows(ctx, s.Resources.Conn, s.Resources.Bucket, s.Resources.Config.Source.Name, &saved)
 		return err
 	})
 	if err != nil {
@@ -110,52 +109,4 @@ func (s *Parker) isStored(p *parking.Row) bool {
 		r.Event.AggregateType, r.Event.AggregateID = []byte(p.AggregateType), []byte(p.AggregateID)
 	}
 	return s.IsStored(&r)
-}
-
-// answeredFor is how long an answer stays in the bucket, so that the command can read it.
-const answeredFor = time.Hour
-
-// removeOld removes entries from the bucket that are not needed any more: released rows that the slot does not send again, parts
-// of rows that are resolved, and old requests with their answers. If it is interrupted, the next session removes the rest.
-func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now time.Time) error {
-	source := b.Config.Source.Name
-	unresolved, answered := map[string]bool{}, map[string]bool{}
-	var old []*publish.Message
-	for _, kind := range []struct {
-		pattern string
-		isOld   func(*publish.Message) bool
-	}{
-		{parking.Rows(source), func(e *publish.Message) bool {
-			r, ok := parking.Read(source, e)
-			if ok && (r.State.Unresolved() || r.CheckState() != nil) {
-				unresolved[r.Name] = true
-			}
-			return ok && r.State == parking.Released && isOld(r, saved) && (!b.Polls() || now.Sub(e.At) > answeredFor)
-		}},
-		{parking.Parts(source), func(e *publish.Message) bool { return !unresolved[parking.PartOf(source, e.Key())] }},
-		{parking.Answers(source), func(e *publish.Message) bool {
-			isOld := parking.IsDone(e) && now.Sub(e.At) > answeredFor
-			answered[e.Key()] = isOld
-			return isOld
-		}},
-		{parking.Requests(source), func(e *publish.Message) bool { return answered[parking.AnswerKey(source, e.Seq)] }},
-	} {
-		for e, err := range b.Bucket.ReadKeys(ctx, kind.pattern) {
-			if err != nil {
-				return err
-			}
-			isOld := kind.isOld(e) // called for every entry, because later kinds depend on it
-			// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
-			if isOld && e.Seq < saved.Parked.Upto {
-				e.Header = nil // only key and sequence are needed, and the removal of many entries takes long
-				old = append(old, e)
-			}
-		}
-	}
-	for _, e := range slices.Backward(old) { // a request before its answer: without the answer it would be carried out again
-		if err := b.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
-			return err
-		}
-	}
-	return nil
 }

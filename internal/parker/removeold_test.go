@@ -100,8 +100,8 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		{0, "answer.done answer.open part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.done request.open row.discarded row.newest row.parked row.resent"},
-		{2 * answeredFor, "answer.open part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.open row.discarded row.newest row.parked row.resent"},
+		{0, "answer.done answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.done request.open row.discarded row.newest row.parked row.resent"},
+		{2 * answeredFor, "answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.open row.discarded row.newest row.parked row.resent"},
 	} {
 		if err := (resources{b}).removeOld(t.Context(), &saved, time.Now().Add(tc.after)); err != nil {
 			t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -22,19 +24,23 @@ func List(ctx context.Context, c *publish.Conn, source string) ([]*Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ReadRows(ctx, bucket, source, &publish.Checkpoint{})
+	return ReadRows(ctx, c, bucket, source, &publish.Checkpoint{})
 }
 
 // ReadRows is List for a bucket that is open. It returns a *publish.LostError if rows are missing that the checkpoint counts,
 // because a parked row may exist nowhere else.
-func ReadRows(ctx context.Context, bucket *publish.Stream, source string, cp *publish.Checkpoint) (rows []*Row, err error) {
+func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, source string, cp *publish.Checkpoint) (rows []*Row, err error) {
+	settled, err := ReadSettled(ctx, c, source)
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // ReadKeys reports that as a loss
+		return nil, err
+	}
 	known := 0
 	for e, err := range bucket.ReadKeys(ctx, Rows(source)) {
 		if err != nil {
 			return nil, err
 		}
 		r, ok := Read(source, e)
-		if !ok {
+		if !ok || settled.IsRevived(r) {
 			continue
 		}
 		if err := r.CheckState(); err != nil {

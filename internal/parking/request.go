@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nuid"
@@ -71,6 +73,12 @@ func AnswerKey(source string, revision uint64) string {
 	return fmt.Sprintf("%s%s.%d", answerKey, source, revision)
 }
 
+// RequestOf returns the revision of the request to which the answer with a key belongs. ok is false if the key is not an answer's.
+func RequestOf(source, key string) (revision uint64, ok bool) {
+	revision, err := strconv.ParseUint(strings.TrimPrefix(key, answerKey+source+"."), 10, 64)
+	return revision, err == nil
+}
+
 // Answers returns the pattern of the keys of a source's answers.
 func Answers(source string) string { return answerKey + source + ".*" }
 
@@ -87,7 +95,17 @@ func ReadRequest(e *publish.Message) (*Request, error) {
 }
 
 // ReadAnswer returns the answer to the request with a revision, and the answer's own revision, which is 0 if there is none yet.
+// A revived request (see Settled) is Done, although its answer was removed.
 func ReadAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
+	if a, revision, err = storedAnswer(ctx, c, source, request); err != nil || a.Done {
+		return a, revision, err
+	}
+	settled, err := ReadSettled(ctx, c, source)
+	a.Done = err == nil && settled.Covers(request)
+	return a, revision, err
+}
+
+func storedAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
 	e, err := c.Get(ctx, AnswerKey(source, request))
 	if err != nil || e == nil || len(e.Data) == 0 {
 		return a, 0, err
@@ -223,7 +241,7 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 	ticker := time.NewTicker(askEvery)
 	defer ticker.Stop()
 	for {
-		answer, revision, err := ReadAnswer(ctx, a.conn, a.source, a.revision)
+		answer, revision, err := storedAnswer(ctx, a.conn, a.source, a.revision)
 		if err != nil {
 			return err
 		}

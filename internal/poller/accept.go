@@ -16,12 +16,12 @@ import (
 // LostNotes holds the notes whose stream was recreated or restored since. They keep their rows from being published.
 type LostNotes struct {
 	Streams []*publish.LostError
-	keys    map[string]uint64 // with revisions
+	keys    map[string]savedNote // the empty notes that replace them
 }
 
 // FindLostNotes compares the notes of a source with its streams. It changes nothing.
 func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostNotes, error) {
-	found := &LostNotes{keys: map[string]uint64{}}
+	found := &LostNotes{keys: map[string]savedNote{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
 	for _, o := range src.Outboxes {
 		for part := range partitions {
@@ -49,7 +49,7 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 			if n.After <= end {
 				continue
 			}
-			found.keys[m.Key()] = m.Seq
+			found.keys[m.Key()] = savedNote{note{Stream: n.Stream}, m.Seq}
 			if lost[n.Stream] == nil {
 				lost[n.Stream] = lostAfter(n.Stream, end, n.After)
 				found.Streams = append(found.Streams, lost[n.Stream])
@@ -79,10 +79,15 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove removes the notes, so that the source resumes. The messages that they protect from being stored twice are lost.
+// Remove empties the notes, so that the source resumes. The messages that they protect from being stored twice are lost. The keys
+// stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
 func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
-	for key, revision := range l.keys {
-		if err := conn.Purge(ctx, key, revision); err != nil {
+	for key, empty := range l.keys {
+		body, err := json.Marshal(empty.note)
+		if err != nil {
+			return err
+		}
+		if _, err := conn.Put(ctx, key, body, empty.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
 			return err
 		}
 	}

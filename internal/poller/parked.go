@@ -25,16 +25,20 @@ type parkedRows struct {
 
 // loadParked reads the bucket.
 func (p *Poller) loadParked(ctx context.Context) error {
-	p.parked = parkedRows{rows: map[string]*parking.Row{}}
+	settled, err := parking.ReadSettled(ctx, p.Conn, p.Config.Source.Name)
+	if err != nil {
+		return err
+	}
+	p.parked = parkedRows{rows: map[string]*parking.Row{}, seen: settled.Upto}
 	for e, err := range p.Bucket.ReadKeys(ctx, parking.Rows(p.Config.Source.Name)) {
 		if err != nil {
 			return err
 		}
-		if r, ok := parking.Read(p.Config.Source.Name, e); ok {
+		if r, ok := parking.Read(p.Config.Source.Name, e); ok && !settled.IsRevived(r) {
 			if err := r.CheckState(); err != nil {
 				return err
 			}
-			p.parked.seen = e.Seq
+			p.parked.seen = max(p.parked.seen, e.Seq)
 			p.parked.add(r)
 		}
 	}

@@ -1,0 +1,133 @@
+package parker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// answeredFor is how long an answer stays in the bucket, so that the command can read it.
+const answeredFor = time.Hour
+
+// removeOld removes entries from the bucket that are not needed any more: released rows that the slot does not send again, parts
+// of rows that are resolved, old requests with their answers, and revived entries (see parking.Settled). If it is interrupted, the
+// next session removes the rest.
+func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now time.Time) error {
+	source := b.Config.Source.Name
+	settled, err := parking.ReadSettled(ctx, b.Conn, source)
+	if err != nil {
+		return err
+	}
+	state, err := b.Bucket.Info(ctx)
+	if err != nil {
+		return err
+	}
+	s := sweep{resources: b, source: source, saved: saved, settled: settled, now: now, unresolved: map[string]bool{}, answered: map[uint64]time.Time{}}
+	old, err := s.findOld(ctx)
+	if err != nil || len(old) == 0 && state.Messages == state.Last { // nothing was ever removed, so nothing can be revived
+		return err
+	}
+	if err := settled.Advance(ctx, b.Conn, source, state.Last, s.open); err != nil {
+		if errors.Is(err, publish.ErrChanged) { // another instance removes them
+			return nil
+		}
+		return err
+	}
+	for _, e := range slices.Backward(old) { // a request before its answer: without the answer an older bridge would carry it out again
+		// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
+		if e.Seq >= saved.Parked.Upto || !settled.Covers(e.Seq) {
+			continue
+		}
+		if err := b.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweep is one pass over the entries of a source.
+type sweep struct {
+	resources
+	source  string
+	saved   *publish.Checkpoint
+	settled *parking.Settled
+	now     time.Time
+
+	open       []uint64             // revisions of unresolved rows and unfinished requests
+	unresolved map[string]bool      // by the name of the row
+	answered   map[uint64]time.Time // when a request was finished, by its revision
+}
+
+// findOld returns the entries that are not needed any more, with only their keys and sequences.
+func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error) {
+	for _, kind := range []struct { // later kinds depend on earlier ones
+		pattern string
+		isOld   func(*publish.Message) bool
+	}{
+		{parking.Rows(s.source), s.visitRow},
+		{parking.Parts(s.source), func(e *publish.Message) bool { return s.visitPart(ctx, e) }},
+		{parking.Answers(s.source), s.visitAnswer},
+		{parking.Requests(s.source), s.visitRequest},
+	} {
+		for e, err := range s.Bucket.ReadKeys(ctx, kind.pattern) {
+			if err != nil {
+				return nil, err
+			}
+			if kind.isOld(e) {
+				e.Header = nil // the removal of many entries takes long
+				old = append(old, e)
+			}
+		}
+	}
+	return old, nil
+}
+
+func (s *sweep) visitRow(e *publish.Message) (old bool) {
+	r, ok := parking.Read(s.source, e)
+	switch {
+	case !ok:
+		return false
+	case s.settled.IsRevived(r):
+		return true
+	case r.State.Unresolved() || r.CheckState() != nil:
+		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
+	}
+	return r.State == parking.Released && isOld(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
+}
+
+// visitPart reads the part's row again, because the pass misses a row that is overwritten during it. If that fails, the part stays.
+func (s *sweep) visitPart(ctx context.Context, e *publish.Message) (old bool) {
+	name := parking.PartOf(s.source, e.Key())
+	if s.unresolved[name] {
+		return false
+	}
+	row, err := s.Conn.Get(ctx, parking.BucketKey(s.source, name))
+	if row != nil {
+		s.visitRow(row)
+	}
+	return err == nil && !s.unresolved[name]
+}
+
+func (s *sweep) visitAnswer(e *publish.Message) (old bool) {
+	request, ok := parking.RequestOf(s.source, e.Key())
+	if !ok || !parking.IsDone(e) {
+		return ok && s.settled.Covers(request)
+	}
+	s.answered[request] = e.At
+	return s.now.Sub(e.At) > answeredFor
+}
+
+func (s *sweep) visitRequest(e *publish.Message) (old bool) {
+	if at, ok := s.answered[e.Seq]; ok {
+		return s.now.Sub(at) > answeredFor
+	}
+	if s.settled.Covers(e.Seq) {
+		return true
+	}
+	s.open = append(s.open, e.Seq)
+	return false
+}

@@ -1,0 +1,73 @@
+package parking
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Settled records which revisions of a source's rows and requests need no more work: all up to Upto, except Open.
+//
+// nats-server writes no tombstone for a revision that was overwritten. After a crash it reads its files again, and keeps the newest
+// revision of each key that has none. So a key that was overwritten and then purged comes back with an older value: a released row
+// as parked, a finished request without its answer. Settled identifies such revived entries. It is saved before entries are purged,
+// and its own key is never purged.
+type Settled struct {
+	Upto uint64   `json:"upto"`
+	Open []uint64 `json:"open,omitempty"` // unresolved rows and unfinished requests, in ascending order
+
+	revision uint64
+}
+
+// settledKey is among the answers, which every bridge may write. Older bridges take it for an unfinished one, and keep it.
+func settledKey(source string) string { return answerKey + source + ".settled" }
+
+// ReadSettled returns the record of a source, which is empty if none was saved. Read it before the rows: a later record may cover
+// the revision of a row that was written again in between.
+func ReadSettled(ctx context.Context, c *publish.Conn, source string) (*Settled, error) {
+	e, err := c.Get(ctx, settledKey(source))
+	if err != nil || e == nil {
+		return &Settled{}, err
+	}
+	s := &Settled{revision: e.Seq}
+	if len(e.Data) > 0 {
+		if err := json.Unmarshal(e.Data, s); err != nil {
+			return nil, fmt.Errorf("read key %s of bucket %s: %w", e.Key(), publish.ParkedBucket, err)
+		}
+	}
+	if s.Upto >= e.Seq { // the bucket was set back or renumbered, so these revisions belong to other entries
+		s.Upto, s.Open = 0, nil
+	}
+	return s, nil
+}
+
+// Covers reports whether the row or request with a revision needs no more work.
+func (s *Settled) Covers(revision uint64) bool {
+	_, open := slices.BinarySearch(s.Open, revision)
+	return revision <= s.Upto && !open
+}
+
+// IsRevived reports whether r is an old revision of a row that was resolved and removed.
+func (s *Settled) IsRevived(r *Row) bool { return r.State.Unresolved() && s.Covers(r.Revision) }
+
+// bytesOfRevision is more than one element of Open takes as JSON.
+const bytesOfRevision = 24
+
+// Advance saves that all revisions up to last are settled, except open. If those do not fit into a message, Upto ends before the
+// rest. The error is publish.ErrChanged if another instance has saved a record since s was read.
+func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, last uint64, open []uint64) (err error) {
+	next := Settled{Upto: last, Open: slices.Sorted(slices.Values(open))}
+	if most := max(0, c.MaxPayload()-perEntry) / bytesOfRevision; len(open) > most {
+		next.Upto, next.Open = min(last, next.Open[most]-1), next.Open[:most]
+	}
+	if next.Upto < s.Upto || last == s.revision && last == s.Upto+1 { // it would cover less, or nothing was written since
+		return nil
+	}
+	if next.revision, err = c.Put(ctx, settledKey(source), encode(next), s.revision); err == nil {
+		*s = next
+	}
+	return err
+}
