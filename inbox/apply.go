@@ -88,6 +88,9 @@ func (s *session) settle(ctx context.Context, e *Event) error {
 		if err == nil || errors.Is(err, errTakenOver) || attempt == 10 || failed == nil && explain(err) != nil {
 			return err
 		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			s.log.Warn("event waits for PostgreSQL: check for locks, and that the pool has a free connection", "event", e.ID, "error", err)
+		}
 		if !wait(ctx, time.Duration(attempt*attempt)*5*time.Millisecond) {
 			return ctx.Err()
 		}
@@ -160,6 +163,11 @@ func (s *session) call(ctx context.Context, tx transaction, e *Event) (err error
 			err = fmt.Errorf("panic: %v", reason)
 		}
 	}()
+	// A handler cannot be left behind: it owns its connection, and each further attempt would take another one from the application.
+	defer s.reportStall(func() {
+		s.log.Error("handler ignores its context and runs beyond Config.Timeout: its worker and later events wait until it returns or the process is restarted",
+			"event", e.ID, "aggregate", e.aggregate, "timeout", s.cfg.Timeout.String())
+	})()
 	return tx.handle(ctx, e)
 }
 
@@ -243,6 +251,8 @@ func (s *session) release(ctx context.Context, aggregate string) (more bool) {
 		if err = s.handle(limited, tx, e); errors.As(err, &failed) {
 			attempts++
 			pause := s.next(attempts)
+			ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+			defer cancel()
 			err = query(ctx, s.store, []any{&id}, failedSQL, s.cfg.Name, aggregate, id, attempts, errorText(failed), pause)
 			if err == nil {
 				s.failed(e, attempts, pause, failed)

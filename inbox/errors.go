@@ -12,6 +12,7 @@ var (
 	// errTakenOver means that this instance is no longer the active one.
 	errTakenOver = errors.New("another instance has taken over, or PostgreSQL was restarted")
 	errChanged   = errors.New("the stream was created again or restored")
+	errSilent    = errors.New("NATS sends neither messages nor heartbeats")
 	errGap       = errors.New("a message was lost between NATS and this consumer")
 )
 
@@ -59,10 +60,15 @@ func checkStream(info *jetstream.StreamInfo) error {
 	}
 }
 
+const inactiveThresholdExceeded jetstream.ErrorCode = 10153
+
 // checkRefusal returns err with a hint if NATS will never create a JetStream consumer with this configuration.
 func checkRefusal(err error) error {
 	var refused *jetstream.APIError
 	if !errors.As(err, &refused) || refused.Code != http.StatusBadRequest || errors.Is(err, jetstream.ErrMaximumConsumersLimit) { // others may end
+		return err
+	}
+	if refused.ErrorCode == inactiveThresholdExceeded { // the next start reads the stream's new limit
 		return err
 	}
 	return &configError{err, "correct Config.Subjects: no two of them may match the same message"}

@@ -29,10 +29,7 @@ type session struct {
 
 // session stands by until this instance is the active one, and then applies events until ctx ends or an error occurs.
 func (c *Consumer) session(ctx context.Context) error {
-	if err := c.prepare(ctx); err != nil {
-		return err
-	}
-	conn, release, err := c.store.reserve(ctx) // the lease must not depend on whether the workers leave a connection
+	conn, release, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,6 +61,17 @@ func (c *Consumer) session(ctx context.Context) error {
 		err = left
 	}
 	return err
+}
+
+// connect prepares a session, and reserves a connection: the lease must not depend on whether the workers leave one.
+func (c *Consumer) connect(ctx context.Context) (conn Store, release func(), err error) {
+	defer c.reportStall(func() {
+		c.log.Error("consumer cannot start: check that PostgreSQL and NATS answer, and that the pool has a free connection")
+	})()
+	if err := c.prepare(ctx); err != nil {
+		return nil, nil, err
+	}
+	return c.store.reserve(ctx)
 }
 
 // run applies events. It returns when all of its goroutines have ended, with the error that ended them.

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -8,12 +9,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
 const (
 	natsTimeout = 5 * time.Second
-	prefetched  = 200 // messages between NATS and the queue
+	maxSilence  = 30 * time.Second
 )
 
 // streamID identifies a stream. One that is created again under the same name has other sequences.
@@ -58,15 +60,15 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	case c.cfg.StartSequence == StartAtEnd:
 		before = info.State.LastSeq
 	case !c.cfg.StartTime.IsZero():
-		if before, err = lastBefore(ctx, stream, c.cfg.StartTime); err != nil {
+		if before, err = c.lastBefore(ctx, stream, c.cfg.StartTime); err != nil {
 			return err
 		}
 	}
 	// Messages that were deleted before the first start are not missed.
 	before = max(min(before, info.State.LastSeq), dropped(info))
 	var stored int64
-	if message, err := stream.GetMsg(ctx, before); err == nil {
-		stored = message.Time.UnixNano()
+	if at, err := c.storedAt(ctx, stream, before); err == nil {
+		stored = at
 	}
 	err = query(ctx, c.store, []any{&before}, firstStartSQL, c.cfg.Name, streamID(info), before, stored, c.subjects())
 	if errors.Is(err, sql.ErrNoRows) { // another instance was faster
@@ -76,7 +78,7 @@ func (c *Consumer) prepare(ctx context.Context) error {
 }
 
 // lastBefore returns the sequence of the last message that was stored before t, or the one before the stream's first message.
-func lastBefore(ctx context.Context, stream jetstream.Stream, t time.Time) (uint64, error) {
+func (c *Consumer) lastBefore(ctx context.Context, stream jetstream.Stream, t time.Time) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 	info, err := stream.Info(ctx)
@@ -85,23 +87,37 @@ func lastBefore(ctx context.Context, stream jetstream.Stream, t time.Time) (uint
 	}
 	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{
 		DeliverPolicy: jetstream.DeliverByStartTimePolicy, OptStartTime: &t, AckPolicy: jetstream.AckNonePolicy,
-		HeadersOnly: true, MemoryStorage: true, Replicas: 1, InactiveThreshold: time.Minute,
+		HeadersOnly: true, MemoryStorage: true, Replicas: 1, InactiveThreshold: inactiveThreshold(stream),
 	})
 	if err != nil {
 		return 0, err
 	}
+	defer deleteReader(ctx, stream, consumer)
 	if consumer.CachedInfo().NumPending == 0 {
 		return info.State.LastSeq, nil
 	}
-	message, err := consumer.Next(jetstream.FetchContext(ctx))
+	from, err := subscribe(c.js)
 	if err != nil {
 		return 0, err
 	}
-	meta, err := message.Metadata()
-	if err != nil {
-		return 0, err
+	defer from.close()
+	var meta *nats.MsgMetadata
+	for meta == nil {
+		_, err := from.pull(ctx, consumer.CachedInfo(), true, natsTimeout, func(m *nats.Msg) (err error) {
+			meta, err = m.Metadata()
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
 	}
 	return meta.Sequence.Stream - 1, nil
+}
+
+// inactiveThreshold returns how long NATS is to keep an unused JetStream consumer. The stream may limit that.
+func inactiveThreshold(stream jetstream.Stream) time.Duration {
+	const wanted = 5 * time.Minute
+	return min(wanted, cmp.Or(stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold, wanted))
 }
 
 // open finds the position from which to read.
@@ -122,7 +138,7 @@ func (s *session) open(ctx context.Context) error {
 	if !same || s.lease.stream != streamID(info) || done.seq > info.State.LastSeq {
 		// Everything that was stored before the last finished event is finished too. The minute allows for clocks that differ.
 		before := done
-		if done.seq, err = lastBefore(ctx, stream, time.Unix(0, done.stored).Add(-time.Minute)); err != nil {
+		if done.seq, err = s.lastBefore(ctx, stream, time.Unix(0, done.stored).Add(-time.Minute)); err != nil {
 			return err
 		}
 		done.stored, seen = 0, 0
@@ -142,9 +158,9 @@ func (s *session) unchanged(ctx context.Context, m mark) (bool, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
-	message, err := s.stream.GetMsg(ctx, m.seq)
+	stored, err := s.storedAt(ctx, s.stream, m.seq)
 	if err == nil {
-		return message.Time.UnixNano() == m.stored, nil
+		return stored == m.stored, nil
 	}
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		var info *jetstream.StreamInfo
@@ -165,7 +181,7 @@ type reader struct {
 // read fills the queue in stream order until ctx ends. Whenever messages may have been lost on the way, it begins again behind
 // the last one that it has.
 func (s *session) read(ctx context.Context) error {
-	last := s.lease.done
+	last, silence := s.lease.done, s.silence
 	for {
 		r, err := s.newReader(ctx, s.stream, last)
 		if err != nil {
@@ -177,8 +193,12 @@ func (s *session) read(ctx context.Context) error {
 		} else if !same {
 			return errChanged
 		}
+		behind := r.CachedInfo().NumPending > 0
 		s.reader.Store(r)
-		err = s.receive(ctx, r)
+		err = s.receive(ctx, r, silence)
+		if errors.Is(err, errSilent) && r.last == last && behind { // a large message on a slow link looks like silence
+			silence = min(2*silence, maxSilence)
+		}
 		last = r.last
 		deleteReader(ctx, s.stream, r)
 		if ended(ctx) {
@@ -198,7 +218,7 @@ func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last 
 	cfg := jetstream.ConsumerConfig{
 		Description:   "tidegate inbox " + c.cfg.Name,
 		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: last.seq + 1,
-		AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: 5 * time.Minute,
+		AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: inactiveThreshold(stream),
 	}
 	if len(c.cfg.Subjects) == 1 { // nats-server 2.9 supports only this field
 		cfg.FilterSubject = c.cfg.Subjects[0]
@@ -212,43 +232,45 @@ func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last 
 	return &reader{Consumer: consumer, last: last}, nil
 }
 
-func deleteReader(ctx context.Context, stream jetstream.Stream, r *reader) {
+func deleteReader(ctx context.Context, stream jetstream.Stream, r jetstream.Consumer) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	_ = stream.DeleteConsumer(ctx, r.CachedInfo().Name) // the server removes an unused one after a while
 }
 
-func (s *session) receive(ctx context.Context, r *reader) error {
-	messages, err := r.Messages(jetstream.PullMaxMessages(prefetched),
-		jetstream.PullExpiry(10*time.Second), jetstream.PullHeartbeat(s.silence/2), jetstream.WithMessagesErrOnMissingHeartbeat(true))
+func (s *session) receive(ctx context.Context, r *reader, silence time.Duration) error {
+	from, err := subscribe(s.js)
 	if err != nil {
 		return err
 	}
-	defer messages.Stop()
-	for {
-		message, err := messages.Next(jetstream.NextContext(ctx))
-		if err != nil {
-			return err
-		}
-		meta, err := message.Metadata()
-		if err != nil {
-			return err
-		}
-		if meta.Sequence.Consumer != r.received.Load()+1 {
-			return errGap
-		}
-		seq := meta.Sequence.Stream
-		if len(s.cfg.Subjects) == 0 {
-			s.missed(r.last.seq, seq-1)
-		}
-		e := newEvent(message.Subject(), message.Headers(), message.Data(), fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
-		e.mark, e.read = mark{seq, meta.Timestamp.UnixNano()}, time.Now()
-		if err := s.queue.add(ctx, e); err != nil {
-			return err
-		}
-		r.last = e.mark
-		r.received.Add(1)
+	defer from.close()
+	for large := false; err == nil; {
+		large, err = from.pull(ctx, r.CachedInfo(), large, silence, func(m *nats.Msg) error { return s.enqueue(ctx, r, m) })
 	}
+	return err
+}
+
+// enqueue waits for room in the queue, and adds the next message of a reader.
+func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg) error {
+	meta, err := m.Metadata()
+	if err != nil {
+		return err
+	}
+	if meta.Sequence.Consumer != r.received.Load()+1 {
+		return errGap
+	}
+	seq := meta.Sequence.Stream
+	if len(s.cfg.Subjects) == 0 {
+		s.missed(r.last.seq, seq-1)
+	}
+	e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
+	e.mark, e.read = mark{seq, meta.Timestamp.UnixNano()}, time.Now()
+	if err := s.queue.add(ctx, e); err != nil {
+		return err
+	}
+	r.last = e.mark
+	r.received.Add(1)
+	return nil
 }
 
 // missed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
