@@ -25,7 +25,8 @@ func newStatusCmd(s *settings) *cobra.Command {
 			"what the bridge is doing. It asks the bridge at http.listen (or --bridge). If no bridge answers, it reads the slot from PostgreSQL,\n" +
 			"so it works while either is down; the forecast is then based on one second of growth. With source.kind: poll it shows the\n" +
 			"unpublished rows and the bridge.\n\n" +
-			"Exit code 0: the slot is ok or warn. 3: it is critical or lost. 5: neither the bridge nor PostgreSQL answers.\n\n" +
+			"The level is the worst of all parts: critical while the bridge cannot publish, and at least warn with parked rows or without a bridge.\n" +
+			"Exit code 0: the level is ok or warn. 3: it is critical or lost. 5: neither the bridge nor PostgreSQL answers.\n\n" +
 			"With --ready it only asks the bridge whether it is ready, as /readyz does, and exits with 0 or 3. Use it as the health check of a\n" +
 			"container, whose image has no shell.",
 		Example: "  tidegate status\n" +
@@ -110,7 +111,7 @@ func showStatus(ctx context.Context, w io.Writer, cfg *config.Config, listen str
 		return err
 	case st.Slot == nil && st.Bridge == nil && ctx.Err() == nil:
 		return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("neither the bridge nor PostgreSQL answers: %s", st.SlotUnknown)}
-	case st.Slot != nil && st.Slot.Level.Bad():
+	case st.Level.Bad():
 		return &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
 	return nil
@@ -120,6 +121,7 @@ func showStatus(ctx context.Context, w io.Writer, cfg *config.Config, listen str
 func printStatus(w io.Writer, st *status.Status, cfg *config.Config) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	line := lines(t)
+	printLevel(line, st.Summary)
 	if st.Slot != nil {
 		printSlot(line, st.Slot)
 	} else {
@@ -145,11 +147,14 @@ func lines(w io.Writer) liner {
 	return func(what, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", what, fmt.Sprintf(format, args...)) }
 }
 
-func printSlot(line liner, r *slotmonitor.Report) {
-	line("level", "%s", strings.ToUpper(string(r.Level)))
-	for _, why := range r.Reasons {
+func printLevel(line liner, s status.Summary) {
+	line("level", "%s", strings.ToUpper(string(s.Level)))
+	for _, why := range s.Reasons {
 		line("", "%s", why)
 	}
+}
+
+func printSlot(line liner, r *slotmonitor.Report) {
 	for i, c := range r.Causes {
 		if i == 0 {
 			line("cause", "%s", c.Text)

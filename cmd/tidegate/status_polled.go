@@ -28,12 +28,16 @@ func showPolled(ctx context.Context, w io.Writer, cfg *config.Config, listen str
 	if err == nil && st.Backlog == nil && st.Bridge == nil && ctx.Err() == nil {
 		err = &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("neither the bridge nor PostgreSQL answers: %w", st.Err), Hint: exitcode.Hint(st.Err)}
 	}
+	if err == nil && st.Level.Bad() {
+		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
+	}
 	return err
 }
 
 func printPolled(w io.Writer, st *status.Polled) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	line := lines(t)
+	printLevel(line, st.Summary)
 	if st.Backlog != nil {
 		line("unpublished", "%s", backlogText(st.Backlog))
 	} else {

@@ -47,7 +47,7 @@ func runCommand(args ...string) (string, int) {
 // TestStatusWorksWhenBridgeOrPostgreSQLIsDown checks that status shows the bridge while PostgreSQL is down, and the slot while the bridge is
 // down.
 func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
-	pg := testkit.Postgres(t)
+	pg, server := testkit.Postgres(t), testkit.NATS(t)
 	url := pg.PlainDatabase(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "tidegate.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, statusConfig, url, testkit.NATS(t).URL(), port), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, statusConfig, url, server.URL(), port), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{}})
@@ -108,14 +108,18 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 	}
 	checkReady(exitcode.OK)
 	checkWatchRepeats(t, file)
+	server.Stop(t)
+	await("status while NATS is down", exitcode.Found, `^level +CRITICAL$`, `NATS`)
+	server.Start(t)
+	await("status after NATS has restarted", exitcode.OK, `^level +OK$`)
 	pg.Stop(t, testkit.Fast)
-	await("status while PostgreSQL is down", exitcode.OK, `^slot +shown: not known`, `^bridge +`, `^ +session: `)
+	await("status while PostgreSQL is down", exitcode.Found, `^level +CRITICAL$`, `^slot +shown: not known`, `^bridge +`, `^ +session: `)
 	pg.Start(t)
 	await("status after PostgreSQL has restarted", exitcode.OK, `^level +OK$`, `^held by +pid \d+`)
 	running = false
 	stopBridge()
 	checkReady(exitcode.Found)
-	await("status while the bridge is down", exitcode.OK, `^level +OK$`, `^cause +bridge down: the slot is inactive`, `^bridge +not reached`)
+	await("status while the bridge is down", exitcode.OK, `^level +WARN$`, `^cause +bridge down: the slot is inactive`, `^bridge +not reached`)
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'placed')")
 	await("status with an unpublished row while the bridge is down", exitcode.OK, `^level +WARN$`, `^ +rows are waiting, and the slot is inactive$`, `^backlog +1 rows`)
 	testkit.Exec(t, url, "DELETE FROM outbox")

@@ -17,6 +17,7 @@ import (
 
 // Status is the state of a bridge and of its slot.
 type Status struct {
+	Summary
 	Bridge        *slotmonitor.Bridge `json:"bridge"` // null if no bridge answers
 	BridgeUnknown string              `json:"bridge_unknown,omitempty"`
 	Slot          *slotmonitor.Report `json:"slot"` // null if the server cannot be inspected
@@ -30,6 +31,7 @@ const BetweenLooks = time.Second
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
+	defer st.summarize()
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
@@ -70,6 +72,7 @@ func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status,
 
 // Polled is the state of a bridge and of the tables that it polls.
 type Polled struct {
+	Summary
 	Bridge         *slotmonitor.Bridge  `json:"bridge"` // null if no bridge answers
 	BridgeUnknown  string               `json:"bridge_unknown,omitempty"`
 	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read
@@ -80,6 +83,7 @@ type Polled struct {
 // ReadPolled returns the status of a source without a slot.
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
 	st := &Polled{}
+	defer st.summarize(src.Config)
 	if answer, err := Ask(ctx, src.Config, listen); err != nil {
 		st.BridgeUnknown = err.Error()
 	} else {
