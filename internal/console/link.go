@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -42,6 +43,20 @@ func (l *link) get(ctx context.Context) (*publish.Conn, error) {
 	l.conn, l.err = l.src.DialNATS(ctx, publish.Hooks{})
 	l.at = time.Now()
 	return l.conn, l.err
+}
+
+// answering returns the connection if the server answers on it. One to a silent server stays open for a long time.
+func (l *link) answering(ctx context.Context) (*publish.Conn, error) {
+	conn, err := l.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if err := conn.JetStream().Conn().FlushWithContext(ctx); err != nil {
+		return nil, fmt.Errorf("NATS does not answer: %w", err)
+	}
+	return conn, nil
 }
 
 func (l *link) close() {

@@ -132,7 +132,7 @@ func (s *Server) readSource(ctx context.Context, f *facts) {
 
 func (s *Server) readNATS(ctx context.Context, f *facts) natsJSON {
 	out := natsJSON{Streams: []streamJSON{}}
-	conn, err := s.nats.get(ctx)
+	conn, err := s.nats.answering(ctx)
 	if err != nil {
 		f.natsErr, out.Text = err, err.Error()
 		return out

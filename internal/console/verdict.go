@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/status"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -164,8 +165,14 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 		}
 		all = append(all, finding{warn, rows, "It cannot be published as it is, and later rows of its aggregate wait behind it", hints("", "tidegate parked")})
 	}
-	if old := s.config.Monitor.Warn.Age; s.config.Polls() && f.backlog != nil && old > 0 && f.backlog.Age.Known() && f.backlog.Age.Duration() >= old {
-		all = append(all, finding{warn, "The oldest unpublished row is " + f.backlog.Age.Span("") + " old", "", hints("", runDoctor)})
+	if s.config.Polls() && f.backlog != nil {
+		if is := status.BacklogLevel(s.config, f.backlog, b); is != slotmonitor.OK {
+			found := finding{warn, "The oldest unpublished row is " + f.backlog.Age.Span("") + " old", "", hints("", runDoctor)}
+			if is.Bad() {
+				found.Level = bad
+			}
+			all = append(all, found)
+		}
 	}
 	return all
 }

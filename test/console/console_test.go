@@ -6,6 +6,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -81,6 +82,26 @@ func TestOverviewShowsCauseAndCommandWhenNATSIsDown(t *testing.T) {
 	b.await(timeout, shows("NATS cannot be reached")+" && [...document.querySelectorAll('main code')].some((code) => code.innerText.startsWith('tidegate '))")
 	s.nats.Start(t)
 	b.await(time.Minute, shows("Events are being published"))
+}
+
+func TestEventsAreNotLiveDuringAnOutage(t *testing.T) {
+	s := newSystem(t)
+	b := openBrowser(t, s.address)
+	b.open("Events")
+	for _, outage := range []struct {
+		text       string
+		begin, end func()
+	}{
+		{"NATS cannot be reached", func() { s.nats.Signal(t, syscall.SIGSTOP) }, func() { s.nats.Signal(t, syscall.SIGCONT) }},
+		{"NATS cannot be reached", func() { s.nats.Stop(t) }, func() { s.nats.Start(t) }},
+		{"the console cannot be reached", func() { s.console.Signal(t, syscall.SIGSTOP) }, func() { s.console.Signal(t, syscall.SIGCONT) }},
+	} {
+		b.await(time.Minute, shows("Live"))
+		outage.begin()
+		b.await(time.Minute, shows(outage.text)+" && !"+shows("Live"))
+		outage.end()
+	}
+	b.await(time.Minute, shows("Live"))
 }
 
 // hostile would open a dialog, and send a request to another host, if the page took it for markup.

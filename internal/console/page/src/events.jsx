@@ -2,7 +2,7 @@
 import { useMemo, useRef, useState } from "preact/hooks";
 import { aggregate, EventDetail, Explain } from "./detail.jsx";
 import { bytes, count, millis, rate } from "./format.js";
-import { keyOf, useLive } from "./live.js";
+import { keyOf, outage, useLive } from "./live.js";
 import { Panel, Time } from "./parts.jsx";
 import { link, setParams } from "./route.js";
 
@@ -97,9 +97,7 @@ export function Events({ params }) {
               ? `Paused. ${count(missed)} new`
               : held && missed > 0
                 ? `Held while you point at the list. ${count(missed)} new`
-                : live.rate == null
-                  ? "Live"
-                  : `Live, ${rate(live.rate)} events/s`}
+                : (outage() ?? (live.rate == null ? "Live" : `Live, ${rate(live.rate)} events/s`))}
             {sampled && !paused && !held && ". Too many to show all: this is a sample"}
           </span>
           {filtered && (

@@ -3,7 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 
 const maxEvents = 500;
 const maxHistory = 1200;
-const silence = 25_000; // ms; the server sends a status every 2 s, or later while PostgreSQL or NATS do not answer
+const silence = 15_000; // ms; the server sends a status every 2 s, or up to 8 s apart while PostgreSQL or NATS do not answer
 
 export const live = {
   hello: null,
@@ -44,6 +44,14 @@ export function useLive() {
 export function onNews(f) {
   listeners.add(f);
   return () => listeners.delete(f);
+}
+
+// outage returns why new events may not appear, or null. A failure of one stream or outbox counts too.
+export function outage() {
+  if (live.link === "lost" || live.link === "refused") return "Interrupted: the console cannot be reached";
+  if (!live.status) return "Connecting";
+  const { level, title } = live.status.verdict;
+  return level === "bad" ? `Needs attention: ${title}` : null;
 }
 
 export const keyOf = (e) => `${e.stream}/${e.seq}`;
