@@ -10,10 +10,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 )
 
 // Table is an outbox and the column that defines the order of its rows.
@@ -30,7 +30,10 @@ type Table struct {
 func (t Table) quoted() string { return pgx.Identifier(strings.SplitN(t.Name, ".", 2)).Sanitize() }
 
 // OrderError means that no column defines the order in which a table's rows were written.
-type OrderError struct{ Table string }
+type OrderError struct {
+	Table   string
+	Created string // the column of created_at; "": none
+}
 
 func (e *OrderError) Error() string {
 	return fmt.Sprintf("read table %s: no column defines the order of its rows: it has no column seq, and its id is not an integer", e.Table)
@@ -38,7 +41,12 @@ func (e *OrderError) Error() string {
 
 // Hint returns how to fix it.
 func (e *OrderError) Hint() string {
-	return "add one: ALTER TABLE " + e.Table + " ADD COLUMN seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1); or name one with outboxes[].order_by"
+	return "add one: " + e.SQL() + "; or name one with outboxes[].order_by"
+}
+
+// SQL returns the statement that adds the column.
+func (e *OrderError) SQL() string {
+	return roworder.AddColumn(e.Table, roworder.Default, e.Created)
 }
 
 // Snapshot opens a read-only transaction that sees exactly what the exported snapshot sees.
@@ -95,7 +103,11 @@ func Read(ctx context.Context, tx pgx.Tx, t Table, each func(*event.Binding, dec
 	if err != nil {
 		return err
 	}
-	sql := selection(name, columns) + " ORDER BY t." + pgx.Identifier{order}.Sanitize()
+	by, err := roworder.Read(ctx, tx, t.Name, order, binding)
+	if err != nil {
+		return err
+	}
+	sql := selection(name, columns) + " ORDER BY " + by.SQL()
 	err = readRows(ctx, tx, sql, nil, func(row decoder.Tuple) error { return each(binding, row) })
 	if err != nil {
 		return fmt.Errorf("read table %s: %w", t.Name, err)
@@ -153,25 +165,13 @@ func toColumns(fields []pgconn.FieldDescription) []event.Column {
 
 // Order returns the column that defines the order of the table's rows, or an *OrderError if there is none.
 func (t Table) Order(b *event.Binding) (string, error) {
-	columns := b.Columns()
-	want := t.OrderBy
-	for _, c := range columns {
-		switch {
-		case want != "" && c.Name == want:
-			return want, nil
-		case want == "" && c.Name == "seq":
-			return c.Name, nil
-		}
+	if order := roworder.Column(t.OrderBy, b.IDColumn(), b.Columns()); order != "" {
+		return order, nil
 	}
-	if want != "" {
-		return "", &event.SchemaError{Table: t.Name, Column: want, Reason: "set as order_by, but not in the table"}
+	if t.OrderBy != "" {
+		return "", &event.SchemaError{Table: t.Name, Column: t.OrderBy, Reason: "set as order_by, but not in the table"}
 	}
-	for _, c := range columns {
-		if c.Name == b.IDColumn() && (c.TypeOID == pgtype.Int8OID || c.TypeOID == pgtype.Int4OID || c.TypeOID == pgtype.Int2OID) {
-			return c.Name, nil
-		}
-	}
-	return "", &OrderError{t.Name}
+	return "", &OrderError{t.Name, b.CreatedAtColumn()}
 }
 
 // selection returns a SELECT of every column of a table, with the alias t. The values are read in text format, as in the

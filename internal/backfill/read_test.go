@@ -44,11 +44,15 @@ func TestRowsAreReadInTheOrderOfTheOrderingColumn(t *testing.T) {
 	testkit.Exec(t, url, "CREATE TABLE by_seq (id text, seq bigint, "+columns+"); INSERT INTO by_seq (id, seq) VALUES ('a', 10), ('b', 9), ('c', 100)")
 	testkit.Exec(t, url, "CREATE TABLE by_id (id bigint, "+columns+"); INSERT INTO by_id (id) VALUES (10), (9), (100)")
 	testkit.Exec(t, url, "CREATE TABLE by_other (id text, seq bigint, n int, "+columns+"); INSERT INTO by_other (id, seq, n) VALUES ('a', 1, 3), ('b', 2, 2), ('c', 3, 1)")
+	// The update moves a behind b on disk.
+	testkit.Exec(t, url, "CREATE TABLE tied (id text, seq bigint, "+columns+`); INSERT INTO tied (id, seq, created_at)
+		VALUES ('null', NULL, '2020-01-01'), ('a', 1, '2020-01-02'), ('b', 1, '2020-01-03'); UPDATE tied SET payload = '1' WHERE id = 'a'`)
 	for _, tc := range []struct {
 		table, orderBy string
 		want           []string
 	}{
 		{"by_seq", "", []string{"b", "a", "c"}},
+		{"tied", "", []string{"null", "a", "b"}},
 		{"by_id", "", []string{"9", "10", "100"}},
 		{"by_other", "n", []string{"c", "b", "a"}},
 	} {

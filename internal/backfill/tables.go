@@ -1,7 +1,6 @@
 package backfill
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
@@ -97,11 +96,5 @@ func column(name string) string {
 	return "t." + pgx.Identifier{name}.Sanitize()
 }
 
-// orderBy sorts by the column that defines the order, else by created_at, else by id.
-func (s *side) orderBy() string {
-	order := " ORDER BY " + column(cmp.Or(s.order, s.binding.CreatedAtColumn(), s.binding.IDColumn()))
-	if s.order == "" || s.Table.OrderBy != "" { // values may repeat, and two reads of a snapshot must have the same order
-		order += ", " + column(s.binding.IDColumn())
-	}
-	return order
-}
+// orderBy sorts the rows. Two reads of a snapshot must have the same order.
+func (s *side) orderBy() string { return " ORDER BY " + s.by.Repeatable() }

@@ -1,6 +1,7 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 )
 
 // Window selects rows of the tables. Its zero value selects the rows that are not older than the stream's first message.
@@ -57,7 +59,8 @@ type side struct {
 	Side
 	name    string // quoted
 	binding *event.Binding
-	order   string // "": no column defines the order
+	order   string         // "": no column defines the order
+	by      roworder.Order // by that column, else by created_at, else by id
 	cond    condition
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
@@ -84,6 +87,9 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	}
 	none := (*OrderError)(nil)
 	if s.order, err = s.Table.Order(s.binding); err != nil && !errors.As(err, &none) {
+		return err
+	}
+	if s.by, err = roworder.Read(ctx, tx, s.Table.Name, cmp.Or(s.order, s.binding.CreatedAtColumn(), s.binding.IDColumn()), s.binding); err != nil {
 		return err
 	}
 	if s.Table.PublishedAt != "" {

@@ -5,12 +5,12 @@ package detect
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 )
 
 // Find is a table that has the columns of an outbox.
@@ -54,9 +54,10 @@ func Outboxes(ctx context.Context, conn *pgx.Conn) (finds []Find, skipped []Skip
 // order finds the column that defines the order of the rows, unless that is the default (seq, or an integer id). If there is
 // none, it proposes one.
 func (f *Find) order(t *table) {
-	id := t.column(f.Columns.ID)
-	if t.column("seq") != nil || id != nil && id.isInteger() {
-		return
+	for i, name := range roworder.Candidates("", f.Columns.ID) {
+		if c := t.column(name); c != nil && (i == 0 || c.isInteger()) {
+			return
+		}
 	}
 	for _, c := range t.columns {
 		if c.isInteger() && c.Counted {
@@ -64,7 +65,7 @@ func (f *Find) order(t *table) {
 			return
 		}
 	}
-	f.Numbering = "ALTER TABLE " + pgx.Identifier(strings.SplitN(f.Table, ".", 2)).Sanitize() + " ADD COLUMN seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1)"
+	f.Numbering = roworder.AddColumn(f.Table, roworder.Default, f.Columns.CreatedAt)
 	f.note("No column orders its rows: new rows are published in commit order, but rows older than the slot cannot be published. To add one: " +
 		f.Numbering + ";")
 }

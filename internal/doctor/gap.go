@@ -71,7 +71,7 @@ func (f *Facts) copyOlder() []Step {
 func (f *Facts) orderRows() (fix []Step) {
 	for _, o := range f.outboxes {
 		if _, err := f.order(o); isUnordered(err) {
-			fix = append(fix, numberRows(o.Table.Name))
+			fix = append(fix, numberRows(err))
 		}
 	}
 	return fix

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -43,7 +44,12 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		for _, sql := range p.SQL {
 			fix = append(fix, step(SQL, "%s", sql))
 		}
-		if p.Or != "" {
+		if p.OrderBy != "" {
+			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Outboxes, o), p.OrderBy))
+		}
+		if len(fix) == 0 {
+			fix = append(fix, step(Do, "%s", p.Or))
+		} else if p.Or != "" {
 			fix = append(fix, step(Do, "or %s", p.Or))
 		}
 		all = append(all, found(level, p.Seen, fix...))

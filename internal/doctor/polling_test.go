@@ -23,6 +23,12 @@ func (s *setup) usePolling() {
 	}
 }
 
+// partition replaces the outbox by a partitioned one without indexes.
+func (s *setup) partition() {
+	s.exec(`ALTER TABLE outbox RENAME TO plain; CREATE TABLE outbox (LIKE plain INCLUDING DEFAULTS INCLUDING IDENTITY) PARTITION BY RANGE (created_at);
+		CREATE TABLE rest PARTITION OF outbox DEFAULT; DROP TABLE plain`)
+}
+
 func TestProposedFixesResolvePollingProblems(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "p", true, []fixCase{
 		{name: "no column published_at", do: func(s *setup) {
@@ -33,6 +39,26 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 			s.usePolling()
 			s.exec("DROP INDEX outbox_unpublished_idx")
 		}, want: expected{check: "polling", object: "outbox", level: doctor.Warn, seen: "no index of unpublished rows"}},
+		{name: "another index has the name", do: func(s *setup) {
+			s.usePolling()
+			s.exec("DROP INDEX outbox_unpublished_idx; CREATE INDEX outbox_unpublished_idx ON outbox (created_at)")
+		}, want: expected{check: "polling", object: "outbox", level: doctor.Warn, seen: "no index of unpublished rows"}},
+		{name: "no index, a large partition", do: func(s *setup) {
+			s.usePolling()
+			s.partition()
+			s.exec(`ALTER TABLE rest SET (fillfactor = 10);
+				INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', '1', repeat('e', 900) FROM generate_series(1, 2100)`)
+		}, want: expected{check: "polling", object: "outbox", level: doctor.Warn, seen: "no index of unpublished rows"}},
+		{name: "partitioned, ordered by a time", do: func(s *setup) {
+			s.usePolling()
+			s.partition()
+			s.insert()
+			s.set("outboxes[0].order_by", "created_at")
+		}, want: expected{check: "polling", object: "outbox", level: doctor.Fail, seen: "no integer column orders its rows"}},
+		{name: "seq is no integer", do: func(s *setup) {
+			s.usePolling()
+			s.exec("ALTER TABLE outbox ADD COLUMN seq text")
+		}, want: expected{check: "polling", object: "outbox", level: doctor.Fail, seen: "no integer column orders its rows"}},
 		{name: "no ordering column", do: func(s *setup) {
 			s.usePolling()
 			s.exec("DROP INDEX outbox_unpublished_idx; ALTER TABLE outbox ALTER COLUMN id DROP IDENTITY; ALTER TABLE outbox ALTER COLUMN id TYPE text")

@@ -210,6 +210,7 @@ func tableCases() []fixCase {
 			name: "no primary key", do: func(s *setup) { s.exec("ALTER TABLE outbox DROP CONSTRAINT outbox_pkey") },
 			want: expected{check: "key", level: doctor.Warn, seen: "no primary key"},
 		},
+		{name: "partitioned, no primary key", do: func(s *setup) { s.partition() }, want: expected{check: "key", level: doctor.Warn, seen: "no primary key"}},
 		{
 			name: "no order", do: func(s *setup) {
 				s.exec("ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id TYPE text")

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/relay"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -126,15 +127,15 @@ func mapColumn(i int, o relay.Examined, e *event.SchemaError, t *table) []Step {
 }
 
 // checkOrder checks that each outbox has a column that orders its rows. First starts and repairs read rows from the table.
-func checkOrder(_ context.Context, f *Facts) []Finding {
+func checkOrder(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
 	for _, o := range f.outboxes {
 		column, err := f.order(o)
 		switch {
 		case isUnordered(err):
-			all = append(all, found(Warn, "no column orders its rows", numberRows(o.Table.Name)).of(o.Table.Name))
+			all = append(all, found(Warn, "no column orders its rows", numberRows(err)).of(o.Table.Name))
 		case err == nil && column != "":
-			all = append(all, ok("column %s orders its rows", column).of(o.Table.Name))
+			all = append(all, f.ordered(ctx, o, column).of(o.Table.Name))
 		}
 	}
 	return all
@@ -158,11 +159,41 @@ func isUnordered(err error) bool {
 	return errors.As(err, &unordered)
 }
 
-func numberRows(table string) Step {
-	return step(SQL, "ALTER TABLE %s ADD COLUMN seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1)", relation(table))
+// ordered returns the finding about an outbox's order column.
+func (f *Facts) ordered(ctx context.Context, o relay.Examined, column string) Finding {
+	order, err := roworder.Read(ctx, f.sql, o.Table.Name, column, nil)
+	switch {
+	case err != nil:
+		return unseen("column "+column, err)
+	case order.Doubt() != "":
+		return found(Warn, order.Doubt(), step(Do, "%s", roworder.Hint))
+	}
+	return ok("column %s orders its rows", column)
 }
 
-func checkKeys(_ context.Context, f *Facts) []Finding {
+// numberRows returns the fix for an error for which isUnordered is true.
+func numberRows(err error) Step {
+	unordered := &backfill.OrderError{}
+	errors.As(err, &unordered)
+	return step(SQL, "%s", unordered.SQL())
+}
+
+// addKey returns the fix for a missing primary key. That of a partitioned table must contain the columns that it is partitioned by.
+func (f *Facts) addKey(ctx context.Context, table, id string) Step {
+	const query = `SELECT coalesce(string_agg(DISTINCT ', ' || quote_ident(a.attname), '') FILTER (WHERE a.attname <> $2), ''), coalesce(bool_or(p.partexprs IS NOT NULL), false)
+		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, pg_partition_tree(c.oid) t JOIN pg_partitioned_table p ON p.partrelid = t.relid
+		LEFT JOIN pg_attribute a ON a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) WHERE n.nspname || '.' || c.relname = $1`
+	var (
+		more       string
+		expression bool
+	)
+	if err := f.sql.QueryRow(ctx, query, table, id).Scan(&more, &expression); err != nil || expression {
+		return step(Do, "add a primary key on column %s to the table, or to each of its partitions", id)
+	}
+	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", relation(table), ident(id), more)
+}
+
+func checkKeys(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
 	for _, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
@@ -176,7 +207,7 @@ func checkKeys(_ context.Context, f *Facts) []Finding {
 				id = b.IDColumn()
 			}
 			all = append(all, found(Warn, "it has no primary key, so an id can be used twice",
-				step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s)", relation(o.Table.Name), ident(id))).of(o.Table.Name))
+				f.addKey(ctx, o.Table.Name, id)).of(o.Table.Name))
 		}
 	}
 	return all

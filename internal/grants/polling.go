@@ -6,11 +6,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/poller"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// polling writes the script for source.kind: poll. The indexes come last: they cannot be created in a transaction, and each may fail
-// without harm to the rest.
+// polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
 func (s *script) polling() {
 	marks := s.cfg.Poll.Published == "mark"
 	var lines []string
@@ -36,12 +36,12 @@ func (s *script) polling() {
 		s.maintenance()
 	}
 
-	s.section("3. The indexes of unpublished rows. Without one, every batch reads the whole table. CONCURRENTLY does not block writes to the table,",
-		"but runs in no transaction: a client other than psql must send each statement by itself. A partitioned table refuses it: leave it out.",
-		"If a column does not exist, \"tidegate doctor\" prints the statement for the table's own columns.")
+	s.section("3. The indexes of unpublished rows. Without one, every batch reads the whole table. Creating it here blocks writes for a moment,",
+		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.")
 	for i := range s.cfg.Outboxes {
 		o := &s.cfg.Outboxes[i]
-		s.sql("%s", poller.Index(o.Table, aggregateColumn(o), cmp.Or(o.OrderBy, "seq"), marks))
+		orders := roworder.Candidates(o.OrderBy, cmp.Or(o.Columns.ID, event.DefaultColumns(o.EventKind()).ID))
+		s.do("%s", poller.IndexBlock(o.Table, aggregateColumn(o), orders, marks))
 	}
 }
 

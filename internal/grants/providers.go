@@ -104,7 +104,7 @@ var providers = []provider{
 		name: "heroku", title: "Heroku Postgres", role: byConsole, noSlots: true,
 		mind: []string{
 			"Create the role with: heroku pg:credentials:create --name {role}",
-			"Plans with a single credential cannot create another: use that one, and run only the CREATE INDEX statements.",
+			"Plans with a single credential cannot create another: use that one, and run only the section with the indexes.",
 		},
 	},
 	{name: "timescale", title: "Timescale Cloud", noSlots: true},

@@ -71,9 +71,14 @@ func (m *Maintainer) orderOf(ctx context.Context, t *table, from string) (column
 		ORDER BY array_position($2::text[], a.attname::text) LIMIT 1`
 	err = m.look.QueryRow(ctx, query, from, []string{t.order, t.created}).Scan(&column, &typ)
 	if errors.Is(err, pgx.ErrNoRows) {
+		const how = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'CONCURRENTLY ' END FROM pg_class WHERE oid = $1::text::regclass"
+		var concurrently string // a partitioned table refuses it
+		if err := m.look.QueryRow(ctx, how, from).Scan(&concurrently); err != nil {
+			return "", "", err
+		}
 		return "", "", &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("find the oldest rows of %s: no index has them in order", from),
-			Hint: fmt.Sprintf("CREATE INDEX CONCURRENTLY ON %s (%s)", from, quote(t.created)),
+			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, quote(t.created)),
 		}
 	}
 	return column, typ, err

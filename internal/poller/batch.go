@@ -63,9 +63,6 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
 	blocked := p.parked.blocked(t)
-	if err := p.raiseFloors(ctx, t, blocked); err != nil {
-		return 0, false, err
-	}
 
 	// 1. Lock partitions that have work, and read their rows.
 	if err := p.begin(ctx); err != nil {
@@ -123,10 +120,10 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		read := b.read[int32(part)]
 		if read == nil {
 			read = &unpublished{}
+			read.firstID, _ = strconv.ParseInt(raw.id, 10, 64)
 			b.read[int32(part)] = read
 		}
 		read.places = append(read.places, r.place)
-		b.floors.highest = max(b.floors.highest, r.place)
 		return !p.budget.Full()
 	})
 	if err != nil {

@@ -1,35 +1,44 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // Problem is a reason why an outbox cannot be polled, or, if Mild is set, only slowly or out of order.
 type Problem struct {
-	Seen string
-	SQL  []string // fixes it; run by the table's owner, or by a superuser for ALTER ROLE
-	Or   string   // another fix, "" if there is none
-	Mild bool
+	Seen    string
+	SQL     []string // fixes it; run by the table's owner, or by a superuser for ALTER ROLE
+	Or      string   // another fix, "" if there is none
+	OrderBy string   // what outboxes[].order_by must be set to after the SQL; "": it stays
+	Mild    bool
 }
 
 func (p *Problem) hint() string {
-	hint := strings.Join(p.SQL, "; ")
-	if p.Or != "" {
-		hint += "; or " + p.Or
+	steps := slices.Clone(p.SQL)
+	if p.OrderBy != "" {
+		steps = append(steps, "set outboxes[].order_by: "+p.OrderBy)
 	}
-	return hint
+	if len(steps) == 0 {
+		return p.Or
+	}
+	if p.Or != "" {
+		steps = append(steps, "or "+p.Or)
+	}
+	return strings.Join(steps, "; ")
 }
 
 func (p *Problem) refusal(table string) error {
@@ -37,34 +46,37 @@ func (p *Problem) refusal(table string) error {
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one with other columns than configured an *event.SchemaError.
-func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (b *event.Binding, order string, found []*Problem, err error) {
+func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (b *event.Binding, by roworder.Order, found []*Problem, err error) {
 	marks := o.PublishedAt != "" // else published rows are deleted
 	name := o.Table.Name
 	columns, err := source.TableColumns(ctx, sql, name)
 	if err != nil {
-		return nil, "", nil, fmt.Errorf("read columns of %s: %w", name, err)
+		return nil, by, nil, fmt.Errorf("read columns of %s: %w", name, err)
 	}
 	if len(columns) == 0 {
-		return nil, "", nil, &exitcode.Error{
+		return nil, by, nil, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", name),
 			Hint: "create it (tidegate migrate up), or correct outboxes[].table",
 		}
 	}
 	if b, err = o.Table.BindColumns(columns); err != nil {
-		return nil, "", nil, err
+		return nil, by, nil, err
 	}
-	order, err = o.Rows().Order(b)
+	order, err := o.Rows().Order(b)
 	if unordered := (*backfill.OrderError)(nil); err != nil && !errors.As(err, &unordered) {
-		return nil, "", nil, err
+		return nil, by, nil, err
 	}
 	alter := "ALTER TABLE " + o.QuotedName() + " ADD COLUMN "
 	var altered *Problem // the last one that adds a column. The index is created after it.
-	if !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == order && isInteger(c.TypeOID) }) {
-		order = "seq"
-		altered = &Problem{
-			Seen: "no integer column orders its rows", SQL: []string{alter + "seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1)"},
-			Or: "set outboxes[].order_by to an integer column that increases with every insert",
+	if slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == order && roworder.IsInteger(c) }) {
+		if by, err = roworder.Read(ctx, sql, name, order, b); err != nil {
+			return nil, by, nil, err
 		}
+		if doubt := by.Doubt(); doubt != "" {
+			found = append(found, &Problem{Seen: doubt, Or: roworder.Hint, Mild: true})
+		}
+	} else {
+		altered, order = unnumbered(o, b)
 		found = append(found, altered)
 	}
 	if marks && !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == source.PublishedAt }) {
@@ -77,7 +89,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (b *event.Bin
 	_, id := b.AggregateColumns()
 	a, err := readAccess(ctx, sql, name, id, order, marks)
 	if err != nil {
-		return nil, "", nil, fmt.Errorf("read privileges on %s: %w", name, err)
+		return nil, by, nil, fmt.Errorf("read privileges on %s: %w", name, err)
 	}
 	if !a.reads || !a.writes {
 		found = append(found, &Problem{Seen: "role " + a.role + " may not read and " + finishes(marks) + " its rows", SQL: Rights(name, a.role, marks)})
@@ -91,14 +103,15 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (b *event.Bin
 			SQL: []string{"ALTER SEQUENCE " + a.cached + " CACHE 1"},
 		})
 	}
-	index := Index(name, id, order, marks)
+	index := a.createIndex(name, id, order, marks)
 	switch {
+	case a.indexed:
 	case altered != nil:
-		altered.SQL = append(altered.SQL, index)
-	case !a.indexed:
-		found = append(found, &Problem{Seen: "no index of unpublished rows: every batch reads the whole table", SQL: []string{index}, Mild: true})
+		altered.SQL = append(altered.SQL, index...)
+	default:
+		found = append(found, &Problem{Seen: "no index of unpublished rows: every batch reads the whole table", SQL: index, Mild: true})
 	}
-	return b, order, found, nil
+	return b, by, found, nil
 }
 
 // finishes returns what happens to published rows.
@@ -109,31 +122,46 @@ func finishes(marks bool) string {
 	return "delete"
 }
 
-func isInteger(oid uint32) bool {
-	return oid == pgtype.Int8OID || oid == pgtype.Int4OID || oid == pgtype.Int2OID
+// unnumbered returns the problem of a table whose order column is missing or no integer, and the column that its fix adds.
+func unnumbered(o *source.Outbox, b *event.Binding) (p *Problem, added string) {
+	added = roworder.Default
+	for n := 2; slices.ContainsFunc(b.Columns(), func(c event.Column) bool { return c.Name == added }); n++ {
+		added = roworder.Default + strconv.Itoa(n)
+	}
+	p = &Problem{
+		Seen: "no integer column orders its rows", SQL: []string{roworder.AddColumn(o.Table.Name, added, cmp.Or(o.OrderBy, b.CreatedAtColumn()))},
+		Or: "set outboxes[].order_by to an integer column that increases with every insert",
+	}
+	if o.OrderBy != "" || added != roworder.Default {
+		p.OrderBy = added
+	}
+	return p, added
 }
 
 // access is what the role may do with an outbox, and whether the table has the index that Index creates.
 type access struct {
 	role                                string
 	reads, writes, rowSecurity, indexed bool
-	cached                              string // the sequence of the order column, if sessions cache its values; else ""
+	cached                              string   // the sequence of the order column, if sessions cache its values; else ""
+	partitioned, nameTaken              bool     // nameTaken: a relation has the usual name of the index
+	large                               []string // its large partitions that lack the index, quoted
 }
 
 func readAccess(ctx context.Context, sql *pgx.Conn, table, id, order string, marks bool) (a access, err error) {
-	writes, only := "has_table_privilege(c.oid, 'DELETE')", "i.indpred IS NULL"
+	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if marks {
-		writes, only = "has_table_privilege(c.oid, 'UPDATE') OR EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attname = '"+source.PublishedAt+
-			"' AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))", "true"
+		writes = "has_table_privilege(c.oid, 'UPDATE') OR EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attname = '" + source.PublishedAt +
+			"' AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))"
 	}
 	schema, name, _ := strings.Cut(table, ".")
 	err = sql.QueryRow(ctx, `SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), `+writes+`, row_security_active(c.oid),
- EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisvalid AND `+only+` AND position('hashtextextended(COALESCE(' IN pg_get_indexdef(i.indexrelid, 1, false)) > 0
-  AND position($3 IN pg_get_indexdef(i.indexrelid, 1, false)) > 0 AND pg_get_indexdef(i.indexrelid, 2, false) = quote_ident($4)),
+ `+hasIndex("c.oid", "$3", "$4", marks)+`, c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
+ ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+hasIndex("l.relid", "$3", "$4", marks)+`),
  coalesce((SELECT format('%I.%I', sn.nspname, sc.relname) FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
    JOIN pg_class sc ON sc.oid = s.seqrelid JOIN pg_namespace sn ON sn.oid = sc.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
    WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $4 AND s.seqcache > 1 LIMIT 1), '')
- FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id, order).
-		Scan(&a.role, &a.reads, &a.writes, &a.rowSecurity, &a.indexed, &a.cached)
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id, order, indexName(table, marks)).
+		Scan(&a.role, &a.reads, &a.writes, &a.rowSecurity, &a.indexed, &a.partitioned, &a.nameTaken, &a.large, &a.cached)
 	return a, err
 }

@@ -21,6 +21,10 @@ import (
 type note struct {
 	Stream string `json:"stream"`
 	span
+	// FirstID is a hash of the first row's id, because other rows may have its place; 0: unknown.
+	FirstID int64 `json:"first_id,omitempty"`
+	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
+	Whole bool `json:"whole,omitempty"`
 	// Interrupted holds the rows of interrupted batches until a later batch has passed them. Those may take several batches.
 	Interrupted *span `json:"interrupted,omitempty"`
 	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
@@ -49,6 +53,10 @@ const noneSent = math.MaxUint64
 func (before *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
 	next = *before
 	next.span = span{end, rows.places[0], rows.places[len(rows.places)-1]}
+	next.FirstID, next.Whole = rows.firstID, !rows.full
+	if before.Whole && !interrupted {
+		next.Interrupted = nil
+	}
 	switch {
 	case before.At.IsZero():
 		next.Former, next.Recent, next.At = end, end, now
@@ -114,19 +122,20 @@ func (p *Poller) writeNotes(ctx context.Context, t *table, read map[int32]*unpub
 // unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
 // full is set.
 type unpublished struct {
-	places []int64
-	full   bool
+	places  []int64
+	firstID int64
+	full    bool
 }
 
-// isUnpublished reports whether the row at a place of a partition is unpublished.
-func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, place int64) (is bool, err error) {
-	i, found := slices.BinarySearch(rows.places, place)
-	if found || !rows.full || i < len(rows.places) {
-		return found || p.parked.isParked(t, place), nil
+// isUnpublished reports whether the first row of a partition's previous batch is unpublished.
+func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *note) (is bool, err error) {
+	i, found := slices.BinarySearch(rows.places, before.First)
+	if !found && (!rows.full || i < len(rows.places)) && !p.parked.isParked(t, before.First) {
+		return false, nil
 	}
 	p.asking.Lock()
 	defer p.asking.Unlock()
-	err = p.sql.QueryRow(ctx, t.has, []int32{part}, place).Scan(&is)
+	err = p.sql.QueryRow(ctx, t.has, []int32{part}, before.First, before.FirstID).Scan(&is)
 	return is, err
 }
 
@@ -142,7 +151,7 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
-			if interrupted, err = p.isUnpublished(ctx, t, part, rows, before.First); err != nil {
+			if interrupted, err = p.isUnpublished(ctx, t, part, rows, &before); err != nil {
 				return known, 0, err
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.

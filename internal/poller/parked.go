@@ -2,6 +2,7 @@ package poller
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -64,7 +65,7 @@ func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 		if p.parked.add(r) {
 			released = true
 			for _, t := range p.tables {
-				t.floors.reset()
+				t.floor.reset()
 			}
 		}
 	}
@@ -138,8 +139,13 @@ func nameOf(r *inflight.Row) string {
 	return parking.NameOf(r.Outbox.Table.Name, key, "", r.Event.Position)
 }
 
-// park writes a row that cannot be published to the bucket.
+// park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place. So if
+// one of them is ahead of it, the row is left to the next batch, when that one is marked.
 func (p *Poller) park(r *row, now time.Time) {
+	first := slices.IndexFunc(p.batch.rows, func(o *row) bool { return o.aggregate == r.aggregate && o.place == r.place })
+	if first >= 0 && p.batch.rows[first] != r {
+		return
+	}
 	log := p.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
 	entry := &parking.Row{
 		Source: p.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), State: parking.Parked, Reason: r.Unpublishable.Error(),

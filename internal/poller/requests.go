@@ -155,8 +155,8 @@ func everyPartition() (all []int32) {
 func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) error {
 	state := parking.Discarded
 	if !discard {
-		var unpublished bool
-		if err := p.sql.QueryRow(ctx, p.tableOf(entry).has, everyPartition(), entry.Place).Scan(&unpublished); err != nil {
+		unpublished, err := p.holds(ctx, p.tableOf(entry), entry)
+		if err != nil {
 			return err
 		}
 		if unpublished {

@@ -161,7 +161,7 @@ func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
 		if created == "" {
 			created = "created_at"
 		}
-		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, OrderBy: c.OrderBy, CreatedAt: created})
+		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, ID: c.Columns.ID, OrderBy: c.OrderBy, CreatedAt: created})
 	}
 	return o
 }

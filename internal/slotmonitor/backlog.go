@@ -1,6 +1,7 @@
 package slotmonitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,11 +13,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 )
 
 // Outbox is a table whose unpublished rows are counted.
 type Outbox struct {
 	Table     string // schema.table
+	ID        string // the id column; "": id
 	OrderBy   string // column that increases with each insert; "": seq, or an integer id
 	CreatedAt string // "": the age is estimated from marks alone
 }
@@ -211,7 +214,7 @@ SELECT count(*), count(*) FILTER (WHERE open), extract(epoch FROM clock_timestam
 func planCount(ctx context.Context, conn *pgx.Conn, o Outbox) (string, error) {
 	const query = `
 		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL
-		           AND (a.attname = $3 OR a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) AND a.attname IN ('seq', 'id'))), '{}'),
+		           AND (a.attname = $3 OR a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) AND a.attname = ANY ($5::text[]))), '{}'),
 		       coalesce(bool_or(a.attname = $4 AND a.atttypid = 'timestamptz'::regtype), false), coalesce(max(pg_relation_size(c.oid)), 0),
 		       coalesce(bool_and(has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)), false)
 		  FROM pg_class c
@@ -225,17 +228,20 @@ func planCount(ctx context.Context, conn *pgx.Conn, o Outbox) (string, error) {
 		size     int64
 		readable bool
 	)
+	// If the configured column has no index, a default one finds the newest rows too.
+	candidates := append([]string{o.OrderBy}, roworder.Candidates("", cmp.Or(o.ID, "id"))...)
 	schema, table, _ := strings.Cut(o.Table, ".")
-	if err := conn.QueryRow(ctx, query, schema, table, o.OrderBy, o.CreatedAt).Scan(&ordered, &created, &size, &readable); err != nil {
+	if err := conn.QueryRow(ctx, query, schema, table, o.OrderBy, o.CreatedAt, candidates).Scan(&ordered, &created, &size, &readable); err != nil {
 		return "", err
 	}
 	if !readable {
 		return "", errNotReadable
 	}
 	order := ""
-	for _, column := range []string{"id", "seq", o.OrderBy} { // the last match wins
+	for _, column := range candidates {
 		if slices.Contains(ordered, column) {
 			order = " ORDER BY " + pgx.Identifier{column}.Sanitize() + " DESC"
+			break
 		}
 	}
 	if order == "" && size > scanBytes {

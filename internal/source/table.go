@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/roworder"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -98,6 +99,15 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 		s.LogUnnamed(o, binding)
 		if o.OrderBy != "" && !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == o.OrderBy }) {
 			return &event.SchemaError{Table: o.Table.Name, Column: o.OrderBy, Reason: "set as order_by, but not in the table"}
+		}
+		if column := roworder.Column(o.OrderBy, binding.IDColumn(), columns); column != "" {
+			order, err := roworder.Read(ctx, sql, o.Table.Name, column, binding)
+			if err != nil {
+				return err
+			}
+			if doubt := order.Doubt(); doubt != "" {
+				s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", doubt, "hint", roworder.Hint)
+			}
 		}
 	}
 	return nil
