@@ -125,7 +125,7 @@ func TestCommandsWorkWithAPollingSource(t *testing.T) {
 	want(exitcode.Usage, "replay --follow", ``)
 	want(exitcode.OK, "accept", `^nothing to accept`)
 
-	// The stream is deleted, and the bridge creates it again without its messages.
+	// The stream is deleted while no bridge runs.
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -136,9 +136,9 @@ func TestCommandsWorkWithAPollingSource(t *testing.T) {
 	insert(4, 10)
 	start()
 	if err := wait(); exitcode.Code(err) != exitcode.NATS || !strings.Contains(exitcode.Hint(err), "tidegate accept") {
-		t.Errorf("after the stream was recreated, the bridge ended with %v", err)
+		t.Errorf("after the stream was deleted, the bridge ended with %v", err)
 	}
-	want(exitcode.Found, "accept", `^found: verify stream OUTBOX: its last sequence is 0, and it was \d+ before`)
+	want(exitcode.Found, "accept", `^found: verify stream OUTBOX: .* may be lost`)
 	want(exitcode.OK, "accept --yes", `^accepted: tidegate run resumes`)
 	start()
 	want(exitcode.OK, "status", `^unpublished +0 rows$`)

@@ -107,6 +107,9 @@ func PollKey(source, table string, part int) string {
 	return fmt.Sprintf("%s%s.%s.%d", pollKey, source, hash(table), part)
 }
 
+// ReceiptKey returns the key under which a polling source records what a stream has acknowledged.
+func ReceiptKey(source, stream string) string { return pollKey + source + ".stream." + hash(stream) }
+
 // PolledKey returns the key that exists if a source is polled.
 func PolledKey(source string) string { return pollKey + source + ".polled" }
 

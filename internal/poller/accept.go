@@ -5,18 +5,28 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// LostNotes holds the notes whose stream was recreated or restored since. They keep their rows from being published.
+// LostNotes holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
 type LostNotes struct {
-	Streams []*publish.LostError
-	keys    map[string]savedNote // the empty notes that replace them
+	Streams  []*publish.LostError
+	keys     map[string]savedNote // the empty notes that replace them
+	receipts []lostReceipt
+}
+
+// lostReceipt is a stored receipt, and the last sequence that its stream has now.
+type lostReceipt struct {
+	key           string
+	revision, end uint64
 }
 
 // FindLostNotes compares the notes of a source with its streams. It changes nothing.
@@ -49,7 +59,7 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 			if n.After <= end {
 				continue
 			}
-			found.keys[m.Key()] = savedNote{note{Stream: n.Stream}, m.Seq}
+			found.keys[m.Key()] = savedNote{note: note{Stream: n.Stream}, revision: m.Seq}
 			if lost[n.Stream] == nil {
 				lost[n.Stream] = lostAfter(n.Stream, end, n.After)
 				found.Streams = append(found.Streams, lost[n.Stream])
@@ -58,7 +68,38 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 			}
 		}
 	}
+	for _, s := range src.Config.Streams {
+		if err := found.checkReceipt(ctx, src, conn, s.Name); err != nil {
+			return nil, err
+		}
+	}
 	return found, nil
+}
+
+// checkReceipt adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
+func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
+	key, subjects := parking.ReceiptKey(src.Config.Source.Name, name), src.Subjects(name)
+	r, revision, err := readReceipt(ctx, conn, key)
+	if err != nil || r.Mark.Seq == 0 || len(subjects) == 0 {
+		return err
+	}
+	s, err := conn.OpenStream(ctx, name, subjects)
+	if err == nil {
+		err = r.verify(ctx, s, (*publish.Verifier).Check)
+	}
+	var lost *publish.LostError
+	switch {
+	case errorpolicy.IsNotCovered(err): // run adds the subjects, or reports them
+		return nil
+	case !errors.As(err, &lost):
+		return err
+	case s == nil:
+		lost.From, lost.To = max(1, r.Fingerprint.First), r.Mark.Seq
+	}
+	end, err := endOf(ctx, conn, name, subjects)
+	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
+	l.receipts = append(l.receipts, lostReceipt{key, revision, end})
+	return err
 }
 
 // endOf returns the last sequence of a stream, 0 if it does not exist.
@@ -79,8 +120,8 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove empties the notes, so that the source resumes. The messages that they protect from being stored twice are lost. The keys
-// stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
+// Remove empties the notes and receipts, so that the source resumes. The messages that they protect from being stored twice are lost.
+// The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
 func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
 	for key, empty := range l.keys {
 		body, err := json.Marshal(empty.note)
@@ -88,6 +129,12 @@ func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
 			return err
 		}
 		if _, err := conn.Put(ctx, key, body, empty.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
+			return err
+		}
+	}
+	for _, lost := range l.receipts {
+		next := receipt{AcceptedAt: time.Now(), LostUpTo: lost.end}
+		if _, err := next.write(ctx, conn, lost.key, lost.revision); err != nil {
 			return err
 		}
 	}

@@ -1,8 +1,11 @@
 package poller
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +22,8 @@ const (
 	batchTimeout = 30 * time.Second
 	// idleTimeout is the time after which the server ends the transaction of an instance that is gone.
 	idleTimeout = 60 * time.Second
+	// grace is how long each step may take that saves the progress of a failed or stopped batch.
+	grace = 2 * time.Second
 )
 
 // batch holds the rows of one transaction.
@@ -32,14 +37,17 @@ type batch struct {
 	// An interrupted batch may have sent the rows. The stream was read up to the sequence readUpTo, its last one at lookedUp.
 	lookedUp time.Time
 	readUpTo uint64
+	tail     *publish.Tail // what was found, nil if the stream was not read
 }
 
 // row is an unpublished row of the table.
 type row struct {
 	*inflight.Row
 	ctid      string
+	part      int32
 	place     int64        // the value of the order column
 	aggregate int64        // a hash of it, as the table's statements compute it
+	id        int64        // a hash of it too
 	parked    *parking.Row // its entry in the bucket, nil if there is none
 	finished  bool         // its message is stored, or it was discarded
 	requested bool         // a command has requested it, so it is not parked
@@ -58,7 +66,8 @@ func ownerOf(in *inflight.Row) *row {
 // more.
 //
 // Everything happens in one transaction: partitions are locked, their unpublished rows are read, published, and marked or deleted. The
-// commit releases the locks. After an error the rows are still unpublished. They are published again later, unless the stream has them.
+// commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
+// messages cannot show them later. The others are published by a later batch, unless the stream has them.
 func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
@@ -85,20 +94,52 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 			return 0, false, err
 		}
 	}
+	// 2. Publish them, and wait for all acknowledgements.
+	var failed error
 	if len(b.rows) > 0 {
-		// 2. Publish them, and wait for all acknowledgements.
-		if err := p.publish(ctx, b); err != nil {
-			return 0, false, err
-		}
-		// 3. Mark the rows that are stored.
-		if n, err = p.finish(ctx, b); err != nil {
-			return 0, false, err
-		}
+		failed = p.publish(ctx, b)
 	}
-	if _, err := p.sql.Exec(ctx, "commit"); err != nil {
+	if publish.IsLoss(failed) {
+		return 0, false, failed
+	}
+	full := errors.Is(failed, errStreamFull)
+	if full {
+		failed = p.narrowNotes(ctx, b)
+	}
+	// 3. Mark the rows that are stored.
+	n, err = p.commit(ctx, b)
+	if err = cmp.Or(failed, err); err != nil {
 		return 0, false, err
 	}
-	return n, released || n > 0 && (len(parts) == most || b.more), nil
+	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
+		t.limit = min(t.limit, 2*max(n, batchPartitions))
+	}
+	return n, released || n > 0 && !full && (len(parts) == most || b.more), nil
+}
+
+// outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, func() { cancel(context.Cause(ctx)) }) })
+	return longer, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// commit marks or deletes the finished rows, ends the transaction, and returns their number.
+func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
+	longer, cancel := outlast(ctx)
+	defer cancel()
+	n, err := p.finish(longer, b)
+	if err == nil || errors.Is(err, errUpdated) {
+		_, failed := p.sql.Exec(longer, "commit")
+		err = cmp.Or(failed, err)
+	}
+	if err != nil && longer.Err() != nil {
+		err = fmt.Errorf("mark published rows: %w", ctx.Err())
+	}
+	return n, err
 }
 
 // fill reads the rows of the locked partitions.
@@ -107,9 +148,10 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	err := p.readRows(ctx, b.table, parts, blocked, perPartition, func(raw rawRow) bool {
 		r := &row{Row: p.pool.Get(), ctid: raw.ctid}
 		r.place, _ = strconv.ParseInt(raw.place, 10, 64)
+		r.id, _ = strconv.ParseInt(raw.id, 10, 64)
 		r.aggregate, _ = strconv.ParseInt(raw.aggregate, 10, 64)
 		part, _ := strconv.ParseInt(raw.part, 10, 32)
-		r.Outbox, r.Owner = b.Outbox, r
+		r.Outbox, r.Owner, r.part = b.Outbox, r, int32(part)
 		if r.Fill(b.binding, raw.values); r.Event.ID == nil {
 			r.Unnamed = ";" + raw.place // no key begins like this
 		}
@@ -120,10 +162,9 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		read := b.read[int32(part)]
 		if read == nil {
 			read = &unpublished{}
-			read.firstID, _ = strconv.ParseInt(raw.id, 10, 64)
 			b.read[int32(part)] = read
 		}
-		read.places = append(read.places, r.place)
+		read.add(r)
 		return !p.budget.Full()
 	})
 	if err != nil {
@@ -143,6 +184,53 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 
 // publish publishes the rows of a batch, and parks those that cannot be published.
 func (p *Poller) publish(ctx context.Context, b *batch) error {
+	stream := p.streams.byName[b.StreamName]
+	if err := stream.check(ctx, b.Stream, false); err != nil {
+		return err
+	}
+	if err := p.findStored(ctx, b); err != nil {
+		return err
+	}
+	p.batch = b
+	defer func() { p.batch = nil }()
+	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	released := p.release(ctx, b)
+	if sent != nil && !errors.Is(sent, errStreamFull) {
+		return sent
+	}
+	if b.tail != nil && b.tail.Count > 0 {
+		stream.acknowledged(b.tail.Mark())
+	}
+	return cmp.Or(stream.check(ctx, b.Stream, false), released, sent)
+}
+
+// release records which parked rows are stored. If that fails, they stay unpublished with the later rows of their aggregates, and
+// the next batch finds them in the stream.
+func (p *Poller) release(ctx context.Context, b *batch) error {
+	isReleased := func(r *row) bool { return r.finished && r.parked != nil && r.parked.State != parking.Discarded }
+	if !slices.ContainsFunc(b.rows, isReleased) {
+		return nil
+	}
+	ctx, cancel := outlast(ctx)
+	defer cancel()
+	err := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
+	if err == nil {
+		return nil
+	}
+	waiting := map[int64]bool{}
+	for _, r := range b.rows {
+		if isReleased(r) || waiting[r.aggregate] {
+			waiting[r.aggregate], r.finished = true, false
+		}
+	}
+	if errors.Is(err, errStreamFull) {
+		return errorpolicy.FromNATS(fmt.Errorf("the bucket %s is full: %w", publish.ParkedBucket, errUnknownOutcome))
+	}
+	return err
+}
+
+// findStored writes the notes of a batch, and reads which of its rows an interrupted batch has stored.
+func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
 		return err
@@ -168,8 +256,13 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 			}
 		}
 	}
-	p.batch = b
+	b.tail = tail
 	p.transformer.SetTail(b.Stream, tail)
+	return nil
+}
+
+// sendRows sends the rows of a batch, as many at a time as the memory allows.
+func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 	clear(p.waiting)
 	for begin := 0; begin < len(b.rows); {
 		n, _ := p.transformer.ChunkSize(b.items[begin:]) // geometries may be large
@@ -183,10 +276,7 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 			p.free(b.rows[:begin])
 		}
 	}
-	if err := p.send(ctx); err != nil {
-		return err
-	}
-	return p.recordReleased(ctx, b)
+	return p.send(ctx)
 }
 
 // lookUp returns the state of the stream, and records when that was.
@@ -203,9 +293,11 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
 	source, ids := p.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
-		ids[string(event.AppendMsgID(nil, source, b.Table.Name, r.Event.Key, ""))] = true
+		if r.Row != nil { // not freed yet
+			ids[string(event.AppendMsgID(nil, source, b.Table.Name, r.Event.Key, ""))] = true
+		}
 	}
-	tail := publish.NewTail(b.Stream, source, after, state)
+	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
 	for {
 		for m, err := range b.Stream.Read(ctx, after, b.readUpTo) {
 			if err != nil {
@@ -227,6 +319,9 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 
 // lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read.
 func (p *Poller) lookUpAgain(ctx context.Context) error {
+	if p.batch == nil {
+		return errorpolicy.FromNATS(errUnknownOutcome)
+	}
 	after := p.batch.readUpTo
 	state, err := p.batch.lookUp(ctx)
 	if err != nil {
@@ -247,6 +342,9 @@ func (p *Poller) lookUpAgain(ctx context.Context) error {
 func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	if err := p.transformer.Prepare(ctx, b.items[from:to]); err != nil {
 		return err
+	}
+	if ctx.Err() != nil {
+		return errorpolicy.FromNATS(context.Cause(ctx))
 	}
 	now := time.Now()
 	for _, r := range b.rows[from:to] {
@@ -291,19 +389,16 @@ func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 
 // errUpdated means that rows of a batch were updated or deleted while it was published. The next batch reads them again, and finds them in
 // the stream.
-var errUpdated = fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome)
+var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome))
 
-// free releases the memory of rows. After an error the publisher may still use them, and they are left to the garbage collector.
+// free releases the memory of rows. The publisher must be idle.
 func (p *Poller) free(rows []*row) {
-	idle := p.publisher.Idle()
 	for _, r := range rows {
 		if r.Row == nil {
 			continue
 		}
 		p.budget.Finish(r.Pub.Size)
-		if idle {
-			p.pool.Put(r.Row)
-			r.Row = nil
-		}
+		p.pool.Put(r.Row)
+		r.Row = nil
 	}
 }

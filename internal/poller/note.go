@@ -2,6 +2,7 @@ package poller
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,9 @@ type note struct {
 	FirstID int64 `json:"first_id,omitempty"`
 	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
 	Whole bool `json:"whole,omitempty"`
+	// IDs holds four bytes of the hash of each row's id, unless they do not fit into a message. A batch that fails marks some of its
+	// rows, so any that is still unpublished shows that it was interrupted.
+	IDs []byte `json:"ids,omitempty"`
 	// Interrupted holds the rows of interrupted batches until a later batch has passed them. Those may take several batches.
 	Interrupted *span `json:"interrupted,omitempty"`
 	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
@@ -50,25 +54,24 @@ const noneSent = math.MaxUint64
 
 // follow returns the note of the next batch, and the stream sequence after which some of its rows may already be stored, or noneSent. end is
 // the stream's last sequence. interrupted reports whether the previous batch was interrupted.
-func (before *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
-	next = *before
-	next.span = span{end, rows.places[0], rows.places[len(rows.places)-1]}
-	next.FirstID, next.Whole = rows.firstID, !rows.full
-	if before.Whole && !interrupted {
+func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
+	next = *n
+	next.cover(end, rows)
+	if n.Whole && !interrupted {
 		next.Interrupted = nil
 	}
 	switch {
-	case before.At.IsZero():
+	case n.At.IsZero():
 		next.Former, next.Recent, next.At = end, end, now
-	case now.Sub(before.At) >= lostCommits:
-		next.Former, next.Recent, next.At = before.Recent, end, now
+	case now.Sub(n.At) >= lostCommits:
+		next.Former, next.Recent, next.At = n.Recent, end, now
 	}
 	if interrupted {
-		all := before.span
+		all := n.span
 		if next.First < all.First { // these rows may have been published by earlier batches, whose commits were lost
-			all.After, all.First = before.Former, next.First
+			all.After, all.First = n.Former, next.First
 		}
-		if earlier := before.Interrupted; earlier != nil {
+		if earlier := n.Interrupted; earlier != nil {
 			all = span{min(all.After, earlier.After), min(all.First, earlier.First), max(all.Last, earlier.Last)}
 		}
 		next.Interrupted = &all
@@ -84,10 +87,73 @@ func (before *note) follow(rows *unpublished, end uint64, interrupted bool, now 
 	}
 }
 
+// cover makes the note describe a batch with these rows, whose messages are stored after a stream sequence.
+func (n *note) cover(after uint64, rows *unpublished) {
+	n.span = span{after, rows.places[0], rows.places[len(rows.places)-1]}
+	n.FirstID, n.Whole, n.IDs = rows.ids[0], !rows.full, nil
+	for _, id := range rows.ids {
+		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
+	}
+}
+
+// overlaps reports whether a row of the note's batch is among the unpublished rows, or may follow them.
+func (n *note) overlaps(rows *unpublished) bool {
+	if len(n.IDs) == 0 || rows.places[0] > n.Last {
+		return false
+	}
+	had := map[uint32]bool{}
+	for rest := n.IDs; len(rest) >= 4; rest = rest[4:] {
+		had[binary.BigEndian.Uint32(rest)] = true
+	}
+	return rows.full && rows.places[len(rows.places)-1] < n.Last || slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] })
+}
+
+// putNote writes a note if its key is still at a revision, and returns the new one.
+func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
+	if len(n.IDs) > p.Conn.MaxPayload()/3 {
+		n.IDs = nil
+	}
+	body, err := json.Marshal(n)
+	if err != nil {
+		return 0, err
+	}
+	return p.Conn.Put(ctx, key, body, revision)
+}
+
+// narrowNotes removes from the notes of a batch the rows that a full stream has not stored. Otherwise each batch would have to read
+// the stream for as long as it is full.
+func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
+	for part := range b.read {
+		stored := &unpublished{full: true}
+		for _, r := range b.rows {
+			if r.part == part && (r.finished || r.Row != nil && r.Pub.Begun) {
+				stored.add(r)
+			}
+		}
+		key := parking.PollKey(p.Config.Source.Name, b.Table.Name, int(part))
+		saved := p.notes[key]
+		if was := saved.replaced; len(stored.ids) == 0 {
+			saved.span, saved.FirstID, saved.IDs, saved.Whole = was.span, was.FirstID, was.IDs, false
+		} else {
+			saved.cover(saved.After, stored)
+		}
+		var err error
+		if saved.revision, err = p.putNote(ctx, key, saved.note, saved.revision); errors.Is(err, publish.ErrChanged) {
+			err = errNoteGone
+		}
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		p.notes[key] = saved
+	}
+	return nil
+}
+
 // savedNote is a note with its revision in the bucket.
 type savedNote struct {
 	note
 	revision uint64
+	replaced note
 }
 
 // writeNotes writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
@@ -122,10 +188,12 @@ func (p *Poller) writeNotes(ctx context.Context, t *table, read map[int32]*unpub
 // unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
 // full is set.
 type unpublished struct {
-	places  []int64
-	firstID int64
-	full    bool
+	places []int64
+	ids    []int64 // hashes
+	full   bool
 }
+
+func (u *unpublished) add(r *row) { u.places, u.ids = append(u.places, r.place), append(u.ids, r.id) }
 
 // isUnpublished reports whether the first row of a partition's previous batch is unpublished.
 func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *note) (is bool, err error) {
@@ -155,16 +223,12 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 				return known, 0, err
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
-			interrupted = interrupted || fresh && rows.places[0] <= before.Last
+			interrupted = interrupted || before.overlaps(rows) || fresh && rows.places[0] <= before.Last
 		}
 		next, after := before.follow(rows, end, interrupted, time.Now())
-		body, err := json.Marshal(next)
-		if err != nil {
-			return known, 0, err
-		}
-		revision, err := p.Conn.Put(ctx, key, body, known.revision)
+		revision, err := p.putNote(ctx, key, next, known.revision)
 		if err == nil {
-			return savedNote{next, revision}, after, nil
+			return savedNote{next, revision, before}, after, nil
 		}
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)
@@ -172,6 +236,10 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 		m, err := p.Conn.Get(ctx, key)
 		if err != nil {
 			return known, 0, errorpolicy.FromNATS(err)
+		}
+		// If the locks are lost, this is the note of a later batch, and must not be replaced.
+		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+			return known, 0, err
 		}
 		if known.revision != 0 && m == nil {
 			return known, 0, errorpolicy.FromNATS(errNoteGone)

@@ -11,11 +11,12 @@ package poller
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/health"
@@ -42,8 +43,12 @@ type Poller struct {
 	parked parkedRows
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
 	waiting map[int64]bool
-	batch   *batch // the latest one
+	batch   *batch // the one that is being published, nil if there is none
 	requests
+
+	streams *Streams
+	full    *fullStreams
+	proven  *atomic.Int32 // the pollers of the session that have been through all outboxes
 
 	pool        inflight.Pool
 	budget      *inflight.Budget
@@ -61,18 +66,25 @@ type Poller struct {
 const pollers = 3
 
 // Run publishes until ctx ends or something fails. The caller then runs it again, unless the error is permanent. The streams and
-// the bucket of parked rows must be open.
-func Run(ctx context.Context, r *pipeline.Resources) error {
+// the bucket of parked rows must be open, and streams loaded.
+func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
 	defer r.Metrics.Active.Set(0)
+	defer r.Health.Rest()
 	var (
 		running sync.WaitGroup
 		counts  sync.Mutex
+		proven  atomic.Int32
 	)
+	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
+	for _, o := range r.Outboxes {
+		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
+	}
 	for i := range pollers {
-		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}, retries: map[string]uint64{}}
+		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
+		p.streams, p.full, p.proven = streams, full, &proven
 		if err := p.open(ctx); err != nil {
 			p.close()
 			leave(err)
@@ -93,11 +105,18 @@ func (p *Poller) loop(ctx context.Context) error {
 		p.Metrics.Active.Set(1)
 		p.Began()
 		p.Health.SetRole(health.RoleActive, "")
-		p.Health.Clear("session")
 		p.Log.Info("polling", "outboxes", len(p.tables), "source", p.Config.Source.Name)
 	}
 	least, most := p.Config.Poll.MinDelay, p.Config.Poll.MaxDelay
+	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age
+		if p.proven.Add(1) == pollers {
+			p.Health.Clear("session")
+		}
+	})
 	for delay := least; ; {
+		if err := p.checkStreams(ctx); err != nil {
+			return err
+		}
 		var published, more bool
 		if p.first {
 			var err error
@@ -113,12 +132,16 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 		}
 		for _, t := range tables {
+			if p.full.waits(t) {
+				continue
+			}
 			n, full, err := p.publishBatch(ctx, t)
 			if err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
 			published, more = published || n > 0, more || full
 		}
+		prove()
 		if p.first {
 			p.Health.Beat()
 			p.showParked()
@@ -140,6 +163,19 @@ func (p *Poller) loop(ctx context.Context) error {
 			delay = min(2*delay, most)
 		}
 	}
+}
+
+// checkStreams checks the streams if that is due, also while there is nothing to publish.
+func (p *Poller) checkStreams(ctx context.Context) error {
+	if p.Link.State().Drops != p.drops { // NATS may have been restored: the next session begins with a full check
+		return errorpolicy.FromNATS(nats.ErrDisconnected)
+	}
+	for _, t := range p.tables {
+		if err := p.streams.byName[t.StreamName].check(ctx, t.Stream, true); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (p *Poller) open(ctx context.Context) (err error) {
@@ -167,8 +203,13 @@ func (p *Poller) open(ctx context.Context) (err error) {
 		return err
 	}
 	p.transformer = p.NewTransformer(p.budget, p.lookup)
-	if err := p.openPublisher(ctx); err != nil {
+	p.drops = p.Link.State().Drops
+	if p.acks, err = p.Conn.Acks(2 * p.maxInFlight()); err != nil {
 		return errorpolicy.FromNATS(err)
+	}
+	p.resetPublisher()
+	if err := p.checkStreams(ctx); err != nil {
+		return err
 	}
 	return errorpolicy.FromNATS(p.loadParked(ctx))
 }
@@ -195,39 +236,23 @@ func (p *Poller) openTables(ctx context.Context) error {
 	return nil
 }
 
-func (p *Poller) openPublisher(ctx context.Context) (err error) {
+func (p *Poller) maxInFlight() int { return max(1, p.Config.Publish.MaxInFlight/pollers) }
+
+// resetPublisher replaces the publisher by one without rows.
+func (p *Poller) resetPublisher() {
 	c := p.Config.Publish
-	inFlight := max(1, c.MaxInFlight/pollers)
-	p.drops = p.Link.State().Drops
-	if p.acks, err = p.Conn.Acks(2 * inFlight); err != nil {
-		return err
-	}
+	p.retries = map[string]uint64{}
 	p.publisher = ordered.New(p.Conn, p.acks.Inbox, ordered.Options{
-		MaxInFlight: inFlight, MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout,
+		MaxInFlight: p.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout,
 		Single: true, // a refused batch makes outcomes unknown, and then the poller begins again, with the same batch
 	})
-	streams := []*publish.Stream{p.Bucket}
+	p.publisher.Open(nil, &publish.Tail{Stream: p.Bucket})
 	for _, t := range p.tables {
-		if !slices.Contains(streams, t.Stream) {
-			streams = append(streams, t.Stream)
-		}
+		p.publisher.Open(nil, &publish.Tail{Stream: t.Stream})
 	}
-	for _, s := range streams {
-		state, err := s.Info(ctx)
-		if err != nil {
-			return err
-		}
-		p.publisher.Open(nil, publish.NewTail(s, p.Config.Source.Name, state.Last, state))
-	}
-	return nil
 }
 
 func (p *Poller) close() {
-	if p.publisher != nil {
-		if sent, _ := p.publisher.InFlight(); sent > 0 { // drop what the client has not sent yet: the partitions will be free
-			p.Conn.Drop()
-		}
-	}
 	if p.sql != nil {
 		source.CloseSQL(context.Background(), p.sql)
 	}

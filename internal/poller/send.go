@@ -20,15 +20,15 @@ var errUnknownOutcome = fmt.Errorf("batch interrupted; its rows will be read aga
 // tick is the interval at which send looks for overdue acknowledgements.
 const tick = 20 * time.Millisecond
 
-// pingEvery is how often send checks the connection to PostgreSQL, which holds the locks.
-const pingEvery = time.Second
-
-// send waits until the streams have answered for every message that was passed to the publisher.
+// send waits until the streams have answered for every message that was passed to the publisher, or one is full. It must be called
+// through whileLocked.
 func (p *Poller) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	pinged := time.Now()
 	for !p.publisher.Idle() {
+		if ctx.Err() != nil {
+			return errorpolicy.FromNATS(context.Cause(ctx))
+		}
 		var err error
 		select {
 		case <-ctx.Done():
@@ -36,11 +36,8 @@ func (p *Poller) send(ctx context.Context) error {
 		case m := <-p.acks.C:
 			err = p.answered(ctx, m)
 		case <-p.Link.Changed:
-		case now := <-ticker.C:
+		case <-ticker.C:
 			p.Health.Beat()
-			if now.Sub(pinged) >= pingEvery { // without this connection the partitions are free, and another poller may publish the same rows
-				pinged, err = now, p.sql.Ping(ctx)
-			}
 		}
 		now := time.Now()
 		if err == nil {
@@ -60,6 +57,9 @@ func (p *Poller) send(ctx context.Context) error {
 		if unknown && reason != publish.ReasonStale || link.Drops != p.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
 		}
+		if why, _, refused := p.publisher.Probing(); refused && why == publish.ReasonStreamFull {
+			return errStreamFull
+		}
 		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
 			if err := p.lookUpAgain(ctx); err != nil {
 				return err
@@ -67,11 +67,40 @@ func (p *Poller) send(ctx context.Context) error {
 		}
 	}
 	p.publisher.Covered(p.publisher.Progress().FinishedRows, time.Now())
+	return nil
+}
+
+// drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns
+// the error of the batch. That is errStreamFull only if every message was answered.
+func (p *Poller) drain(ctx context.Context, cause error) error {
+	p.publisher.Halt()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	fail := func(err error) {
+		if err != nil && (errors.Is(cause, errStreamFull) || publish.IsLoss(err)) {
+			cause = err
+		}
+	}
+	for sent, _ := p.publisher.InFlight(); sent > 0; sent, _ = p.publisher.InFlight() {
+		select {
+		case m := <-p.acks.C:
+			fail(p.answered(ctx, m))
+		case <-time.After(tick):
+			if len(p.acks.C) == 0 && (ctx.Err() != nil || p.Link.State().Drops != p.drops) {
+				p.Conn.Drop() // what the client has not sent yet must not arrive when the partitions are free
+				fail(errorpolicy.FromNATS(errUnknownOutcome))
+				return cause
+			}
+		}
+	}
+	return cause
+}
+
+func (p *Poller) countRetries() {
 	for reason, n := range p.publisher.Stats().Retries {
 		p.Metrics.AddRetries(reason, n-p.retries[reason])
 		p.retries[reason] = n
 	}
-	return nil
 }
 
 // answered handles the stream's answer to a message.

@@ -11,8 +11,13 @@ func (b *Relay) poll(ctx context.Context) error {
 	if err := b.dialNATS(ctx); err != nil {
 		return err
 	}
-	if _, err := b.ensureStreams(ctx, nil); err != nil {
+	cp, err := b.polled.Load(ctx, b.Resources)
+	if err != nil {
 		return err
 	}
-	return poller.Run(ctx, b.Resources)
+	if _, err = b.ensureStreams(ctx, cp); err == nil {
+		err = poller.Run(ctx, b.Resources, &b.polled)
+	}
+	b.polled.Save(ctx, b.Resources, err)
+	return err
 }

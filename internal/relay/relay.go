@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/health"
 	"github.com/tidegate-cdc/tidegate/internal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/poller"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -27,6 +28,7 @@ import (
 type Relay struct {
 	*pipeline.Resources
 	lastReport slotReport
+	polled     poller.Streams
 
 	replay       *snapshot.ReplayOptions // nil if this is not a replay
 	replaySeenAt time.Time               // when the replay that this instance stands by for last wrote its checkpoint

@@ -1,0 +1,76 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// A poller loses its locks with its connection to PostgreSQL, and another one may then publish the same rows at once. What the
+// first one has sent must arrive within the duplicate window, or never. So it may have messages in flight only for a lease after
+// PostgreSQL has last answered: half of the window, within these limits.
+const (
+	minLease  = 1500 * time.Millisecond
+	maxLease  = 10 * time.Second
+	pingEvery = 200 * time.Millisecond
+)
+
+// confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open. A stop does not
+// interrupt it, because that would close the connection before stored rows are marked.
+func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
+	p.asking.Lock()
+	defer p.asking.Unlock()
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	defer cancel()
+	if err := p.sql.Ping(ctx); err != nil {
+		return fmt.Errorf("confirm the locks of the batch: %w", err)
+	}
+	return nil
+}
+
+// whileLocked calls send, which publishes to a stream and must not use p.sql. If the locks are in doubt, it drops what NATS has not
+// received, and cancels send. When it returns, no message is in flight and the publisher is idle.
+func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(context.Context) error) error {
+	lease, confirmed := min(max(s.DuplicateWindow/2, minLease), maxLease), time.Now()
+	if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	done, lost := make(chan struct{}), make(chan error, 1)
+	go func() {
+		defer close(lost)
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(pingEvery):
+			}
+			asked := time.Now()
+			if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
+				cancel(err)
+				p.Conn.Drop()
+				lost <- err
+				return
+			}
+			confirmed = asked
+		}
+	}()
+	err := send(ctx)
+	if err != nil {
+		err = p.drain(ctx, err)
+	}
+	close(done)
+	if !publish.IsLoss(err) {
+		p.streams.byName[s.Name].acknowledged(p.publisher.Highest(s))
+	}
+	if p.countRetries(); err != nil {
+		p.resetPublisher()
+	}
+	if doubt := <-lost; doubt != nil && !publish.IsLoss(err) {
+		return doubt
+	}
+	return err
+}
