@@ -42,11 +42,11 @@ func jumps(line []float64, stride int) bool {
 			odd = !odd
 		}
 		if odd && !onSeam(x) {
-			return true
+			break
 		}
 		px = x
 	}
-	return odd
+	return odd && !drawnFlat(line, stride)
 }
 
 // place is a position with its longitude in -180 to 180. turns is the number of full turns that were removed from it.

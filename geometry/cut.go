@@ -44,6 +44,7 @@ func (s *shape) addCut(rings [][]float64) {
 	var whole, stretches, polar [][]float64
 	cut := false // whether the exterior was cut
 	for i, ring := range rings {
+		ring = alongPole(ring, s.stride)
 		pieces, around := stretch(ring, s.stride, true)
 		if around%2 != 0 {
 			polar = append(polar, ring)

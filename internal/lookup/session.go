@@ -124,6 +124,9 @@ func (s *session) answer(ctx context.Context, rows []*Row) error {
 		}
 		err = s.answerUnjudged(ctx, rows)
 	}
+	if err == nil {
+		return s.judgePublished(ctx, rows)
+	}
 	if !isValueError(err) {
 		return err
 	}
