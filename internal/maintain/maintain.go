@@ -94,10 +94,15 @@ func (m *Maintainer) clean(ctx context.Context, tables []*table) error {
 	for _, t := range due {
 		var expired []string
 		for _, part := range t.partitions {
-			if part.To != nil && !part.To.After(m.cutoff()) {
-				expired = append(expired, part.Name)
+			if part.Name == t.needed || part.To != nil && part.To.After(m.cutoff()) {
+				continue
 			}
-			if part.To == nil {
+			switch err := m.requireSent(ctx, t, part.Name); {
+			case err != nil:
+				failed = append(failed, err)
+			case part.To != nil:
+				expired = append(expired, part.Name)
+			default:
 				failed = append(failed, m.deleteRows(ctx, t, part.Name, p))
 			}
 		}
@@ -123,6 +128,7 @@ type table struct {
 	name               string // quoted for SQL
 	id, created, order string // columns; order defines the order of the rows, and is "" if none does
 	partitions         []partition
+	needed             string // the partition from which pg_partman continues; it is not dropped
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.

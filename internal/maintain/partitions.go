@@ -22,13 +22,13 @@ const (
 )
 
 // partitionsOf returns the partitions of an outbox, sorted by their range of created_at; those without a range come last. For a
-// table without partitions it returns the table itself.
+// table without partitions it returns the table itself. Foreign tables are left out: their rows are not in the WAL.
 func (m *Maintainer) partitionsOf(ctx context.Context, t *table) ([]partition, error) {
 	const query = `
 		SELECT format('%I.%I', n.nspname, c.relname), r[1]::timestamptz, r[2]::timestamptz, coalesce(array_to_string(c.reloptions, ', '), '')
 		  FROM (SELECT relid, level FROM pg_partition_tree($1::text::regclass) WHERE isleaf
 		        UNION SELECT oid, 0 FROM pg_class WHERE oid = $1::text::regclass AND relkind = 'r') AS p
-		  JOIN pg_class c ON c.oid = p.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+		  JOIN pg_class c ON c.oid = p.relid AND c.relkind = 'r' JOIN pg_namespace n ON n.oid = c.relnamespace
 		  LEFT JOIN regexp_match(pg_get_expr(c.relpartbound, c.oid), '^FOR VALUES FROM \(''([^'']+)''\) TO \(''([^'']+)''\)$') AS r
 		       ON p.level = 1 AND pg_get_partkeydef($1::text::regclass) = format('RANGE (%I)', $2::text)
 		 ORDER BY 3, 1`
@@ -60,6 +60,13 @@ func (m *Maintainer) createAhead(ctx context.Context, t *table) error {
 		return nil
 	}
 	t.Ahead = &ahead
+	if managed, err := m.managedByPartman(ctx, t); err != nil || managed {
+		t.needed = last.Name
+		if err != nil {
+			return fmt.Errorf("check whether pg_partman manages %s: %w", t.Table, err)
+		}
+		return nil
+	}
 	from, length := *last.To, last.To.Sub(*last.From)
 	// ATTACH PARTITION locks and reads the whole default partition. All inserts go there if no partition covers the present. A new
 	// partition begins at least a minute from now: otherwise inserts waiting for the default partition would fail.
