@@ -58,7 +58,7 @@ func noTable(name, seen, key string) Finding {
 }
 
 // checkColumns binds the configured columns to those in the catalog, as run binds them to those in the replication stream.
-func checkColumns(_ context.Context, f *Facts) []Finding {
+func checkColumns(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
@@ -67,6 +67,7 @@ func checkColumns(_ context.Context, f *Facts) []Finding {
 			continue
 		}
 		all = append(all, f.shape(i, o, t).of(o.Table.Name))
+		all = append(all, f.generated(ctx, i, o.Table)...)
 	}
 	return all
 }

@@ -37,6 +37,7 @@ type Monitor struct {
 	lastGood         Point             // the start of the last check that found no change
 	confirmedAtStart decoder.LSN       // the slot's confirmed_flush_lsn when the session began
 	createdAt        map[string]string // by table: the column with the creation time of its rows
+	warned           [][2]string       // the tables and columns that warnUnsent has logged
 
 	verified atomic.Pointer[Catalog]
 }
@@ -191,6 +192,9 @@ func (m *Monitor) Check(ctx context.Context) (err error) {
 		}
 	}
 	if err := m.check(ctx, m.sql); err != nil {
+		return err
+	}
+	if err := m.warnUnsent(ctx, m.sql); err != nil {
 		return err
 	}
 	return m.checkFeatures(ctx, m.sql)

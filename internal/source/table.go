@@ -96,6 +96,9 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 		if err != nil {
 			return err
 		}
+		if err := s.requireSent(ctx, sql, o); err != nil {
+			return err
+		}
 		s.LogUnnamed(o, binding)
 		if o.OrderBy != "" && !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == o.OrderBy }) {
 			return &event.SchemaError{Table: o.Table.Name, Column: o.OrderBy, Reason: "set as order_by, but not in the table"}

@@ -1,0 +1,34 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// generated returns a finding for each mapped column of outbox i that the slot does not send because it is generated.
+func (f *Facts) generated(ctx context.Context, i int, t *event.Table) (all []Finding) {
+	if f.polls() {
+		return nil
+	}
+	unsent, err := source.UnsentColumns(ctx, f.sql, f.slot.Publication, t)
+	if err != nil {
+		return one(unseen("the generated columns", err).of(t.Name))
+	}
+	for _, c := range unsent {
+		if !c.Generated { // the check of the publication reports it
+			continue
+		}
+		level, why := Warn, "events from the slot lack its value, although copied and repaired events have it"
+		if c.Needed {
+			level, why = Fail, "without it no row can be published (exit 7)"
+		}
+		finding := found(level, "column "+c.Name+" is generated, and the slot does not send it",
+			step(Do, "make it an ordinary column that the application or a BEFORE INSERT trigger fills, or change outboxes[%d].columns", i),
+			step(Do, "or, from PostgreSQL 18 on and for a stored column, give the publication publish_generated_columns = stored"))
+		finding.Why = why
+		all = append(all, finding.of(t.Name))
+	}
+	return all
+}

@@ -1,0 +1,31 @@
+package drift
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// warnUnsent logs each mapped column that the slot does not send, once. The replication stream cannot tell such a column from one
+// that the table does not have.
+func (m *Monitor) warnUnsent(ctx context.Context, sql *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for _, o := range m.source.Outboxes {
+		unsent, err := source.UnsentColumns(ctx, sql, m.source.Slot.Publication, o.Table)
+		if err != nil {
+			return err
+		}
+		for _, c := range unsent {
+			if key := [2]string{o.Table.Name, c.Name}; !slices.Contains(m.warned, key) {
+				m.warned = append(m.warned, key)
+				m.source.Log.Warn("the slot does not send a mapped column; events lack its value", "table", o.Table.Name, "column", c.Name,
+					"reason", c.Reason(), "hint", "tidegate doctor prints the fix")
+			}
+		}
+	}
+	return nil
+}
