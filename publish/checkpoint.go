@@ -41,7 +41,7 @@ type Checkpoint struct {
 	Catalog   json.RawMessage
 	WrittenAt time.Time
 
-	format1 *event.Position // see Format1
+	format1 bool // see Format1
 
 	// Deprecated: Use Position.
 	W event.Position

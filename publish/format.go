@@ -26,23 +26,17 @@ func checkVersion(data []byte) error {
 // Format1 reports whether the checkpoint was read from an entry of version 1, whose parked rows are in PostgreSQL. parkedUpTo is
 // the end of the WAL when they last changed, zero if there never were any. Save always writes the current version. cp may be nil.
 func (cp *Checkpoint) Format1() (parkedUpTo event.Position, ok bool) {
-	if cp == nil || cp.format1 == nil {
+	if cp == nil || !cp.format1 {
 		return event.Position{}, false
 	}
-	return *cp.format1, true
+	return cp.Floor, true
 }
 
-// decodeFormat1 reads the fields that only version 1 has.
+// decodeFormat1 reads the field that has another name in version 1.
 func (cp *Checkpoint) decodeFormat1(data []byte) error {
-	var e struct {
-		ParkedUpTo string                 `json:"parked_upto"`
-		Witnesses  map[string]Fingerprint `json:"witnesses"`
-	}
+	var e struct{ Witnesses map[string]Fingerprint }
 	err := json.Unmarshal(data, &e)
-	cp.Fingerprints, cp.format1 = e.Witnesses, &event.Position{}
-	if err == nil && e.ParkedUpTo != "" {
-		*cp.format1, err = event.ParsePosition(e.ParkedUpTo)
-	}
+	cp.Fingerprints, cp.format1 = e.Witnesses, true
 	return err
 }
 
