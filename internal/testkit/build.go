@@ -29,7 +29,7 @@ func build(name, pkg string, flags ...string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(temp.Dir(), name)
-	args := append([]string{"build", "-o", path}, flags...)
+	args := append([]string{"build", "-ldflags=-s", "-o", path}, flags...) // without debug information it links faster
 	if out, err := exec.Command("go", append(args, module+pkg)...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
