@@ -467,3 +467,12 @@ func TestPublicationDriftIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogOfALargeTableIsCountedByItsMappedID(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, "CREATE TABLE outbox (no serial PRIMARY KEY, pad text) WITH (fillfactor = 10)") // a page for each row
+	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('mapped', 'pgoutput')")
+	testkit.Exec(t, url, "INSERT INTO outbox (pad) SELECT repeat('x', 900) FROM generate_series(1, 4200)")
+	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "mapped", Outboxes: []slotmonitor.Outbox{{Table: "public.outbox", ID: "no"}}}, nil)
+	w.await(t, "mapped", "4200 rows", func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == 4200 })
+}
