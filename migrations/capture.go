@@ -57,7 +57,7 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 		if err != nil {
 			return err
 		}
-		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: t.warning()}
+		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: strings.Join(s.warnings, "; ")}
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, lockTimeout+s.create(), pgx.QueryExecModeSimpleProtocol); err != nil {
 				return fmt.Errorf("capture %s: %w", t.name, err)
@@ -112,8 +112,8 @@ func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
 		s, err := c.script(ctx, db, t)
 		if err == nil {
 			sql = "BEGIN;\n" + lockTimeout + s.create() + "\n" + s.publishWaiting() + "COMMIT;\n"
-			if t.warning() != "" {
-				sql = "-- Warning: " + t.warning() + "\n" + sql
+			for _, warning := range s.warnings {
+				sql = "-- Warning: " + strings.Join(strings.Fields(warning), " ") + "\n" + sql
 			}
 		}
 		return err
@@ -125,7 +125,7 @@ func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
 func (c Capture) Remove(ctx context.Context, conn string) (*Captured, error) {
 	var r *Captured
 	err := withTable(ctx, conn, c.Table, func(db *pgx.Conn, t *table) error {
-		r = &Captured{Table: t.name, Changed: len(t.triggers) > 0}
+		r = &Captured{Table: t.name, Changed: t.hasFunction}
 		if !r.Changed {
 			return nil
 		}
@@ -221,7 +221,10 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if s.outbox.oid == t.oid {
 		return nil, refuse("name a table that the application writes", "%s is the outbox itself", t.name)
 	}
-	return s, s.checkOutbox(needs)
+	if err := s.checkOutbox(needs); err != nil {
+		return nil, err
+	}
+	return s, s.checkOthers(ctx, db)
 }
 
 // geometry returns the column that makes a table one of features.

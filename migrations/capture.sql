@@ -1,4 +1,5 @@
 
+-- capture revision 2
 DECLARE
     given_type text := nullif(current_setting('tidegate.event_type', true), '');
     created    text := coalesce(CASE TG_OP WHEN 'INSERT' THEN given_type END, 'created');
@@ -8,14 +9,28 @@ DECLARE
     truncated  text := {truncated_rows};
     problem    text;
     row_json   text;
-    waiting    bigint;
+    written    bigint := 0;
+    temporary  boolean := false; -- the problem can pass by itself
+    behind     text := 'earlier changes of the table wait';
+    last_fired text := 'tidegate.captured_' || coalesce(pg_partition_root(TG_RELID)::oid, TG_RELID);
 BEGIN
     IF TG_TABLE_SCHEMA || '.' || TG_TABLE_NAME = ANY (regexp_split_to_array(current_setting('tidegate.announced', true), '\s*,\s*')) THEN
         RETURN NULL; -- the application writes this event itself
     END IF;
     BEGIN
         IF EXISTS (SELECT FROM tidegate.uncaptured_rows WHERE relation = TG_RELID AND NOT tried) THEN
-            RAISE EXCEPTION 'earlier changes of the table wait'; -- and this one behind them, to keep the order
+            -- The application's statement retries only a few changes, and risks no serialization failure. The bridge retries the others.
+            IF current_setting('transaction_isolation') = 'read committed' AND (
+                SELECT count(*) <= 100 AND bool_and(few.problem = behind OR few.problem LIKE 'temporary: %')
+                  FROM (SELECT u.problem FROM tidegate.uncaptured AS u WHERE relation = TG_RELID AND NOT tried LIMIT 101) AS few) THEN
+                PERFORM {function}(100);
+            END IF;
+            IF EXISTS (SELECT FROM tidegate.uncaptured_rows WHERE relation = TG_RELID AND NOT tried) THEN
+                problem := behind;
+            END IF;
+        END IF;
+        IF problem IS NOT NULL THEN
+            NULL; -- this change waits too, to keep the order
         ELSIF TG_OP = 'INSERT' THEN
             {inserted};
         ELSIF TG_OP = 'UPDATE' THEN
@@ -25,28 +40,53 @@ BEGIN
         ELSE
             EXECUTE replace({truncated}, '"truncated rows"', truncated) USING random_id, created, changed, removed;
         END IF;
-        RETURN NULL;
+        GET DIAGNOSTICS written = ROW_COUNT;
     EXCEPTION WHEN OTHERS THEN -- no error may reach the application
         problem := SQLERRM;
+        temporary := SQLSTATE = '55P03' OR left(SQLSTATE, 2) IN ('40', '53'); -- lock timeout, deadlock, lack of resources
     END;
 
-    -- The changed rows wait, with all their columns as text, until tidegate migrate capture runs again.
-    BEGIN
-        SELECT 'jsonb_object(ARRAY[' || string_agg(format('%L, r.%I::text', attname, attname), ', ') || '])' INTO row_json
-          FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped;
-        EXECUTE 'INSERT INTO tidegate.uncaptured (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, ' || CASE TG_OP
-            WHEN 'INSERT' THEN 'NULL, ' || row_json || ' FROM new_rows AS r'
-            WHEN 'UPDATE' THEN 'o.whole, n.whole FROM (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM old_rows AS r) AS o
-                           FULL JOIN (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM new_rows AS r) AS n USING (at) ORDER BY at'
-            WHEN 'DELETE' THEN row_json || ', NULL FROM old_rows AS r'
-            ELSE row_json || ', NULL FROM ' || truncated || ' AS r' END
-          USING TG_RELID::regclass, problem, given_type;
-        GET DIAGNOSTICS waiting = ROW_COUNT;
-        RAISE WARNING 'tidegate: % changes of %.% wait in tidegate.uncaptured: %', waiting, TG_TABLE_SCHEMA, TG_TABLE_NAME, problem
-            USING HINT = 'Remove the cause, then run tidegate migrate capture again. It writes them to the outbox.';
-    EXCEPTION WHEN OTHERS THEN
-        RAISE WARNING 'tidegate: the % of %.% was not captured: %', TG_OP, TG_TABLE_SCHEMA, TG_TABLE_NAME, problem
-            USING DETAIL = SQLERRM, HINT = 'No event was written. Remove the cause, and announce the change yourself.';
-    END;
+    IF problem IS NOT NULL THEN -- the changed rows wait, with all their columns as text
+        BEGIN
+            SELECT 'jsonb_object(ARRAY[' || string_agg(format('%L, r.%I::text', attname, attname), ', ') || '])' INTO row_json
+              FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped;
+            EXECUTE 'INSERT INTO tidegate.uncaptured (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, ' || CASE TG_OP
+                WHEN 'INSERT' THEN 'NULL, ' || row_json || ' FROM new_rows AS r'
+                WHEN 'UPDATE' THEN 'o.whole, n.whole FROM (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM old_rows AS r) AS o
+                               FULL JOIN (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM new_rows AS r) AS n USING (at) ORDER BY at'
+                WHEN 'DELETE' THEN row_json || ', NULL FROM old_rows AS r'
+                ELSE row_json || ', NULL FROM ' || truncated || ' AS r' END
+              USING TG_RELID::regclass, CASE WHEN temporary THEN 'temporary: ' ELSE '' END || problem, given_type;
+            GET DIAGNOSTICS written = ROW_COUNT;
+            RAISE WARNING 'tidegate: % changes of %.% wait in tidegate.uncaptured: %', written, TG_TABLE_SCHEMA, TG_TABLE_NAME, problem
+                USING HINT = 'The bridge retries them. If they stay, remove the cause, then run tidegate migrate capture again.';
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'tidegate: the % of %.% was not captured: %', TG_OP, TG_TABLE_SCHEMA, TG_TABLE_NAME, problem
+                USING DETAIL = SQLERRM, HINT = 'No event was written. Remove the cause, and announce the change yourself.';
+        END;
+    END IF;
+
+    -- If one statement fires several triggers, PostgreSQL may run them in another order than the changes. Each but the first therefore
+    -- compares its rows with the table, unless policies hide rows, or tables that inherit can have the same keys.
+    IF written = 0 OR TG_OP = 'TRUNCATE' THEN
+        RETURN NULL;
+    ELSIF current_setting(last_fired, true) IS DISTINCT FROM statement_timestamp()::text THEN
+        PERFORM set_config(last_fired, statement_timestamp()::text, true);
+    ELSIF NOT row_security_active(TG_RELID) AND (pg_partition_root(TG_RELID) IS NOT NULL OR NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = TG_RELID)) THEN
+        BEGIN
+            EXECUTE {corrections}
+              USING TG_RELID::regclass, behind, given_type;
+            GET DIAGNOSTICS written = ROW_COUNT;
+            IF written > 0 AND problem IS NULL THEN
+                BEGIN
+                    PERFORM {function}(written::integer);
+                EXCEPTION WHEN OTHERS THEN
+                    RAISE WARNING 'tidegate: % changes of %.% wait in tidegate.uncaptured: %', written, TG_TABLE_SCHEMA, TG_TABLE_NAME, SQLERRM;
+                END;
+            END IF;
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'tidegate: the events of %.% were not compared with the table: %', TG_TABLE_SCHEMA, TG_TABLE_NAME, SQLERRM;
+        END;
+    END IF;
     RETURN NULL;
 END

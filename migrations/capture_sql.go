@@ -30,6 +30,7 @@ type captureScript struct {
 	table    *table
 	outbox   *table
 	features bool
+	warnings []string
 	geometry string // the features' geometry column
 	gis      string // the schema of PostGIS, or ""
 	missing  string // the SQL that creates missing objects in the schema tidegate
@@ -48,12 +49,13 @@ const (
 	// The bytes are compared, because the equality of PostGIS ignores some differences.
 	previousPlace = "CASE WHEN n.key IS NULL OR o.key IS NOT NULL AND o.geom::bytea IS DISTINCT FROM n.geom::bytea THEN tidegate.place(o.geom) END"
 
-	featureRows = "(SELECT row_number() OVER () AS at, {id} AS key, {version} AS version, {geometry} AS geom, r AS whole FROM {rows} AS r)"
+	// A bare r would be a column of that name, if there is one.
+	featureRows = "(SELECT row_number() OVER () AS at, {id} AS key, {version} AS version, {geometry} AS geom, coalesce(r.*) AS whole FROM {rows} AS r)"
 
 	// A payload above 1 MB could not be published. The first condition spares ordinary payloads the conversion to text, in which a byte can
 	// take six. OFFSET 0 makes the planner compute a payload once.
-	payloadRows = "(SELECT row_number() OVER () AS at, {key} AS key, {id} AS id, {version} AS version, payload,\n" +
-		"                          pg_column_size(payload) > 150000 AND octet_length(payload::text) > 1000000 AS large\n" +
+	payloadRows = "(SELECT row_number() OVER () AS at, {key} AS key, {id} AS id, {version} AS version, p.payload,\n" +
+		"                          pg_column_size(p.payload) > 150000 AND octet_length(p.payload::text) > 1000000 AS large\n" +
 		"                     FROM {rows} AS r, LATERAL (SELECT {payload} AS payload OFFSET 0) AS p)"
 )
 
@@ -202,22 +204,25 @@ func (s *captureScript) create() string {
 	}
 	body := strings.NewReplacer(
 		"{truncated_rows}", truncated,
+		"{function}", s.table.functionName(),
+		"{corrections}", s.corrections(),
 		"{inserted}", s.events(source{"", "new_rows", "new_rows", created}, direct),
 		"{updated}", s.events(source{"", "old_rows", "new_rows", updated}, direct),
 		"{deleted}", s.events(source{"", "old_rows", "old_rows", removed}, direct),
 		"{truncated}", dollar("events", s.events(source{variables, `"truncated rows"`, `"truncated rows"`, removed}, direct)),
 	).Replace(captureSQL)
-	function := Schema + "." + quote(s.table.function)
+	function := s.table.functionName()
 	return s.missing +
 		"LOCK TABLE " + s.table.ident() + " IN SHARE ROW EXCLUSIVE MODE;\n" +
 		"CREATE OR REPLACE FUNCTION " + function + "() RETURNS trigger\n" +
 		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + " AS " + dollar("capture", body) + ";\n" +
 		"REVOKE ALL ON FUNCTION " + function + "() FROM PUBLIC;\n" +
 		"ALTER FUNCTION " + function + "() OWNER TO " + quote(s.table.owner) + "; -- with whose privileges it runs\n" +
-		s.table.createTriggers(function)
+		"COMMENT ON FUNCTION " + function + "() IS " + literal(s.table.name) + "; -- for tidegate doctor, if the table is dropped\n" +
+		s.createRetry() + s.table.createTriggers(function)
 }
 
-// createTriggers returns the SQL for the triggers that the table does not have.
+// createTriggers returns the SQL for the triggers that the table does not have, or has disabled.
 func (t *table) createTriggers(function string) string {
 	var b strings.Builder
 	for _, trigger := range []struct{ name, when, rows string }{
@@ -226,6 +231,9 @@ func (t *table) createTriggers(function string) string {
 		{"tidegate_capture_delete", "AFTER DELETE", "REFERENCING OLD TABLE AS old_rows "},
 		{"tidegate_capture_truncate", "BEFORE TRUNCATE", ""},
 	} {
+		if slices.Contains(t.disabled, trigger.name) {
+			fmt.Fprintf(&b, "ALTER TABLE %s ENABLE TRIGGER %s;\n", t.ident(), trigger.name)
+		}
 		if !slices.Contains(t.triggers, trigger.name) {
 			fmt.Fprintf(&b, "CREATE TRIGGER %s %s ON %s\n    %sFOR EACH STATEMENT EXECUTE FUNCTION %s();\n",
 				trigger.name, trigger.when, t.ident(), trigger.rows, function)
@@ -236,7 +244,8 @@ func (t *table) createTriggers(function string) string {
 
 // removeSQL returns the SQL that drops the function, and with it its triggers on the table and on partitions.
 func (t *table) removeSQL() string {
-	return "BEGIN;\n" + lockTimeout + "DROP FUNCTION IF EXISTS " + Schema + "." + quote(t.function) + "() CASCADE; -- and its triggers\nCOMMIT;\n"
+	return "BEGIN;\n" + lockTimeout + "DROP FUNCTION IF EXISTS " + t.functionName() + "(integer);\n" +
+		"DROP FUNCTION IF EXISTS " + t.functionName() + "() CASCADE; -- and its triggers\nCOMMIT;\n"
 }
 
 // check returns a statement that fails if the table's values do not fit into the outbox, or if the table's owner may not write it.
@@ -247,15 +256,7 @@ func (s *captureScript) check() string {
 
 // publishWaiting returns the SQL that writes the events of changes that wait.
 func (s *captureScript) publishWaiting() string {
-	var names []string
-	events := s.events(source{"", "(SELECT w.old_row AS whole WHERE w.old_row IS NOT NULL)", "(SELECT w.new_row AS whole WHERE w.new_row IS NOT NULL)", waited},
-		func(name string) string {
-			if !slices.Contains(names, literal(name)) {
-				names = append(names, literal(name))
-			}
-			return "(r.whole ->> " + literal(name) + ")::" + s.table.column(name).Type
-		})
-	body := strings.NewReplacer("{waits}", s.table.waits(), "{names}", strings.Join(names, ", "), "{events}", events).Replace(waitingSQL)
+	body := s.fillWaiting(waitingSQL)
 	return "SET LOCAL " + strings.Join(captureSettings, "; SET LOCAL ") + ";\n" +
 		"SET LOCAL ROLE " + quote(s.table.owner) + ";\nDO " + dollar("waiting", body) + ";\nRESET ROLE;\n"
 }

@@ -11,17 +11,19 @@ import (
 
 // table is a table in the catalog.
 type table struct {
-	oid       uint32
-	name      string // schema.table
-	schema    string
-	relation  string
-	owner     string
-	kind      string // as in pg_class.relkind
-	partition string // the table that it is a partition of, or ""
-	columns   []*tableColumn
-	triggers  []string // the existing capture triggers
-	afterRow  []string // triggers that run after each row, and so before the capture triggers
-	function  string   // the function that they call, or a free name for it; in the schema tidegate
+	oid         uint32
+	name        string // schema.table
+	schema      string
+	relation    string
+	owner       string
+	kind        string // as in pg_class.relkind
+	partition   string // the table that it is a partition of, or ""
+	columns     []*tableColumn
+	triggers    []string // the existing capture triggers
+	disabled    []string // those of them that do not fire
+	hasFunction bool     // also if its triggers were dropped
+	afterRow    []string // triggers that run after each row, and so before the capture triggers
+	function    string   // the function that they call, or a free name for it; in the schema tidegate
 }
 
 type tableColumn struct {
@@ -35,9 +37,12 @@ type tableColumn struct {
 	Spatial bool
 	JSON    bool   // json, not jsonb
 	Type    string // schema.type
+	Equals  string // the equality operator of the primary key
 }
 
 func (t *table) ident() string { return pgx.Identifier{t.schema, t.relation}.Sanitize() }
+
+func (t *table) functionName() string { return Schema + "." + quote(t.function) }
 
 func (t *table) column(name string) *tableColumn {
 	for _, c := range t.columns {
@@ -88,19 +93,23 @@ func (t *table) capturable() error {
 }
 
 // A name without a schema is looked up in the search_path. The function of the triggers is named after the table. If that name is taken,
-// as by a table that was renamed, the table's OID is added.
+// as by a table that was renamed, the table's OID is added. The function that a dropped table of this name has left is used again.
 const tableQuery = `
 SELECT c.oid, n.nspname || '.' || c.relname, n.nspname, c.relname, pg_get_userbyid(c.relowner), c.relkind::text,
        coalesce((SELECT pn.nspname || '.' || p.relname FROM pg_inherits JOIN pg_class p ON p.oid = inhparent
                    JOIN pg_namespace pn ON pn.oid = p.relnamespace WHERE inhrelid = c.oid AND c.relispartition), ''),
-       coalesce(t.names, '{}'),
+       coalesce(t.names, '{}'), coalesce(t.disabled, '{}'), coalesce(t.function, ended.function) IS NOT NULL,
        array(SELECT tgname::text FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 67 = 1 AND tgconstraint = 0 AND NOT tgisinternal ORDER BY tgname),
-       coalesce(t.function, CASE WHEN octet_length(own.name) < 64 AND to_regprocedure(format('tidegate.%I()', own.name)) IS NULL THEN own.name
+       coalesce(t.function, ended.function, CASE WHEN octet_length(own.name) < 64 AND to_regprocedure(format('tidegate.%I()', own.name)) IS NULL THEN own.name
                                  ELSE 'capture ' || c.oid END)
   FROM pg_class c
   JOIN pg_namespace n ON n.oid = c.relnamespace,
        LATERAL (SELECT 'capture ' || n.nspname || '.' || c.relname AS name) AS own,
-       LATERAL (SELECT array_agg(tgname::text) AS names, min(p.proname) AS function
+       LATERAL (SELECT min(proname) AS function FROM pg_proc p
+                 WHERE pronamespace = to_regnamespace('tidegate') AND proname LIKE 'capture %' AND pronargs = 0 AND pg_has_role(proowner, 'USAGE')
+                   AND coalesce('capture ' || obj_description(p.oid, 'pg_proc'), proname::text) = own.name
+                   AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = p.oid)) AS ended,
+       LATERAL (SELECT array_agg(tgname::text) AS names, array_agg(tgname::text) FILTER (WHERE tgenabled IN ('D', 'R')) AS disabled, min(p.proname) AS function
                   FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
                  WHERE tgrelid = c.oid AND tgname LIKE 'tidegate\_capture\_%') AS t
  WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND (n.nspname || '.' || c.relname = $1 OR c.relname = $1 AND pg_table_is_visible(c.oid))
@@ -109,7 +118,11 @@ SELECT c.oid, n.nspname || '.' || c.relname, n.nspname, c.relname, pg_get_userby
 const columnsQuery = `
 SELECT a.attname, coalesce(array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum), 0), a.attnotnull,
        a.atthasdef OR a.attidentity <> '', t.typname IN ('int2', 'int4', 'int8'), t.typname = 'uuid', t.typcategory = 'A',
-       t.typname IN ('geometry', 'geography'), t.typname IN ('json', '_json'), format('%I.%I', own.typnamespace::regnamespace::name, own.typname)
+       t.typname IN ('geometry', 'geography'), t.typname IN ('json', '_json'), format('%s.%I', own.typnamespace::regnamespace, own.typname),
+       coalesce((SELECT format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname) FROM pg_opclass k
+                   JOIN pg_amop ON amopfamily = k.opcfamily AND amoplefttype = k.opcintype AND amoprighttype = k.opcintype AND amopstrategy = 3
+                   JOIN pg_operator o ON o.oid = amopopr
+                  WHERE k.oid = i.indclass[array_position(i.indkey::int2[], a.attnum)]), '=')
   FROM pg_attribute a
   JOIN pg_type own ON own.oid = a.atttypid
   JOIN pg_type t ON t.oid = coalesce(nullif(own.typbasetype, 0), own.oid)
@@ -121,7 +134,7 @@ SELECT a.attname, coalesce(array_position((i.indkey::int2[])[0:i.indnkeyatts - 1
 func readTable(ctx context.Context, db *pgx.Conn, name string) (*table, error) {
 	var t table
 	err := db.QueryRow(ctx, tableQuery, name).
-		Scan(&t.oid, &t.name, &t.schema, &t.relation, &t.owner, &t.kind, &t.partition, &t.triggers, &t.afterRow, &t.function)
+		Scan(&t.oid, &t.name, &t.schema, &t.relation, &t.owner, &t.kind, &t.partition, &t.triggers, &t.disabled, &t.hasFunction, &t.afterRow, &t.function)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, refuse("write it as schema.table, without quotes", "there is no table %s in this database", name)
 	}

@@ -8,14 +8,17 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/capture"
 )
 
 // table is an ordinary or partitioned table.
 type table struct {
-	Name     string // schema.table
-	Unlogged bool
-	HasRows  bool
-	columns  []*column
+	Name            string // schema.table
+	Unlogged        bool
+	HasRows         bool
+	columns         []*column
+	capturedTo      string // the outbox of features that its capture triggers write
+	capturedVersion string // the version column that they read
 }
 
 // column is a column of a table.
@@ -120,5 +123,14 @@ func read(ctx context.Context, conn *pgx.Conn) ([]*table, error) {
 		last.columns = append(last.columns, &own)
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	captures, err := capture.List(ctx, conn)
+	for _, c := range captures {
+		if i := slices.IndexFunc(tables, func(t *table) bool { return t.Name == c.Table }); i >= 0 && c.Features {
+			tables[i].capturedTo, tables[i].capturedVersion = c.Outbox, c.Version
+		}
+	}
 	return tables, err
 }

@@ -97,10 +97,11 @@ func usual(t *table) event.Columns {
 	return c
 }
 
-// featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by its name, else the only
-// candidate.
+// featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
+// by its name, else the only candidate.
 func featuresFor(t *table, id *column, stem string, all []*table) *config.Feature {
 	var fit []*config.Feature
+	var captured *config.Feature
 	for _, other := range all {
 		f := spatial(other, id)
 		if other == t || f == nil {
@@ -109,10 +110,15 @@ func featuresFor(t *table, id *column, stem string, all []*table) *config.Featur
 		if id.RefersTo == other.Name {
 			return f
 		}
+		if other.capturedTo == t.Name && (captured == nil || other.HasRows) {
+			captured = f
+		}
 		fit = append(fit, f)
 	}
 	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return isPlural(f.Table, stem) })
 	switch {
+	case captured != nil:
+		return captured
 	case named >= 0:
 		return fit[named]
 	case len(fit) == 1:
@@ -138,7 +144,7 @@ func spatial(t *table, id *column) *config.Feature {
 
 // lookUp is spatial, but leaves empty what was not recognized.
 func lookUp(t *table, id *column) config.Feature {
-	f := config.Feature{Table: t.Name, Version: t.first("version", "feature_version", "revision", "row_version")}
+	f := config.Feature{Table: t.Name, Version: t.first(t.capturedVersion, "version", "feature_version", "revision", "row_version")}
 	for _, c := range t.columns {
 		switch {
 		case c.Spatial && f.Geometry == "":

@@ -217,6 +217,12 @@ func tableChecks() []check {
 			[]need{sql},
 			checkUncaptured,
 		},
+		{
+			"capture", "whether [capture triggers](capture.md) were dropped or disabled, write to the outbox of another table, or are outdated", "changes get no events, or wrong ones",
+			"run `tidegate migrate capture` again",
+			[]need{sql},
+			checkCapture,
+		},
 	}
 }
 

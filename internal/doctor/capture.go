@@ -1,0 +1,34 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/capture"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// checkCapture returns the captures that have ended, write to the wrong outbox, or are outdated.
+func checkCapture(ctx context.Context, f *Facts) []Finding {
+	installed, err := capture.List(ctx, f.sql)
+	var faults []capture.Fault
+	if err == nil {
+		faults, err = capture.Broken(ctx, f.sql, installed, source.Layers(f.config))
+	}
+	if err != nil {
+		return one(unseen("capture triggers", err))
+	}
+	var all []Finding
+	for _, fault := range faults {
+		all = append(all, found(Fail, fault.Why, step(Do, "%s", fault.Fix)).of(fault.Table))
+	}
+	for _, c := range installed {
+		if c.Table != "" && !c.Current {
+			all = append(all, found(Warn, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
+				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
+		}
+	}
+	if len(all) == 0 && len(installed) > 0 {
+		return one(ok("no capture into the configured outboxes has ended"))
+	}
+	return all
+}

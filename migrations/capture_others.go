@@ -1,0 +1,51 @@
+package migrations
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/capture"
+)
+
+// checkOthers compares the capture with those that exist. An outbox of features does not name their table, so it can serve only one.
+// Another table that is empty, such as the unused example, causes only a warning.
+func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
+	all, err := capture.List(ctx, db)
+	if err != nil {
+		return err
+	}
+	name, repeated := s.table.name, false
+	for _, c := range all {
+		if c.Table != name {
+			continue
+		}
+		repeated = c.Outbox == s.outbox.name
+		if c.Features != s.features {
+			form := "with --columns"
+			if c.Features {
+				form = "as features"
+			}
+			return refuse("to replace it, first run tidegate migrate capture "+name+" --remove",
+				"%s is already captured %s, into %s, and a table has only one capture", name, form, c.Outbox)
+		}
+	}
+	for _, c := range all {
+		if !s.features || !c.Features || c.Outbox != s.outbox.name || c.Table == name || c.Table == "" {
+			continue
+		}
+		reason := fmt.Sprintf("%s already gets the changes of %s, and those of %s cannot be told from them", c.Outbox, c.Table, name)
+		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + c.Table + " --remove"
+		var used bool
+		err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+capture.Quote(c.Table)+")").Scan(&used)
+		if !repeated && (used || err != nil) { // a table that cannot be read may have rows
+			return refuse(hint, "%s", reason)
+		}
+		s.warnings = []string{reason + ": " + hint}
+	}
+	if w := s.table.warning(); w != "" {
+		s.warnings = append(s.warnings, w)
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package migrations
+
+import (
+	_ "embed" // for the SQL
+	"fmt"
+	"slices"
+	"strings"
+)
+
+var (
+	//go:embed capture_retry.sql
+	retrySQL string
+	//go:embed capture_write.sql
+	writeSQL string
+)
+
+// waitingEvents returns the statement that writes the events of a waiting change w, and the columns that it reads.
+func (s *captureScript) waitingEvents() (sql string, columns []string) {
+	sql = s.events(source{"", "(SELECT w.old_row AS whole WHERE w.old_row IS NOT NULL)", "(SELECT w.new_row AS whole WHERE w.new_row IS NOT NULL)", waited},
+		func(name string) string {
+			if !slices.Contains(columns, name) {
+				columns = append(columns, name)
+			}
+			return "(r.whole ->> " + literal(name) + ")::" + s.table.column(name).Type
+		})
+	return sql, columns
+}
+
+// fillWaiting completes a block that writes waiting changes.
+func (s *captureScript) fillWaiting(block string) string {
+	events, columns := s.waitingEvents()
+	var names, types []string
+	for _, name := range columns {
+		names, types = append(names, literal(name)), append(types, literal(s.table.column(name).Type))
+	}
+	return strings.NewReplacer("{waits}", s.table.waits(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
+		"{events}", events, "{function}", literal(s.table.functionName()+"()"),
+	).Replace(strings.Replace(block, "{write}\n", writeSQL, 1))
+}
+
+// createRetry returns the SQL for the function that triggers and bridge call to write waiting changes. It overloads the name of the trigger
+// function. Any role may call it: it writes only what the triggers would have written.
+func (s *captureScript) createRetry() string {
+	function := s.table.functionName() + "(integer)"
+	return "CREATE OR REPLACE FUNCTION " + function + " RETURNS integer\n" +
+		"LANGUAGE plpgsql SECURITY DEFINER SET lock_timeout = '100ms' SET " + strings.Join(captureSettings, " SET ") +
+		" AS " + dollar("retry", s.fillWaiting(retrySQL)) + ";\n" +
+		"GRANT EXECUTE ON FUNCTION " + function + " TO PUBLIC;\n" +
+		"ALTER FUNCTION " + function + " OWNER TO " + quote(s.table.owner) + ";\n"
+}
+
+// corrections returns an expression for the statement that compares what a trigger has told with the table, and adds each difference to the
+// waiting changes. The test of xmin leaves out rows that only the snapshot of a REPEATABLE READ transaction still has.
+func (s *captureScript) corrections() string {
+	var keys, read, match, fields []string
+	for i, name := range s.table.key() {
+		key := fmt.Sprint("k", i)
+		keys, read = append(keys, key), append(read, direct(name)+" AS "+key)
+		match = append(match, direct(name)+" "+s.table.column(name).Equals+" told."+key)
+	}
+	_, columns := s.waitingEvents()
+	for _, name := range columns {
+		fields = append(fields, literal(name), direct(name)+"::text")
+	}
+	key, whole := strings.Join(keys, ", "), "jsonb_object(ARRAY["+strings.Join(fields, ", ")+"]) AS whole"
+	side := func(unless, rest string) string {
+		return "CASE WHEN TG_OP <> '" + unless + "' THEN " + literal("SELECT "+strings.Join(read, ", ")+", "+rest) + " END"
+	}
+	return strings.Join([]string{
+		literal("INSERT INTO " + uncaptured + " (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, told.whole, actual.whole FROM (SELECT DISTINCT ON (" + key + ") * FROM ("),
+		"concat_ws(' UNION ALL ', " + side("INSERT", "0 AS at, NULL::jsonb AS whole FROM old_rows AS r") + ", " +
+			side("DELETE", "row_number() OVER () AS at, "+whole+" FROM new_rows AS r") + ")",
+		literal(") AS u ORDER BY "+key+", at DESC) AS told LEFT JOIN LATERAL (SELECT "+whole+" FROM ") + " || TG_RELID::regclass",
+		literal(" AS r WHERE " + strings.Join(match, " AND ") + " AND age(r.xmin) <= 0 LIMIT 1) AS actual ON true WHERE told.whole IS DISTINCT FROM actual.whole"),
+	}, "\n                 || ")
+}
