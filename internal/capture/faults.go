@@ -10,9 +10,9 @@ import (
 
 // Fault is a reason why changes of a table get no events, or wrong ones.
 type Fault struct {
-	Table string `json:"table"`
-	Why   string `json:"why"`
-	Fix   string `json:"fix"`
+	Table string
+	Why   string
+	Fix   string
 }
 
 // Again returns the advice to repeat the command.

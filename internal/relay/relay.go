@@ -73,6 +73,7 @@ func (b *Relay) Run(ctx context.Context) error {
 	if !b.Polls() {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
+	watching.Go(func() { b.watchCaptures(ctx) })
 	err = b.RunSessions(ctx)
 	cancel()
 	watching.Wait()
