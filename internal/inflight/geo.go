@@ -87,6 +87,10 @@ func (r *Row) LookedUp() *geometry.Feature {
 		return nil
 	}
 	feature := &r.geo.feature
+	if r.foundSuccessor() {
+		feature.Reset()
+		feature.Status = geometry.StatusMissing
+	}
 	switch {
 	case r.Previous != nil:
 		feature.Previous = r.lookedUpPrevious()
@@ -95,6 +99,16 @@ func (r *Row) LookedUp() *geometry.Feature {
 	}
 	r.Geometry, r.geo.lookup.Geometry = nil, nil
 	return feature
+}
+
+// foundSuccessor reports whether the look-up for a removed feature found a later one with the same id. A feature that is only marked as
+// removed has the event's version, and keeps its place or has none.
+func (r *Row) foundSuccessor() bool {
+	if r.Outbox.Features == nil || string(r.Event.EventType) != "removed" {
+		return false
+	}
+	status := r.geo.feature.Status
+	return status == geometry.StatusStale || r.Event.PreviousPlace != nil && status != geometry.StatusNull
 }
 
 // previousPlace returns the previous place, or nil if it is unknown.

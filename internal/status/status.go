@@ -32,6 +32,7 @@ const BetweenLooks = time.Second
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
 	defer st.summarize()
+	st.addCaptures(ctx, cfg)
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
@@ -84,6 +85,7 @@ type Polled struct {
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
 	st := &Polled{}
 	defer st.summarize(src.Config)
+	st.addCaptures(ctx, src.Config)
 	if answer, err := Ask(ctx, src.Config, listen); err != nil {
 		st.BridgeUnknown = err.Error()
 	} else {

@@ -1,0 +1,33 @@
+package status
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/capture"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+const captureTimeout = 2 * time.Second
+
+// addCaptures adds the captures that have ended or fail. If this process cannot read them, the bridge's own report has to do.
+func (s *Summary) addCaptures(ctx context.Context, cfg *config.Config) {
+	ctx, cancel := context.WithTimeout(ctx, captureTimeout)
+	defer cancel()
+	db, err := slot.ConnectSQL(ctx, source.SlotConfig(cfg, slog.New(slog.DiscardHandler)), "capture")
+	if err != nil {
+		return
+	}
+	defer source.CloseSQL(ctx, db)
+	faults, err := capture.Faults(ctx, db, source.Layers(cfg))
+	if err != nil {
+		return
+	}
+	for _, f := range faults {
+		s.raise(slotmonitor.Warn, f.Table+": "+f.Why+"; run tidegate doctor")
+	}
+}
