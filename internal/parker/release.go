@@ -23,9 +23,11 @@ import (
 )
 
 const (
-	// releaseRows and releaseBytes bound what is read from the bucket at once. The last row may exceed releaseBytes.
+	// releaseRows, releaseBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
+	// Without releaseTime, slow reads would reach fetchTimeout in every attempt, and no row would be released.
 	releaseRows  = 256
 	releaseBytes = 8 << 20
+	releaseTime  = time.Second
 	fetchTimeout = 30 * time.Second
 )
 
@@ -98,13 +100,13 @@ func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
 	s.advanceQueue(kept.queue, now)
 }
 
-// fetch reads the content of parked rows, up to releaseBytes. It leaves out the rest of the batch.
+// fetch reads the content of parked rows, up to releaseBytes and releaseTime. It leaves out the rest of the batch.
 func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 	table := lazySQL{res: b.Resources}
 	defer table.close()
-	size := 0
+	size, began := 0, time.Now()
 	for _, f := range batch {
-		if size > releaseBytes {
+		if size > releaseBytes || time.Since(began) > releaseTime {
 			return nil
 		}
 		loaded, err := parking.Load(ctx, b.Conn, f.kept.Source, f.kept.Name)

@@ -73,7 +73,7 @@ func TestAggregateIsReleasedWhileItsEventsKeepComing(t *testing.T) {
 	e.insert(t, "a", 0, 2000)
 	e.wantStates(t, "parked 0")
 	b = e.restart(t, b, 10_000)
-	stop := e.keepInserting(t, "a")
+	stop := e.keepInserting(t, "a", "true")
 	testkit.Eventually(t, 20*time.Second, func() bool { return e.states(t) != "parked 0" }, "events wait behind the parked row")
 	e.requestAndWait(t, parking.Retry, "0")
 	testkit.Eventually(t, 30*time.Second, func() bool {
@@ -95,15 +95,15 @@ func (e *parkingEnv) allStored(t *testing.T) {
 	e.wantStates(t, "")
 }
 
-// keepInserting commits about 50 rows of an aggregate a second, until stop is called.
-func (e *parkingEnv) keepInserting(t *testing.T, aggregate string) (stop func()) {
+// keepInserting commits about 50 rows of an aggregate a second while an SQL condition holds, until stop is called.
+func (e *parkingEnv) keepInserting(t *testing.T, aggregate, condition string) (stop func()) {
 	t.Helper()
 	conn := testkit.Connect(t, e.url)
 	done := make(chan error, 1)
 	go func() {
 		_, err := conn.Exec(t.Context(), fmt.Sprintf(`DO $$ BEGIN WHILE to_regclass('enough') IS NULL LOOP
-			INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', '%s', 'more');
-			COMMIT; PERFORM pg_sleep(0.02); END LOOP; END $$`, aggregate))
+			INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', '%s', 'more' WHERE %s;
+			COMMIT; PERFORM pg_sleep(0.02); END LOOP; END $$`, aggregate, condition))
 		done <- err
 	}()
 	return func() {
@@ -134,10 +134,11 @@ func TestDiscardReleasesWaitingRowsWhileEventsKeepComing(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t, "{}")
 	b := e.startStreaming(t)
-	stop := e.keepInserting(t, "a")
+	// Each round adds at most 50 rows. Otherwise a bridge that is short of CPU falls further behind with every round.
+	stop := e.keepInserting(t, "a", "(SELECT count(*) < 50 FROM outbox WHERE seq > (SELECT coalesce(max(seq), 0) FROM outbox WHERE event_type <> 'more'))")
 	for n := range 10 {
 		e.insert(t, "a", n, 2000)
-		testkit.Eventually(t, 20*time.Second, func() bool { return strings.Contains(e.states(t), fmt.Sprint("parked ", n)) }, "%d is parked", n)
+		testkit.Eventually(t, time.Minute, func() bool { return strings.Contains(e.states(t), fmt.Sprint("parked ", n)) }, "%d is parked", n)
 		e.requestAndWait(t, parking.Discard, fmt.Sprint(n))
 	}
 	stop()
@@ -146,6 +147,25 @@ func TestDiscardReleasesWaitingRowsWhileEventsKeepComing(t *testing.T) {
 	if err := b.end(t); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Reading all waiting rows from the bucket takes longer than one attempt may.
+func TestReleaseMakesProgressOverASlowLink(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	e := newParkingEnv(t, "{}")
+	var proxy *testkit.Proxy
+	proxy, e.cfg.NATS.URL = testkit.ProxyURL(t, e.cfg.NATS.URL)
+	e.startStreaming(t)
+	e.insert(t, "a", 0, 2000)
+	testkit.Exec(t, e.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'a', 'more' FROM generate_series(1, 300)")
+	testkit.Eventually(t, time.Minute, func() bool { return len(e.parked(t)) == 301 }, "all rows are in the bucket")
+	proxy.Slow(150*time.Millisecond, 0)
+	e.requestAndWait(t, parking.Discard, "0")
+	testkit.Eventually(t, 45*time.Second, func() bool { return e.newest(t, "a") != nil }, "a waiting row is published")
+	proxy.Slow(0, 0)
+	testkit.Exec(t, e.url, "DELETE FROM outbox WHERE event_type <> 'more'")
+	testkit.AllStored(t, time.Minute, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
 }
 
 func TestEveryRetryAndDiscardIsAnswered(t *testing.T) {
