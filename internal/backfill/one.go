@@ -1,6 +1,7 @@
 package backfill
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -10,8 +11,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// One returns the row that has an id, as Read would. The values are copies; nil means that there is no such row.
-func One(ctx context.Context, conn *pgx.Conn, t Table, id []byte) (columns []event.Column, values decoder.Tuple, err error) {
+// One returns the row that has an id, as Read would. The values are copies; nil means that there is no such row. If several
+// rows have the id, it prefers the one with the key (see event.AppendKey), which may be empty.
+func One(ctx context.Context, conn *pgx.Conn, t Table, id []byte, key string) (columns []event.Column, values decoder.Tuple, err error) {
 	tx, err := conn.BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read a row of %s: %w", t.Name, err)
@@ -35,10 +37,16 @@ func One(ctx context.Context, conn *pgx.Conn, t Table, id []byte) (columns []eve
 		return nil, nil, fmt.Errorf("read a row of %s: %w", t.Name, err)
 	}
 	defer rows.Close()
-	if rows.Next() {
+	var found event.Event
+	for rows.Next() {
+		values = values[:0]
 		for _, v := range Tuple(nil, rows.RawValues()) {
-			v.Data = append([]byte(nil), v.Data...)
+			v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
 			values = append(values, v)
+		}
+		_ = binding.Fill(&found, values) // a row that cannot be published has a key too
+		if key == "" || string(found.Key) == key {
+			break
 		}
 	}
 	rows.Close()

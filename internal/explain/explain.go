@@ -64,6 +64,7 @@ type explaining struct {
 	outbox *source.Outbox
 	out    *Explanation
 	event  event.Event
+	stream *publish.Stream   // nil if it does not exist
 	state  publish.State     // of the stream
 	marked bool              // a polling source has marked the row as published
 	seen   map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
@@ -93,10 +94,10 @@ func Row(ctx context.Context, src *source.Source, ref string) (*Explanation, err
 	x := &explaining{Source: src, conn: conn, sql: sql, outbox: o, seen: map[string]uint64{}, out: &Explanation{
 		Table: o.Table.Name, ID: id, Stream: o.StreamName,
 	}}
-	if err := x.read(ctx); err != nil {
+	if err := x.openStream(ctx); err != nil {
 		return nil, errorpolicy.ToExit(err)
 	}
-	if err := x.fits(ctx); err != nil {
+	if err := x.read(ctx); err != nil {
 		return nil, errorpolicy.ToExit(err)
 	}
 	return x.out, errorpolicy.ToExit(x.locate(ctx))
@@ -122,7 +123,7 @@ func find(src *source.Source, ref string) (*source.Outbox, string, error) {
 
 // read reads the row and builds its message, as for publishing.
 func (x *explaining) read(ctx context.Context) error {
-	columns, values, err := backfill.One(ctx, x.sql, backfill.Table{Table: x.outbox.Table, OrderBy: x.outbox.OrderBy}, []byte(x.out.ID))
+	columns, values, err := backfill.One(ctx, x.sql, backfill.Table{Table: x.outbox.Table, OrderBy: x.outbox.OrderBy}, []byte(x.out.ID), "")
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
@@ -168,31 +169,32 @@ func (x *explaining) route(ctx context.Context, columns []event.Column, values d
 		return nil
 	}
 	x.out.Message = &m
+	if err == nil && x.stream != nil {
+		if refusal := x.stream.Check(&m, x.conn.MaxPayload()); refusal != nil {
+			x.out.Refused = refusal.Error()
+		}
+	}
 	return err
 }
 
-// fits checks whether the stream accepts the message.
-func (x *explaining) fits(ctx context.Context) error {
-	if x.out.Message == nil {
+// openStream reads the limits of the stream. If there is no stream, findCopies reports that.
+func (x *explaining) openStream(ctx context.Context) (err error) {
+	x.stream, err = x.conn.OpenStream(ctx, x.out.Stream, []string{x.outbox.Route.Subjects()})
+	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
 		return nil
 	}
-	stream, err := x.conn.OpenStream(ctx, x.out.Stream, []string{x.outbox.Route.Subjects()})
-	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
-		return nil // findCopies reports it
-	}
-	if err != nil {
-		return errorpolicy.FromNATS(err)
-	}
-	if err := stream.Check(x.out.Message, x.conn.MaxPayload()); err != nil {
-		x.out.Refused = err.Error()
-	}
-	return nil
+	return errorpolicy.FromNATS(err)
 }
 
 // geometry looks up where the row's feature is and was. It returns nil if the message does not describe that.
 func (x *explaining) geometry(ctx context.Context) (*geometry.Feature, error) {
 	row := &inflight.Row{Event: x.event, Outbox: x.outbox}
 	if rows := row.AddLookups(nil); len(rows) > 0 {
+		places := *x.outbox.Places // a copy, because the console explains several rows at once
+		places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.conn.MaxPayload())
+		for _, r := range rows {
+			r.Table = &places
+		}
 		l, err := lookup.New(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Log)
 		if err != nil {
 			return nil, err

@@ -123,7 +123,7 @@ func (s *State) identify(ctx context.Context, o *source.Outbox, r *row) error {
 	binding, err := o.Table.BindColumns(r.Content.Columns)
 	if err != nil {
 		var columns []event.Column
-		if columns, values, err = backfill.One(ctx, s.SQL, o.Rows(), []byte(r.ID)); err != nil && (slot.Transient(err) || ctx.Err() != nil) {
+		if columns, values, err = backfill.One(ctx, s.SQL, o.Rows(), []byte(r.ID), ""); err != nil && (slot.Transient(err) || ctx.Err() != nil) {
 			return err
 		}
 		binding, _ = o.Table.BindColumns(columns)

@@ -353,7 +353,7 @@ func (b resources) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outb
 	if p.Key == "" {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
 	}
-	columns, values, err := backfill.One(ctx, conn, o.Rows(), []byte(event.KeyID(p.Key)))
+	columns, values, err := backfill.One(ctx, conn, o.Rows(), []byte(event.KeyID(p.Key)), p.Key)
 	if err != nil && slot.Transient(err) {
 		return nil, nil, err
 	}

@@ -226,7 +226,7 @@ func (b resources) readRequested(ctx context.Context, a *parking.Request, keys [
 	o := b.Outbox(a.Table)
 	table := lazySQL{res: b.Resources}
 	defer table.close()
-	size := 0
+	size, began := 0, time.Now()
 	refuse := func(why string) { rows, refused = append(rows, nil), append(refused, why) }
 	for _, key := range keys {
 		if size > releaseBytes {
@@ -243,7 +243,7 @@ func (b resources) readRequested(ctx context.Context, a *parking.Request, keys [
 		binding, values, err := b.fromTable(ctx, conn, o, &parking.Row{Key: key}, "was requested")
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			if len(rows) == 0 {
-				refuse(fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", fetchTimeout))
+				refuse(fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second)))
 			}
 			break
 		}

@@ -34,6 +34,8 @@ type request struct {
 const (
 	requestEvery = 250 * time.Millisecond
 	publishRows  = 256 // rows of a request that are published at once
+	// readTimeout ends the reading of requested rows while there is still time to publish those that were read.
+	readTimeout = 15 * time.Second
 )
 
 // carryOutRequests carries out requests as far as possible. It reports whether it has changed anything.
@@ -206,7 +208,9 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	}
 	keys := r.Keys[min(answer.Finished, len(r.Keys)):]
 	keys = keys[:min(len(keys), publishRows)]
-	rows, refused, err := parker.ReadRequested(ctx, p.Resources, r.Request, keys)
+	reading, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	rows, refused, err := parker.ReadRequested(reading, p.Resources, r.Request, keys)
 	if err != nil {
 		return false, false, err
 	}

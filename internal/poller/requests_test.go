@@ -99,6 +99,31 @@ func TestInterruptedPublishRequestCausesNoDuplicates(t *testing.T) {
 	ask(true)
 }
 
+// Reading all rows takes longer than a batch may, as it does in a large table without an index on the id.
+func TestRequestWithSlowReadsIsFinished(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	e := newParkingEnv(t)
+	testkit.Exec(t, e.url, `CREATE DOMAIN slow_id AS uuid CHECK (current_setting('application_name') NOT LIKE '%parked%' OR pg_sleep(4) IS NOT NULL);
+		ALTER TABLE outbox ALTER id TYPE slow_id;
+		CREATE FUNCTION same(slow_id, slow_id) RETURNS bool LANGUAGE sql AS 'SELECT $1::uuid = $2::uuid';
+		CREATE OPERATOR pg_catalog.= (FUNCTION = same, LEFTARG = slow_id, RIGHTARG = slow_id);
+		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at, published_at)
+			SELECT 'order', 'a', n, 'infinity', now() FROM generate_series(1, 8) n`)
+	e.insert("b", 0, 10)
+	e.start(pollConfig)
+	e.wantEvents("b", "0")
+	asked, err := parking.Publishing(t.Context(), e.conn, "app")
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := testkit.Column[string](t, e.url, "SELECT id::text FROM outbox WHERE aggregate_id = 'a' ORDER BY seq")
+	if err := asked.Next(t.Context(), parking.Request{Action: parking.Publish, Table: "public.outbox", Keys: keys, Late: event.LateRepair}); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 75*time.Second, func() bool { return e.stored("a") == "1 2 3 4 5 6 7 8" }, "the rows are published")
+}
+
 func TestSeveralInstancesShareTheWorkAndKeepTheOrder(t *testing.T) {
 	t.Parallel()
 	e := newPollEnv(t)

@@ -142,7 +142,7 @@ func (p *Poller) stored(r *ordered.Row, now time.Time) {
 }
 
 // verifyDuplicate checks that the message which the stream has under the row's id is the row's own. If another event has used the id,
-// or the stream has lost the message, the row stays unpublished until the stream has forgotten the id.
+// the row gets a new one. If the stream has lost the message, the row stays unpublished until the stream has forgotten the id.
 func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
 	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
 	now := time.Now()
@@ -153,6 +153,9 @@ func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 		if p.publisher.Confirm(d.Row, d.Seq, now) {
 			p.stored(d.Row, now)
 		}
+	case err == nil && rename(d.Row):
+		p.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
+		p.publisher.Again(d.Row, now)
 	default:
 		p.Log.Warn("row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)

@@ -3,7 +3,16 @@ package source
 import (
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+// GeometryLimit returns the most bytes that a geometry may take in a message to a stream, which may be nil.
+func (o *Outbox) GeometryLimit(stream *publish.Stream, maxPayload int) int {
+	if stream != nil && stream.MaxMsgSize > 0 {
+		maxPayload = min(maxPayload, stream.MaxMsgSize)
+	}
+	return maxPayload - min(o.BodyOverhead, maxPayload/2)
+}
 
 // NewLookup returns the look-up of geometries, nil if no outbox is of kind feature. It limits geometries to what fits into a message of the
 // outbox's stream and of the NATS server, whose max_payload is given.
@@ -12,11 +21,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		if o.Places == nil {
 			continue
 		}
-		o.Places.MaxBytes = maxPayload
-		if o.Stream.MaxMsgSize > 0 {
-			o.Places.MaxBytes = min(o.Places.MaxBytes, o.Stream.MaxMsgSize)
-		}
-		o.Places.MaxBytes -= min(o.BodyOverhead, o.Places.MaxBytes/2)
+		o.Places.MaxBytes = o.GeometryLimit(o.Stream, maxPayload)
 		if l != nil {
 			continue
 		}
