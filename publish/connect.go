@@ -61,7 +61,9 @@ type Conn struct {
 	prefix string // of JetStream API subjects, with the final dot
 	dialer *dialer
 
-	answered atomic.Bool // JetStream has answered a request
+	answered atomic.Bool            // JetStream has answered a request
+	domain   atomic.Pointer[string] // of the JetStream that answers
+	listing  sync.Map               // open requests of listFilters: the function that ends one, and its quoted subject
 
 	mu     sync.Mutex
 	closed bool

@@ -37,6 +37,9 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		if c.isClosed() && errors.Is(err, net.ErrClosed) { // the last subscriptions end with the connection
 			return
 		}
+		if c.listDenied(err) {
+			return
+		}
 		c.log.Warn("nats reported an error", "error", err)
 		if errors.Is(err, nats.ErrPermissionViolation) && h.Refused != nil {
 			h.Refused(&RefusedError{Doing: "use NATS", Err: err, Fix: "grant it to the bridge's user; tidegate init --nats prints all permissions that it needs"})

@@ -31,6 +31,7 @@ type orderedpubAck struct {
 	seq       uint64
 	duplicate bool
 	count     int // messages of a batch; 0: it was stored as a single message
+	domain    []byte
 }
 
 // readAck reads the reply to a published message. The error is nats.ErrNoResponders, a *publish.AckError, or one that wraps
@@ -81,7 +82,9 @@ func (c *orderedackCursor) field(a *orderedpubAck, key []byte) (ok bool) {
 		var n uint64
 		n, ok = c.number()
 		a.count = int(n)
-	case "domain", "batch":
+	case "domain":
+		a.domain, ok = c.str()
+	case "batch":
 		_, ok = c.str()
 	}
 	return ok
@@ -155,6 +158,7 @@ func ordereddecodeAck(data []byte) (orderedpubAck, error) {
 		Seq       uint64 `json:"seq"`
 		Duplicate bool   `json:"duplicate"`
 		Count     int    `json:"count"`
+		Domain    string `json:"domain"`
 	}
 	if err := json.Unmarshal(data, &a); err != nil {
 		return orderedpubAck{}, fmt.Errorf("%w: %w", ErrNotAck, err)
@@ -165,7 +169,15 @@ func ordereddecodeAck(data []byte) (orderedpubAck, error) {
 	if a.Stream == "" || a.Seq == 0 {
 		return orderedpubAck{}, fmt.Errorf("%w: stream or sequence missing", ErrNotAck)
 	}
-	return orderedpubAck{stream: []byte(a.Stream), seq: a.Seq, duplicate: a.Duplicate, count: a.Count}, nil
+	return orderedpubAck{stream: []byte(a.Stream), seq: a.Seq, duplicate: a.Duplicate, count: a.Count, domain: []byte(a.Domain)}, nil
+}
+
+// inDomain returns the name of a stream with its JetStream domain.
+func orderedinDomain(stream, domain string) string {
+	if domain == "" {
+		return stream + " without a domain"
+	}
+	return stream + " in domain " + domain
 }
 
 // Progress is what the next checkpoint may record.
@@ -194,6 +206,7 @@ type orderedackTracker struct {
 	position            event.Position // of the newest finished row
 	reached             event.Position // the highest that was added or skipped
 	streams             []*orderedstreamAcks
+	maxInFlight         int // the size with which the window of a stream begins
 }
 
 type orderedtrackedRow struct {
@@ -208,8 +221,10 @@ type orderedresumeMark struct {
 	Mark
 }
 
-// streamAcks holds what one stream has acknowledged.
+// streamAcks holds what one stream has acknowledged, and what waits for it.
 type orderedstreamAcks struct {
+	ordereddestination
+
 	stream *Stream
 	from   *orderedresumeMark // after which the session read the stream when it began
 	until  event.Position     // up to which the slot may send rows again that are stored after from
@@ -221,8 +236,8 @@ type orderedstreamAcks struct {
 // markStep is how many stream sequences a new row's resume mark may lag behind, so that rows can share marks instead of allocating.
 const orderedmarkStep = 64
 
-func orderednewAckTracker(maxUncovered int) orderedackTracker {
-	return orderedackTracker{ring: make([]orderedtrackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8}
+func orderednewAckTracker(maxUncovered, maxInFlight int) orderedackTracker {
+	return orderedackTracker{ring: make([]orderedtrackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8, maxInFlight: maxInFlight}
 }
 
 func (t *orderedackTracker) open(tail *Tail, from Mark, covered event.Position) {
@@ -243,6 +258,7 @@ func (t *orderedackTracker) acksOf(s *Stream) *orderedstreamAcks {
 		}
 	}
 	b := &orderedstreamAcks{stream: s}
+	b.window.size = t.maxInFlight
 	b.from = &orderedresumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)
@@ -435,11 +451,11 @@ func (p *orderedPublisher) batchSize(la *orderedaggregateQueue) (n int) {
 	if la.head.Stream.Replicas > 1 {
 		worth = orderedworthReplicated
 	}
-	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/orderedbusyShare) || p.window.size < p.opts.MaxInFlight {
+	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/orderedbusyShare) || la.head.acks.window.size < p.opts.MaxInFlight {
 		return 1
 	}
 	// Half of each limit leaves room for other aggregates.
-	most := min(orderedmaxBatch, p.window.size/2, p.window.size-p.inFlight.rows, p.tracker.roomFrom(la.head))
+	most := min(orderedmaxBatch, p.opts.MaxInFlight/2, p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(la.head))
 	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes)
 	for r := la.head; r != nil && n < most && room >= r.Size && p.canBatch(r, la.head.Stream); r = r.behind {
 		room -= r.Size
@@ -489,11 +505,57 @@ func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err err
 	}
 	last.batch = nil
 	for i, r := range rows {
-		p.window.succeeded(r, p.opts.MaxInFlight)
+		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))
 	}
 	p.pump(now)
 	return rows
+}
+
+// destination holds what waits for one stream. Each stream has its own window, so that one that refuses messages slows no other.
+type ordereddestination struct {
+	window   orderedwindow
+	ready    orderedqueueHeap // queues whose first row is ready to be sent
+	retry    orderedqueueList // queues whose first row was sent before; they go first
+	inFlight int
+}
+
+func (d *ordereddestination) hasWork() bool {
+	return d.inFlight > 0 || d.retry.first != nil || d.ready.first() != nil
+}
+
+// refuses reports whether rows wait for the stream, and none was stored since the last failure.
+func (d *ordereddestination) refuses() bool { return d.window.reason != "" && d.hasWork() }
+
+// releaseEvery is the interval at which held queues are examined.
+const orderedreleaseEvery = 250 * time.Millisecond
+
+// releaseHeld continues with the queues whose first row has a consumer now.
+func (p *orderedPublisher) releaseHeld(now time.Time) {
+	if p.held.first == nil || now.Before(p.releaseAt) {
+		return
+	}
+	p.releaseAt = now.Add(orderedreleaseEvery)
+	for la := p.held.first; la != nil; {
+		behind := la.next
+		if la.head.Stream.Keeps(la.head.Outgoing().Subject) {
+			p.held.remove(la)
+			p.next(la)
+		}
+		la = behind
+	}
+}
+
+// mayPass reports whether r may be sent beyond MaxUncovered. It may while the oldest row waits for a consumer or for another stream,
+// because no checkpoint can make room then. Rows that were passed may too, or each of them would need a checkpoint of its own.
+func (p *orderedPublisher) mayPass(r *orderedRow) bool {
+	t := &p.tracker
+	oldest := t.oldest()
+	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.held)
+	if stalled && t.uncovered < p.opts.MaxAhead {
+		p.passed = max(p.passed, r.ord+1)
+	}
+	return r.ord < p.passed
 }
 
 // inFlightTable holds the messages that were sent and not yet answered. It matches acknowledgements to messages by reply subject.
@@ -515,6 +577,7 @@ type orderedinFlightTable struct {
 // attempt is one attempt to send a message. It stays in the table until its entry is reused, so that a second answer is noticed.
 type orderedattempt struct {
 	row    *orderedRow // nil once the message is no longer in flight
+	stream *Stream
 	token  uint64
 	answer orderedoutcome
 }
@@ -539,9 +602,10 @@ func orderednewInFlightTable(inbox string, size int) orderedinFlightTable {
 func (f *orderedinFlightTable) add(r *orderedRow, now time.Time) {
 	r.entry = f.free[f.next]
 	f.next = (f.next + 1) % len(f.free)
-	f.attempts[r.entry] = orderedattempt{row: r, token: f.random.Uint64()}
+	f.attempts[r.entry] = orderedattempt{row: r, stream: r.Stream, token: f.random.Uint64()}
 	r.inFlight, r.sentAt = true, now
 	f.rows++
+	r.acks.inFlight++
 	f.bytes += r.Size
 	f.link(r)
 }
@@ -561,6 +625,7 @@ func (f *orderedinFlightTable) remove(r *orderedRow) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
+	r.acks.inFlight--
 	f.bytes -= r.Size
 	f.unlink(r)
 }
@@ -677,15 +742,38 @@ func (p *orderedPublisher) InFlight() (messages int, bytes int64) {
 // Waiting returns the number of rows that were added and are neither in flight nor done.
 func (p *orderedPublisher) Waiting() int { return p.waiting }
 
-// Ready returns the number of aggregates whose next row only waits for room to be sent.
-func (p *orderedPublisher) Ready() int { return len(p.ready.queues) }
+// Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
+// refuses messages do not count.
+func (p *orderedPublisher) Ready() (n int) {
+	for _, d := range p.tracker.streams {
+		if p.opts.MaxAhead == 0 || !d.refuses() {
+			n += len(d.ready.queues)
+		}
+	}
+	return n
+}
 
 // Idle reports whether every row that was added is done.
 func (p *orderedPublisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 }
 
 // Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
 func (p *orderedPublisher) Probing() (reason string, since time.Time, yes bool) {
-	return p.window.reason, p.window.since, p.window.reason != "" && !p.Idle()
+	for _, d := range p.tracker.streams {
+		if d.refuses() {
+			return d.window.reason, d.window.since, true
+		}
+	}
+	return "", time.Time{}, false
+}
+
+// Refusing returns the names of the streams for which single messages are tried after a failure.
+func (p *orderedPublisher) Refusing() (streams []string) {
+	for _, d := range p.tracker.streams {
+		if d.refuses() {
+			streams = append(streams, d.stream.Name)
+		}
+	}
+	return streams
 }
 
 // Hottest returns the number of rows of the aggregate that has the most. It iterates over all queues.
@@ -727,6 +815,7 @@ type orderedOptions struct {
 	AckTimeout       time.Duration // after which an outcome is unknown
 	MaxUncovered     int           // sent rows that no checkpoint covers, whose messages a restart has to read; rows with OutOfOrder may exceed it
 	Single           bool          // send no batches
+	MaxAhead         int           // replaces MaxUncovered for other rows while the oldest waits for its stream; by default it does not
 }
 
 func (o *orderedOptions) setDefaults() {
@@ -757,11 +846,12 @@ type orderedPublisher struct {
 
 	queues map[uint64]*orderedaggregateQueue
 	spare  *orderedaggregateQueue // empty queues for reuse, linked by next
-	ready  orderedqueueHeap       // queues whose first row is ready to be sent
-	retry  orderedqueueList       // queues whose first row was sent before; they go first
+
+	held      orderedqueueList // queues whose first row the stream would drop, because it has no consumer for it
+	releaseAt time.Time        // when they are examined next
+	passed    uint64           // MaxUncovered does not apply to rows with a lower number: see mayPass
 
 	inFlight orderedinFlightTable
-	window   orderedwindow
 	tracker  orderedackTracker
 	waiting  int
 
@@ -785,8 +875,7 @@ func orderedNew(s orderedSender, inbox string, o orderedOptions) *orderedPublish
 		seed:     maphash.MakeSeed(),
 		queues:   make(map[uint64]*orderedaggregateQueue),
 		inFlight: orderednewInFlightTable(inbox, o.MaxInFlight),
-		window:   orderedwindow{size: o.MaxInFlight},
-		tracker:  orderednewAckTracker(o.MaxUncovered),
+		tracker:  orderednewAckTracker(o.MaxUncovered, o.MaxInFlight),
 		stats:    orderedStats{Retries: make(map[string]uint64)},
 	}
 }
@@ -829,7 +918,12 @@ func (p *orderedPublisher) Halt() { p.halted = true }
 
 // Skip is called instead of Add for a row after the checkpoint that its stream already holds. Until a checkpoint covers the row,
 // the stream's mark stays before its message, so that the next session reads the message too.
-func (p *orderedPublisher) Skip(s *Stream, at event.Position) { p.tracker.skip(s, at) }
+func (p *orderedPublisher) Skip(s *Stream, at event.Position) {
+	p.tracker.skip(s, at)
+	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit { // an earlier session has passed rows
+		p.passed = p.tracker.end
+	}
+}
 
 // Ack handles an acknowledgement, which is a message that the inbox has received. It returns the rows that are now stored: one,
 // or those of a batch. It returns none if the answer came too late, if the rows will be sent again, or if only a row's First is
@@ -842,6 +936,11 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 		return nil, nil
 	}
 	ack, err := orderedreadAck(m)
+	if s := a.stream; err == nil && string(ack.domain) != s.Domain() { // over a leaf node, a message reaches the streams of all domains
+		return nil, &ForeignAckError{
+			Subject: strings.Join(s.Subjects, ", "), Want: orderedinDomain(s.Name, s.Domain()), Got: orderedinDomain(string(ack.stream), string(ack.domain)),
+		}
+	}
 	before := a.answer
 	if a.answer = orderedoutcome(ack.seq); err != nil {
 		a.answer = orderedrefused
@@ -885,7 +984,7 @@ func (p *orderedPublisher) Confirm(r *orderedRow, seq uint64, now time.Time) (do
 
 // succeeded records that the message of r that was sent last is stored, and reports whether that completes the row.
 func (p *orderedPublisher) succeeded(r *orderedRow, seq uint64, duplicate bool, now time.Time) (done bool) {
-	p.window.succeeded(r, p.opts.MaxInFlight)
+	r.acks.window.succeeded(r, p.opts.MaxInFlight)
 	if r.Outgoing() == &r.Msg {
 		r.Duplicate = duplicate
 		p.complete(r, seq)
@@ -894,7 +993,7 @@ func (p *orderedPublisher) succeeded(r *orderedRow, seq uint64, duplicate bool, 
 			p.takeOutOfFlight(r)
 		}
 		p.begun(r, seq)
-		p.retry.pushBack(r.queue) // finish rows whose First is stored before starting others
+		r.acks.retry.pushBack(r.queue) // finish rows whose First is stored before starting others
 	}
 	p.pump(now)
 	return r.Done
@@ -909,7 +1008,7 @@ func (p *orderedPublisher) begun(r *orderedRow, seq uint64) {
 // Again resends a row that Ack returned with a *DuplicateError and that is not stored: VerifyDuplicate returned ErrForgotten, or
 // Rename returned false. The stream stores the row once it has forgotten the id.
 func (p *orderedPublisher) Again(r *orderedRow, now time.Time) {
-	p.retry.pushBack(r.queue)
+	r.acks.retry.pushBack(r.queue)
 	p.pump(now)
 }
 
@@ -936,6 +1035,7 @@ func (p *orderedPublisher) Tick(now time.Time) error {
 		p.stats.Timeouts++
 		p.markUnknown(ReasonTimeout)
 	}
+	p.releaseHeld(now)
 	p.pump(now)
 	if p.broken != nil {
 		return p.broken
@@ -952,12 +1052,18 @@ func (p *orderedPublisher) Next() time.Time {
 	if r := p.inFlight.first; r != nil {
 		next = r.sentAt.Add(p.opts.AckTimeout)
 	}
-	due := p.window.notBefore
-	if due.IsZero() || p.retry.first == nil || p.inFlight.rows >= p.window.size {
-		return next
+	consider := func(due time.Time) {
+		if !due.IsZero() && (next.IsZero() || due.Before(next)) {
+			next = due
+		}
 	}
-	if next.IsZero() || due.Before(next) {
-		next = due
+	for _, d := range p.tracker.streams {
+		if d.retry.first != nil && d.inFlight < d.window.size && p.inFlight.rows < p.opts.MaxInFlight {
+			consider(d.window.notBefore)
+		}
+	}
+	if p.held.first != nil {
+		consider(p.releaseAt)
 	}
 	return next
 }
@@ -973,8 +1079,8 @@ func (p *orderedPublisher) refuse(r *orderedRow, err error, now time.Time) ([]*o
 	if reason == ReasonDuplicateInProcess && !r.outcomeUnknown {
 		r.outcomeUnknown, r.lookedUp = true, now // the stream remembers the id from now on
 	}
-	p.retry.pushBack(r.queue)
-	p.window.failed(r, reason, now)
+	r.acks.retry.pushBack(r.queue)
+	r.acks.window.failed(r, reason, now)
 	p.pump(now)
 	return nil, nil
 }
@@ -1014,9 +1120,9 @@ func (p *orderedPublisher) advance(la *orderedaggregateQueue) {
 // next makes the first row of a queue ready to be sent.
 func (p *orderedPublisher) next(la *orderedaggregateQueue) {
 	if la.head.outcomeUnknown { // it was in a batch that was refused or interrupted
-		p.retry.pushBack(la)
+		la.head.acks.retry.pushBack(la)
 	} else {
-		p.ready.push(la)
+		la.head.acks.ready.push(la)
 	}
 }
 
@@ -1205,7 +1311,7 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 			p.takeOutOfFlight(r)
 			r.outcomeUnknown, r.batch = true, nil
 			if r.queue.head == r {
-				p.retry.pushBack(r.queue)
+				r.acks.retry.pushBack(r.queue)
 			}
 		}
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
@@ -1224,7 +1330,11 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 			p.stats.Retries[p.uncertain]++
 		}
 	}
-	p.window.restart(p.uncertain, now)
+	for _, d := range p.tracker.streams {
+		if d.hasWork() {
+			d.window.restart(p.uncertain, now)
+		}
+	}
 	p.uncertain = ""
 	p.pump(now)
 	return completed
@@ -1414,14 +1524,17 @@ func (p *orderedPublisher) pump(now time.Time) {
 		}
 		n := 1
 		if la.ready {
-			p.ready.remove(la)
+			la.head.acks.ready.remove(la)
 			n = p.batchSize(la)
 		} else {
-			p.retry.remove(la)
+			la.in.remove(la)
 		}
-		if n > 1 {
+		switch {
+		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
+			p.held.pushBack(la)
+		case n > 1:
 			p.sendBatch(la, n, now)
-		} else {
+		default:
 			p.send(la.head, now)
 		}
 	}
@@ -1429,16 +1542,25 @@ func (p *orderedPublisher) pump(now time.Time) {
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
 func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
-	if p.inFlight.rows >= p.window.size || now.Before(p.window.notBefore) {
+	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
-	la := p.retry.first
-	if la != nil && p.stale(la.head, now) {
-		p.markUnknown(ReasonStale)
-		return nil
-	}
-	if la == nil {
-		la = p.admitted()
+	var la *orderedaggregateQueue
+	for _, d := range p.tracker.streams {
+		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
+			continue
+		}
+		if again := d.retry.first; again != nil {
+			if p.stale(again.head, now) {
+				p.markUnknown(ReasonStale)
+				return nil
+			}
+			la = again
+			break
+		}
+		if first := p.admitted(d); first != nil && (la == nil || first.head.ord < la.head.ord) {
+			la = first
+		}
 	}
 	if la == nil || p.inFlight.rows > 0 && p.inFlight.bytes+la.head.Size > p.opts.MaxInFlightBytes {
 		return nil
@@ -1449,15 +1571,15 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
 // would let the checkpoint advance.
-func (p *orderedPublisher) admitted() *orderedaggregateQueue {
-	if first := p.ready.first(); first == nil || p.tracker.hasRoom() {
+func (p *orderedPublisher) admitted(d *orderedstreamAcks) *orderedaggregateQueue {
+	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayPass(first.head) {
 		return first
 	}
 	r := p.tracker.oldest()
 	switch {
 	case r != nil && r.queue == nil:
-		return p.lateOne()
-	case r != nil && r.queue.ready && p.tracker.hasRoomForOldest():
+		return d.lateOne()
+	case r != nil && r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
 		return r.queue
 	}
 	return nil
@@ -1465,8 +1587,8 @@ func (p *orderedPublisher) admitted() *orderedaggregateQueue {
 
 // lateOne returns a queue whose first row is OutOfOrder, nil if there is none. It is used while the oldest row is reserved. That row
 // may wait for any number of late rows, and no checkpoint could make room for them.
-func (p *orderedPublisher) lateOne() *orderedaggregateQueue {
-	for _, la := range p.ready.queues {
+func (d *ordereddestination) lateOne() *orderedaggregateQueue {
+	for _, la := range d.ready.queues {
 		if la.head.OutOfOrder {
 			return la.orderedaggregateQueue
 		}
@@ -1481,7 +1603,7 @@ func (p *orderedPublisher) begin(r *orderedRow, now time.Time) {
 		r.Sent = now
 		p.tracker.sent(r)
 	}
-	r.epoch = p.window.epoch
+	r.epoch = r.acks.window.epoch
 	p.inFlight.add(r, now)
 	p.stats.Sent++
 }

@@ -161,6 +161,11 @@ func usable(c *jetstream.StreamConfig) error {
 			Stream: c.Name, Reason: "it does not acknowledge messages",
 			Fix: fmt.Sprintf("`nats stream edit %s --ack`", c.Name),
 		}
+	case c.PersistMode == jetstream.AsyncPersistMode:
+		return &StreamError{
+			Stream: c.Name, Reason: "it acknowledges messages before it writes them (persist_mode async), so a killed server loses events",
+			Fix: "name a stream that was created without --persist-mode=async; the mode of a stream cannot be changed",
+		}
 	case c.DiscardNewPerSubject: // the refused message would be retried without end, and hold up those of other subjects
 		return &StreamError{
 			Stream: c.Name, Reason: "it refuses messages while their subject is full (discard_new_per_subject), which would stop all aggregates",

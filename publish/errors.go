@@ -159,7 +159,7 @@ func (e *ForeignAckError) Error() string {
 
 // Hint returns what to change.
 func (e *ForeignAckError) Hint() string {
-	return "two streams must not share subjects: remove the subject from the other stream, or change outboxes[].subject"
+	return "two streams must not share subjects, even in different JetStream domains: remove the subject from the other stream, or change outboxes[].subject"
 }
 
 // ForgedAckError means that one message got two different answers. A stream sends only one, so another client answers too.

@@ -37,10 +37,7 @@ func (c *Conn) ReviewStream(ctx context.Context, s StreamConfig, subjects []stri
 		return nil, streamError(s.Name, err)
 	}
 	r := &Review{Exists: true, Config: info.config, State: info.state, Now: info.now}
-	var mode string
-	if raw := info.raw["persist_mode"]; raw != nil && json.Unmarshal(raw, &mode) == nil {
-		r.Unsynced = mode == "async"
-	}
+	r.Unsynced = info.config.PersistMode == jetstream.AsyncPersistMode
 	if r.Refused = usable(&info.config); r.Refused == nil {
 		r.Subjects, r.Refused = widened(s, info.config.Subjects, subjects)
 	}

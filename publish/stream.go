@@ -32,6 +32,8 @@ type Stream struct {
 	unordered uint64   // see IgnoreOrderUpTo and SetLostUpTo
 	lost      uint64   // see SetLostUpTo
 	replyLen  int
+	settings  settings
+	interest  *interest // nil unless the retention is interest
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
 	transformed bool
 	bucket      bool // the bucket of parked rows: each message id is used once, and identifies its message alone
@@ -141,14 +143,48 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
 	s.AtomicBatches = c.AllowAtomicPublish && !s.removes() && c.RePublish == nil && !s.conn.OlderThan(BatchesSince())
 	s.transformed = c.SubjectTransform != nil
+	s.settings, s.interest = settingsOf(c), interestOf(c)
+}
+
+// settings holds what the bridge relies on in a stream's configuration, apart from the subjects.
+type settings struct {
+	maxMsgSize                           int32
+	duplicates                           time.Duration
+	retention                            jetstream.RetentionPolicy
+	usable, removes, batches, transforms bool
+}
+
+func settingsOf(c *jetstream.StreamConfig) settings {
+	return settings{
+		maxMsgSize: c.MaxMsgSize, duplicates: c.Duplicates, retention: c.Retention, usable: usable(c) == nil,
+		removes: c.MaxMsgsPerSubject > 0, batches: c.AllowAtomicPublish && c.RePublish == nil, transforms: c.SubjectTransform != nil,
+	}
+}
+
+// Outdated reports whether a setting that affects publishing has changed since s was opened.
+func (s *Stream) Outdated(ctx context.Context) (bool, error) {
+	info, err := s.conn.streamInfo(ctx, s.Name)
+	if err != nil {
+		return false, fmt.Errorf("read configuration of stream %s: %w", s.Name, err)
+	}
+	return settingsOf(&info.config) != s.settings, nil
+}
+
+// Domain returns the stream's JetStream domain, "" if it is in none.
+func (s *Stream) Domain() string {
+	if s.conn == nil || s.conn.domain.Load() == nil {
+		return ""
+	}
+	return *s.conn.domain.Load()
 }
 
 // streamInfo is the answer to STREAM.INFO. raw is the configuration as the server sent it: a newer server may have settings that
 // this client does not know, and that an update must not drop.
 type streamInfo struct {
-	config jetstream.StreamConfig
-	raw    map[string]json.RawMessage
-	state  State
+	config    jetstream.StreamConfig
+	raw       map[string]json.RawMessage
+	state     State
+	consumers int
 	// created is when the stream was created, and now is the server's time when it answered: zero before nats-server 2.10.
 	created, now time.Time
 }
@@ -157,20 +193,27 @@ func (c *Conn) streamInfo(ctx context.Context, name string) (*streamInfo, error)
 	var answer struct {
 		Config json.RawMessage `json:"config"`
 		State  struct {
-			First    uint64    `json:"first_seq"`
-			Last     uint64    `json:"last_seq"`
-			Messages uint64    `json:"messages"`
-			Deleted  uint64    `json:"num_deleted"`
-			FirstAt  time.Time `json:"first_ts"`
-			LastAt   time.Time `json:"last_ts"`
+			First     uint64    `json:"first_seq"`
+			Last      uint64    `json:"last_seq"`
+			Messages  uint64    `json:"messages"`
+			Deleted   uint64    `json:"num_deleted"`
+			FirstAt   time.Time `json:"first_ts"`
+			LastAt    time.Time `json:"last_ts"`
+			Consumers int       `json:"consumer_count"`
 		} `json:"state"`
 		Created time.Time `json:"created"`
 		Now     time.Time `json:"ts"`
+		Domain  string    `json:"domain"`
 	}
 	if err := c.call(ctx, "STREAM.INFO."+name, nil, &answer); err != nil {
 		return nil, err
 	}
-	info := &streamInfo{state: State(answer.State), created: answer.Created, now: answer.Now}
+	c.domain.Store(&answer.Domain)
+	st := answer.State
+	info := &streamInfo{
+		state:     State{First: st.First, Last: st.Last, Messages: st.Messages, Deleted: st.Deleted, FirstAt: st.FirstAt, LastAt: st.LastAt},
+		consumers: st.Consumers, created: answer.Created, now: answer.Now,
+	}
 	if err := json.Unmarshal(answer.Config, &info.config); err != nil {
 		return nil, fmt.Errorf("read configuration of stream %s: %w", name, err)
 	}

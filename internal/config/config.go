@@ -78,6 +78,7 @@ type Stream struct {
 	Replicas        int           `key:"replicas"`
 	MaxAge          time.Duration `key:"max_age"` // 0: no limit
 	DuplicateWindow time.Duration `key:"duplicate_window"`
+	Batches         bool          `key:"batches"`
 }
 
 // Outbox is an outbox table and where its rows go. Feature, Geometry, the H3 fields and Tiles apply only to kind feature.

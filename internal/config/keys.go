@@ -76,6 +76,7 @@ func Keys() []Key {
 		{Path: "streams[].replicas", Default: "1", Doc: "Replicas of a stream that tidegate creates: 1 to 5."},
 		{Path: "streams[].max_age", Default: "168h", Doc: "How long a stream that tidegate creates keeps messages. 0: no limit."},
 		{Path: "streams[].duplicate_window", Default: "2m", Doc: "The duplicate window (deduplication by `Nats-Msg-Id`) of a stream that tidegate creates; at most `max_age`."},
+		{Path: "streams[].batches", Default: "true", Doc: "Send the events of a busy aggregate in atomic batches, if the stream allows them. Turn it off if another stream takes the same subjects, as through an account import: that stream would refuse these events."},
 
 		{Path: "outboxes[].table", Doc: "The outbox table as `schema.table`, without quotes. Required."},
 		{Path: "outboxes[].kind", Default: "event", Values: []string{"event", "feature"}, Doc: "" +

@@ -59,7 +59,7 @@ func TestEmptyFileLoadsTheDefaults(t *testing.T) {
 	if cfg.Source.Name != "shop" || cfg.Slot.Name != "tidegate" || !cfg.Slot.Create || cfg.Slot.HeartbeatInterval != 10*time.Second {
 		t.Errorf("source and slot: %+v %+v", cfg.Source, cfg.Slot)
 	}
-	stream := config.Stream{Name: "OUTBOX", Create: true, Replicas: 1, MaxAge: 168 * time.Hour, DuplicateWindow: 2 * time.Minute}
+	stream := config.Stream{Name: "OUTBOX", Create: true, Replicas: 1, MaxAge: 168 * time.Hour, DuplicateWindow: 2 * time.Minute, Batches: true}
 	if len(cfg.Streams) != 1 || cfg.Streams[0] != stream {
 		t.Errorf("streams: %+v", cfg.Streams)
 	}

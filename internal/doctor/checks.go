@@ -283,7 +283,7 @@ func natsChecks() []check {
 			checkMaxAge,
 		},
 		{
-			"stream-retention", "whether the stream removes consumed messages", "after a crash, the bridge reads the end of the stream to see which rows are stored",
+			"stream-retention", "whether the stream removes consumed messages, or drops those without a consumer", "after a crash, the bridge reads the end of the stream to see which rows are stored",
 			"a stream with retention *limits*",
 			[]need{nats},
 			checkRetention,

@@ -63,6 +63,10 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 		}
 		return finding
 	}
+	if other := f.inLocalDomain(ctx, s); other != "" {
+		return found(Fail, fmt.Sprintf("stream %s in the JetStream domain of the connected server takes the same subjects, and would acknowledge events too", other),
+			step(Do, "remove the subjects from that stream, or change outboxes[].subject"))
+	}
 	switch {
 	case !r.Exists:
 		return ok("it does not exist yet: tidegate run creates it with subjects %s", strings.Join(r.Subjects, ", "))
@@ -177,9 +181,12 @@ func forever(d time.Duration) string {
 	return d.String()
 }
 
-func checkRetention(_ context.Context, f *Facts) []Finding {
+func checkRetention(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		c := s.info.Config
+		if finding, drops := f.drops(ctx, s); drops {
+			return finding
+		}
 		switch c.Retention {
 		case jetstream.WorkQueuePolicy, jetstream.InterestPolicy:
 			return found(Warn, c.Retention.String()+": consumed messages are removed, so after a crash the bridge cannot see that a row was stored, and may store it again",
@@ -208,12 +215,14 @@ func checkDuplicates(_ context.Context, f *Facts) []Finding {
 func checkBatches(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		switch {
+		case !f.config.Streams[f.streamAt(s.name)].Batches:
+			return ok("not used: streams[].batches is false")
 		case f.nats.OlderThan(publish.BatchesSince()):
 			return ok("not used with nats-server %s; 2.14.6 and later store the events of one busy aggregate several times as fast", f.nats.ServerVersion())
 		case !s.info.Config.AllowAtomicPublish && s.review.Exists:
 			return ok("not allowed. To store the events of one busy aggregate several times as fast: nats stream edit %s --allow-batch", s.name)
 		}
-		return ok("allowed")
+		return ok("allowed. Set streams[].batches to false if a stream of another account takes the same subjects")
 	})
 }
 

@@ -1,13 +1,12 @@
 package pipeline
 
 import (
-	"context"
+	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // observe updates metrics and health.
@@ -26,22 +25,18 @@ func (s *Session) observe(now time.Time) {
 	m.RowsInFlight.Set(float64(s.tracker.rows))
 	m.BytesInFlight.Set(float64(s.budget.Used()))
 	m.SetRetries(s.Publisher.Stats().Retries)
-	reason, since, probing := s.Publisher.Probing()
+	reason, _, probing := s.Publisher.Probing()
 	doubt, uncertain := s.Publisher.Uncertain()
 	switch {
 	case uncertain:
 		h.Report(problemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
 	case probing:
-		h.Report(problemPublish, "the stream does not accept messages: "+reason)
+		h.Report(problemPublish, "the stream does not accept messages: "+reason+" in "+strings.Join(s.Publisher.Refusing(), ", "))
 	case now.Before(s.duplicateUntil):
 		h.Report(problemPublish, "republishing lost messages after the stream's duplicate window")
 	default:
 		s.duplicateSince = time.Time{}
 		h.Clear(problemPublish)
-	}
-	if probing && reason == publish.ReasonNoResponders && now.Sub(later(since, s.rechecked)) > recheckAfter && !s.rechecking.Swap(true) {
-		s.rechecked = now
-		s.recheck()
 	}
 	if s.Resources.lookup != nil {
 		if why, waiting := s.Resources.lookup.Waiting(); waiting {
@@ -85,24 +80,6 @@ func (s *Session) linkChanged(now time.Time) error {
 		s.Resources.Health.Report(problemNATS, "NATS is not connected: "+l.Why)
 	}
 	return nil
-}
-
-// recheckAfter is how long publishing may fail with "no responders", as it does during a leader election, before the streams'
-// configuration is checked. The check is repeated at this interval.
-const recheckAfter = time.Second
-
-// recheck checks whether the streams still take what is published. If a stream was deleted, or its subjects were narrowed, no
-// server responds to its messages.
-func (s *Session) recheck() {
-	s.Spawn(func(ctx context.Context) {
-		for _, st := range s.o.Streams {
-			err := errorpolicy.FromNATS(st.Recheck(ctx))
-			if err != nil && errorpolicy.Fatal(err) != nil {
-				s.Post(ctx, func(time.Time) error { return err })
-			}
-		}
-		s.rechecking.Store(false)
-	})
 }
 
 func later(a, b time.Time) time.Time {

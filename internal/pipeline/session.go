@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -79,9 +78,7 @@ type Session struct {
 	// duplicateSince is when a row first had to wait until its stream forgets a message id: see sendLater. The wait is reported as a
 	// problem until duplicateUntil.
 	duplicateSince, duplicateUntil time.Time
-	drops                          uint64    // disconnections of NATS that the loop has handled
-	rechecked                      time.Time // when the streams' configuration was last checked: see recheck
-	rechecking                     atomic.Bool
+	drops                          uint64 // disconnections of NATS that the loop has handled
 	results                        chan result
 	spare                          []inflight.Item
 
@@ -95,6 +92,8 @@ type result func(now time.Time) error
 const (
 	// maxUncovered bounds the messages sent since the last saved checkpoint, because a restart has to read them.
 	maxUncovered = 16384
+	// aheadCost is the memory, in bytes, that is reckoned for a stored row that no checkpoint covers, now and after a restart.
+	aheadCost = 256
 	// tick is the interval at which the loop looks for due work if nothing else happens.
 	tick = 20 * time.Millisecond
 )
@@ -133,7 +132,7 @@ func (s *Session) openPublisher() error {
 	s.acks = acks
 	s.Publisher = ordered.New(s.Resources.Conn, acks.Inbox, ordered.Options{
 		MaxInFlight: p.MaxInFlight, MaxInFlightBytes: p.MaxInFlightBytes,
-		AckTimeout: p.AckTimeout, MaxUncovered: maxUncovered,
+		AckTimeout: p.AckTimeout, MaxUncovered: maxUncovered, MaxAhead: int(p.MaxInFlightBytes / aheadCost),
 	})
 	return nil
 }
@@ -285,7 +284,7 @@ func (s *Session) clearStatus() {
 	m.Active.Set(0)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
-	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking} {
+	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking, problemConsumers} {
 		h.Clear(what)
 	}
 	h.Degrade(ProblemParked, "")

@@ -18,8 +18,8 @@ const (
 	checkTimeout = 5 * time.Second
 )
 
-// watchStreams ends the session if NATS has lost what it acknowledged, if a stream no longer covers its subjects, or if another
-// instance has written the checkpoint.
+// watchStreams ends the session if NATS has lost what it acknowledged, if a stream no longer covers its subjects or has other
+// settings, or if another instance has written the checkpoint.
 func (s *Session) watchStreams(work context.Context) error {
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
@@ -41,6 +41,12 @@ func (s *Session) watchStreams(work context.Context) error {
 		cancel()
 		if err != nil && work.Err() == nil && (errorpolicy.IsLost(err) || errorpolicy.IsConflict(err) || errorpolicy.IsNotCovered(err)) {
 			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &known.saved))
+		}
+		if err != nil {
+			continue
+		}
+		if err := s.Resources.followStreams(work); err != nil {
+			return err
 		}
 	}
 }

@@ -141,6 +141,7 @@ func (g *Transformer) ChunkSize(items []inflight.Item) (n int, features bool) {
 func (g *Transformer) Prepare(ctx context.Context, items []inflight.Item) error {
 	g.batch = g.batch[:0]
 	clear(g.limits)
+	readInterest(ctx, items)
 	for _, it := range items {
 		if r := it.Row; r != nil && r.Outbox != nil {
 			g.identify(r)

@@ -359,6 +359,8 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 		case r.Unpublishable != nil:
 			p.waiting[r.aggregate] = true
 			p.park(r, now)
+		case !b.Stream.Keeps(r.Pub.Outgoing().Subject) || !b.Stream.Keeps(r.Pub.Msg.Subject):
+			p.waiting[r.aggregate] = true
 		default:
 			p.publisher.Add(&r.Pub, now)
 		}

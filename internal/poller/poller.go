@@ -95,6 +95,7 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 			leave(p.loop(ctx))
 		})
 	}
+	running.Go(func() { leave(r.FollowStreams(ctx)) })
 	running.Wait()
 	return context.Cause(ctx)
 }

@@ -110,7 +110,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if errors.Is(err, pipeline.ErrReplayed) {
 			return nil
 		}
-		if errors.Is(err, errStartAgain) {
+		if errors.Is(err, errStartAgain) || errors.Is(err, pipeline.ErrStreamChanged) && stopped(err) == nil {
 			delay = retryMin
 			continue
 		}

@@ -273,6 +273,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		if err != nil {
 			return nil, errorpolicy.FromNATS(err)
 		}
+		s.AtomicBatches = s.AtomicBatches && sc.Batches
 		streams = append(streams, s)
 		for _, o := range b.Outboxes {
 			if o.StreamName == sc.Name {

@@ -17,6 +17,7 @@ type pubAck struct {
 	seq       uint64
 	duplicate bool
 	count     int // messages of a batch; 0: it was stored as a single message
+	domain    []byte
 }
 
 // readAck reads the reply to a published message. The error is nats.ErrNoResponders, a *publish.AckError, or one that wraps
@@ -67,7 +68,9 @@ func (c *ackCursor) field(a *pubAck, key []byte) (ok bool) {
 		var n uint64
 		n, ok = c.number()
 		a.count = int(n)
-	case "domain", "batch":
+	case "domain":
+		a.domain, ok = c.str()
+	case "batch":
 		_, ok = c.str()
 	}
 	return ok
@@ -141,6 +144,7 @@ func decodeAck(data []byte) (pubAck, error) {
 		Seq       uint64 `json:"seq"`
 		Duplicate bool   `json:"duplicate"`
 		Count     int    `json:"count"`
+		Domain    string `json:"domain"`
 	}
 	if err := json.Unmarshal(data, &a); err != nil {
 		return pubAck{}, fmt.Errorf("%w: %w", publish.ErrNotAck, err)
@@ -151,5 +155,13 @@ func decodeAck(data []byte) (pubAck, error) {
 	if a.Stream == "" || a.Seq == 0 {
 		return pubAck{}, fmt.Errorf("%w: stream or sequence missing", publish.ErrNotAck)
 	}
-	return pubAck{stream: []byte(a.Stream), seq: a.Seq, duplicate: a.Duplicate, count: a.Count}, nil
+	return pubAck{stream: []byte(a.Stream), seq: a.Seq, duplicate: a.Duplicate, count: a.Count, domain: []byte(a.Domain)}, nil
+}
+
+// inDomain returns the name of a stream with its JetStream domain.
+func inDomain(stream, domain string) string {
+	if domain == "" {
+		return stream + " without a domain"
+	}
+	return stream + " in domain " + domain
 }

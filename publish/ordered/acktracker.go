@@ -31,6 +31,7 @@ type ackTracker struct {
 	position            event.Position // of the newest finished row
 	reached             event.Position // the highest that was added or skipped
 	streams             []*streamAcks
+	maxInFlight         int // the size with which the window of a stream begins
 }
 
 type trackedRow struct {
@@ -45,8 +46,10 @@ type resumeMark struct {
 	publish.Mark
 }
 
-// streamAcks holds what one stream has acknowledged.
+// streamAcks holds what one stream has acknowledged, and what waits for it.
 type streamAcks struct {
+	destination
+
 	stream *publish.Stream
 	from   *resumeMark    // after which the session read the stream when it began
 	until  event.Position // up to which the slot may send rows again that are stored after from
@@ -58,8 +61,8 @@ type streamAcks struct {
 // markStep is how many stream sequences a new row's resume mark may lag behind, so that rows can share marks instead of allocating.
 const markStep = 64
 
-func newAckTracker(maxUncovered int) ackTracker {
-	return ackTracker{ring: make([]trackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8}
+func newAckTracker(maxUncovered, maxInFlight int) ackTracker {
+	return ackTracker{ring: make([]trackedRow, 1024), limit: maxUncovered, limitOthers: maxUncovered - maxUncovered/8, maxInFlight: maxInFlight}
 }
 
 func (t *ackTracker) open(tail *publish.Tail, from publish.Mark, covered event.Position) {
@@ -80,6 +83,7 @@ func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 		}
 	}
 	b := &streamAcks{stream: s}
+	b.window.size = t.maxInFlight
 	b.from = &resumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)

@@ -32,11 +32,11 @@ func (p *Publisher) batchSize(la *aggregateQueue) (n int) {
 	if la.head.Stream.Replicas > 1 {
 		worth = worthReplicated
 	}
-	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/busyShare) || p.window.size < p.opts.MaxInFlight {
+	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/busyShare) || la.head.acks.window.size < p.opts.MaxInFlight {
 		return 1
 	}
 	// Half of each limit leaves room for other aggregates.
-	most := min(maxBatch, p.window.size/2, p.window.size-p.inFlight.rows, p.tracker.roomFrom(la.head))
+	most := min(maxBatch, p.opts.MaxInFlight/2, p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(la.head))
 	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes)
 	for r := la.head; r != nil && n < most && room >= r.Size && p.canBatch(r, la.head.Stream); r = r.behind {
 		room -= r.Size
@@ -86,7 +86,7 @@ func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []
 	}
 	last.batch = nil
 	for i, r := range rows {
-		p.window.succeeded(r, p.opts.MaxInFlight)
+		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))
 	}
 	p.pump(now)

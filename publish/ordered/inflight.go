@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // inFlightTable holds the messages that were sent and not yet answered. It matches acknowledgements to messages by reply subject.
@@ -27,6 +29,7 @@ type inFlightTable struct {
 // attempt is one attempt to send a message. It stays in the table until its entry is reused, so that a second answer is noticed.
 type attempt struct {
 	row    *Row // nil once the message is no longer in flight
+	stream *publish.Stream
 	token  uint64
 	answer outcome
 }
@@ -51,9 +54,10 @@ func newInFlightTable(inbox string, size int) inFlightTable {
 func (f *inFlightTable) add(r *Row, now time.Time) {
 	r.entry = f.free[f.next]
 	f.next = (f.next + 1) % len(f.free)
-	f.attempts[r.entry] = attempt{row: r, token: f.random.Uint64()}
+	f.attempts[r.entry] = attempt{row: r, stream: r.Stream, token: f.random.Uint64()}
 	r.inFlight, r.sentAt = true, now
 	f.rows++
+	r.acks.inFlight++
 	f.bytes += r.Size
 	f.link(r)
 }
@@ -73,6 +77,7 @@ func (f *inFlightTable) remove(r *Row) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
+	r.acks.inFlight--
 	f.bytes -= r.Size
 	f.unlink(r)
 }

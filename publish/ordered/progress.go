@@ -27,15 +27,38 @@ func (p *Publisher) InFlight() (messages int, bytes int64) {
 // Waiting returns the number of rows that were added and are neither in flight nor done.
 func (p *Publisher) Waiting() int { return p.waiting }
 
-// Ready returns the number of aggregates whose next row only waits for room to be sent.
-func (p *Publisher) Ready() int { return len(p.ready.queues) }
+// Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
+// refuses messages do not count.
+func (p *Publisher) Ready() (n int) {
+	for _, d := range p.tracker.streams {
+		if p.opts.MaxAhead == 0 || !d.refuses() {
+			n += len(d.ready.queues)
+		}
+	}
+	return n
+}
 
 // Idle reports whether every row that was added is done.
 func (p *Publisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 }
 
 // Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
 func (p *Publisher) Probing() (reason string, since time.Time, yes bool) {
-	return p.window.reason, p.window.since, p.window.reason != "" && !p.Idle()
+	for _, d := range p.tracker.streams {
+		if d.refuses() {
+			return d.window.reason, d.window.since, true
+		}
+	}
+	return "", time.Time{}, false
+}
+
+// Refusing returns the names of the streams for which single messages are tried after a failure.
+func (p *Publisher) Refusing() (streams []string) {
+	for _, d := range p.tracker.streams {
+		if d.refuses() {
+			streams = append(streams, d.stream.Name)
+		}
+	}
+	return streams
 }
 
 // Hottest returns the number of rows of the aggregate that has the most. It iterates over all queues.

@@ -4,6 +4,7 @@ package ordered
 
 import (
 	"hash/maphash"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -25,6 +26,7 @@ type Options struct {
 	AckTimeout       time.Duration // after which an outcome is unknown
 	MaxUncovered     int           // sent rows that no checkpoint covers, whose messages a restart has to read; rows with OutOfOrder may exceed it
 	Single           bool          // send no batches
+	MaxAhead         int           // replaces MaxUncovered for other rows while the oldest waits for its stream; by default it does not
 }
 
 func (o *Options) setDefaults() {
@@ -55,11 +57,12 @@ type Publisher struct {
 
 	queues map[uint64]*aggregateQueue
 	spare  *aggregateQueue // empty queues for reuse, linked by next
-	ready  queueHeap       // queues whose first row is ready to be sent
-	retry  queueList       // queues whose first row was sent before; they go first
+
+	held      queueList // queues whose first row the stream would drop, because it has no consumer for it
+	releaseAt time.Time // when they are examined next
+	passed    uint64    // MaxUncovered does not apply to rows with a lower number: see mayPass
 
 	inFlight inFlightTable
-	window   window
 	tracker  ackTracker
 	waiting  int
 
@@ -83,8 +86,7 @@ func New(s Sender, inbox string, o Options) *Publisher {
 		seed:     maphash.MakeSeed(),
 		queues:   make(map[uint64]*aggregateQueue),
 		inFlight: newInFlightTable(inbox, o.MaxInFlight),
-		window:   window{size: o.MaxInFlight},
-		tracker:  newAckTracker(o.MaxUncovered),
+		tracker:  newAckTracker(o.MaxUncovered, o.MaxInFlight),
 		stats:    Stats{Retries: make(map[string]uint64)},
 	}
 }
@@ -127,7 +129,12 @@ func (p *Publisher) Halt() { p.halted = true }
 
 // Skip is called instead of Add for a row after the checkpoint that its stream already holds. Until a checkpoint covers the row,
 // the stream's mark stays before its message, so that the next session reads the message too.
-func (p *Publisher) Skip(s *publish.Stream, at event.Position) { p.tracker.skip(s, at) }
+func (p *Publisher) Skip(s *publish.Stream, at event.Position) {
+	p.tracker.skip(s, at)
+	if p.opts.MaxAhead > 0 && p.tracker.uncovered > p.tracker.limit { // an earlier session has passed rows
+		p.passed = p.tracker.end
+	}
+}
 
 // Ack handles an acknowledgement, which is a message that the inbox has received. It returns the rows that are now stored: one,
 // or those of a batch. It returns none if the answer came too late, if the rows will be sent again, or if only a row's First is
@@ -140,6 +147,11 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		return nil, nil
 	}
 	ack, err := readAck(m)
+	if s := a.stream; err == nil && string(ack.domain) != s.Domain() { // over a leaf node, a message reaches the streams of all domains
+		return nil, &publish.ForeignAckError{
+			Subject: strings.Join(s.Subjects, ", "), Want: inDomain(s.Name, s.Domain()), Got: inDomain(string(ack.stream), string(ack.domain)),
+		}
+	}
 	before := a.answer
 	if a.answer = outcome(ack.seq); err != nil {
 		a.answer = refused
@@ -183,7 +195,7 @@ func (p *Publisher) Confirm(r *Row, seq uint64, now time.Time) (done bool) {
 
 // succeeded records that the message of r that was sent last is stored, and reports whether that completes the row.
 func (p *Publisher) succeeded(r *Row, seq uint64, duplicate bool, now time.Time) (done bool) {
-	p.window.succeeded(r, p.opts.MaxInFlight)
+	r.acks.window.succeeded(r, p.opts.MaxInFlight)
 	if r.Outgoing() == &r.Msg {
 		r.Duplicate = duplicate
 		p.complete(r, seq)
@@ -192,7 +204,7 @@ func (p *Publisher) succeeded(r *Row, seq uint64, duplicate bool, now time.Time)
 			p.takeOutOfFlight(r)
 		}
 		p.begun(r, seq)
-		p.retry.pushBack(r.queue) // finish rows whose First is stored before starting others
+		r.acks.retry.pushBack(r.queue) // finish rows whose First is stored before starting others
 	}
 	p.pump(now)
 	return r.Done
@@ -207,7 +219,7 @@ func (p *Publisher) begun(r *Row, seq uint64) {
 // Again resends a row that Ack returned with a *DuplicateError and that is not stored: VerifyDuplicate returned ErrForgotten, or
 // Rename returned false. The stream stores the row once it has forgotten the id.
 func (p *Publisher) Again(r *Row, now time.Time) {
-	p.retry.pushBack(r.queue)
+	r.acks.retry.pushBack(r.queue)
 	p.pump(now)
 }
 
@@ -234,6 +246,7 @@ func (p *Publisher) Tick(now time.Time) error {
 		p.stats.Timeouts++
 		p.markUnknown(publish.ReasonTimeout)
 	}
+	p.releaseHeld(now)
 	p.pump(now)
 	if p.broken != nil {
 		return p.broken
@@ -250,12 +263,18 @@ func (p *Publisher) Next() time.Time {
 	if r := p.inFlight.first; r != nil {
 		next = r.sentAt.Add(p.opts.AckTimeout)
 	}
-	due := p.window.notBefore
-	if due.IsZero() || p.retry.first == nil || p.inFlight.rows >= p.window.size {
-		return next
+	consider := func(due time.Time) {
+		if !due.IsZero() && (next.IsZero() || due.Before(next)) {
+			next = due
+		}
 	}
-	if next.IsZero() || due.Before(next) {
-		next = due
+	for _, d := range p.tracker.streams {
+		if d.retry.first != nil && d.inFlight < d.window.size && p.inFlight.rows < p.opts.MaxInFlight {
+			consider(d.window.notBefore)
+		}
+	}
+	if p.held.first != nil {
+		consider(p.releaseAt)
 	}
 	return next
 }
@@ -271,8 +290,8 @@ func (p *Publisher) refuse(r *Row, err error, now time.Time) ([]*Row, error) {
 	if reason == publish.ReasonDuplicateInProcess && !r.outcomeUnknown {
 		r.outcomeUnknown, r.lookedUp = true, now // the stream remembers the id from now on
 	}
-	p.retry.pushBack(r.queue)
-	p.window.failed(r, reason, now)
+	r.acks.retry.pushBack(r.queue)
+	r.acks.window.failed(r, reason, now)
 	p.pump(now)
 	return nil, nil
 }
@@ -312,9 +331,9 @@ func (p *Publisher) advance(la *aggregateQueue) {
 // next makes the first row of a queue ready to be sent.
 func (p *Publisher) next(la *aggregateQueue) {
 	if la.head.outcomeUnknown { // it was in a batch that was refused or interrupted
-		p.retry.pushBack(la)
+		la.head.acks.retry.pushBack(la)
 	} else {
-		p.ready.push(la)
+		la.head.acks.ready.push(la)
 	}
 }
 

@@ -43,7 +43,7 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 			p.takeOutOfFlight(r)
 			r.outcomeUnknown, r.batch = true, nil
 			if r.queue.head == r {
-				p.retry.pushBack(r.queue)
+				r.acks.retry.pushBack(r.queue)
 			}
 		}
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
@@ -62,7 +62,11 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 			p.stats.Retries[p.uncertain]++
 		}
 	}
-	p.window.restart(p.uncertain, now)
+	for _, d := range p.tracker.streams {
+		if d.hasWork() {
+			d.window.restart(p.uncertain, now)
+		}
+	}
 	p.uncertain = ""
 	p.pump(now)
 	return completed

@@ -61,14 +61,17 @@ func (p *Publisher) pump(now time.Time) {
 		}
 		n := 1
 		if la.ready {
-			p.ready.remove(la)
+			la.head.acks.ready.remove(la)
 			n = p.batchSize(la)
 		} else {
-			p.retry.remove(la)
+			la.in.remove(la)
 		}
-		if n > 1 {
+		switch {
+		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
+			p.held.pushBack(la)
+		case n > 1:
 			p.sendBatch(la, n, now)
-		} else {
+		default:
 			p.send(la.head, now)
 		}
 	}
@@ -76,16 +79,25 @@ func (p *Publisher) pump(now time.Time) {
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
 func (p *Publisher) pick(now time.Time) *aggregateQueue {
-	if p.inFlight.rows >= p.window.size || now.Before(p.window.notBefore) {
+	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
-	la := p.retry.first
-	if la != nil && p.stale(la.head, now) {
-		p.markUnknown(publish.ReasonStale)
-		return nil
-	}
-	if la == nil {
-		la = p.admitted()
+	var la *aggregateQueue
+	for _, d := range p.tracker.streams {
+		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
+			continue
+		}
+		if again := d.retry.first; again != nil {
+			if p.stale(again.head, now) {
+				p.markUnknown(publish.ReasonStale)
+				return nil
+			}
+			la = again
+			break
+		}
+		if first := p.admitted(d); first != nil && (la == nil || first.head.ord < la.head.ord) {
+			la = first
+		}
 	}
 	if la == nil || p.inFlight.rows > 0 && p.inFlight.bytes+la.head.Size > p.opts.MaxInFlightBytes {
 		return nil
@@ -96,15 +108,15 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
 // have too much to read. The row that the checkpoint waits for may still be sent when others have to wait, because nothing else
 // would let the checkpoint advance.
-func (p *Publisher) admitted() *aggregateQueue {
-	if first := p.ready.first(); first == nil || p.tracker.hasRoom() {
+func (p *Publisher) admitted(d *streamAcks) *aggregateQueue {
+	if first := d.ready.first(); first == nil || p.tracker.hasRoom() || p.mayPass(first.head) {
 		return first
 	}
 	r := p.tracker.oldest()
 	switch {
 	case r != nil && r.queue == nil:
-		return p.lateOne()
-	case r != nil && r.queue.ready && p.tracker.hasRoomForOldest():
+		return d.lateOne()
+	case r != nil && r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
 		return r.queue
 	}
 	return nil
@@ -112,8 +124,8 @@ func (p *Publisher) admitted() *aggregateQueue {
 
 // lateOne returns a queue whose first row is OutOfOrder, nil if there is none. It is used while the oldest row is reserved. That row
 // may wait for any number of late rows, and no checkpoint could make room for them.
-func (p *Publisher) lateOne() *aggregateQueue {
-	for _, la := range p.ready.queues {
+func (d *destination) lateOne() *aggregateQueue {
+	for _, la := range d.ready.queues {
 		if la.head.OutOfOrder {
 			return la.aggregateQueue
 		}
@@ -128,7 +140,7 @@ func (p *Publisher) begin(r *Row, now time.Time) {
 		r.Sent = now
 		p.tracker.sent(r)
 	}
-	r.epoch = p.window.epoch
+	r.epoch = r.acks.window.epoch
 	p.inFlight.add(r, now)
 	p.stats.Sent++
 }

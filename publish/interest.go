@@ -1,0 +1,143 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// interest is what is known about the consumers of a stream with retention interest. Such a stream acknowledges a message that no
+// consumer's filter matches, and drops it.
+type interest struct {
+	reading sync.Mutex // so that an older answer never replaces a newer one
+	denied  bool       // the user may not list consumers
+	filters atomic.Pointer[[]string]
+	missed  atomic.Pointer[missedSubject]
+}
+
+type missedSubject struct {
+	subject string
+	at      time.Time
+}
+
+// Interest describes what a stream keeps for its consumers.
+type Interest struct {
+	Filters []string // messages at other subjects are dropped
+	Unknown string   // why the filters could not be compared; any consumer then counts for all subjects
+	Missed  string   // a subject for which Keeps returned false in the last minute, and still does
+}
+
+// Keeps reports whether the stream would keep a message at subject, according to the last call of ReadInterest. It returns true
+// before the first call, and false after a failed one.
+func (s *Stream) Keeps(subject string) bool {
+	if s.interest == nil {
+		return true
+	}
+	if filters := s.interest.filters.Load(); filters == nil || coveredByAny(*filters, subject) {
+		return true
+	}
+	s.interest.missed.Store(&missedSubject{strings.Clone(subject), time.Now()})
+	return false
+}
+
+// ReadInterest reads the consumers of a stream with retention interest. Other streams keep every subject, and need no request.
+func (s *Stream) ReadInterest(ctx context.Context) (Interest, error) {
+	if s.interest == nil {
+		return Interest{Filters: []string{">"}}, nil
+	}
+	s.interest.reading.Lock()
+	defer s.interest.reading.Unlock()
+	filters, unknown, err := s.readFilters(ctx)
+	first := s.interest.filters.Swap(&filters) == nil
+	if err != nil {
+		return Interest{}, fmt.Errorf("read consumers of stream %s: %w", s.Name, err)
+	}
+	if first && unknown != "" {
+		s.conn.log.Warn("consumer filters not checked: the stream drops events that match none", "stream", s.Name, "reason", unknown)
+	}
+	in := Interest{Filters: filters, Unknown: unknown}
+	if m := s.interest.missed.Load(); m != nil && time.Since(m.at) < time.Minute && !coveredByAny(filters, m.subject) {
+		in.Missed = m.subject
+	}
+	return in, nil
+}
+
+func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown string, err error) {
+	if !s.transformed && !s.interest.denied {
+		filters, err = s.conn.listFilters(ctx, s.Name)
+		notImported := errors.Is(err, nats.ErrNoResponders) && !strings.HasPrefix(s.conn.prefix, "$JS.")
+		if s.interest.denied = notImported || errors.Is(err, nats.ErrPermissionViolation); !s.interest.denied {
+			return filters, "", err
+		}
+	}
+	unknown = "the NATS user may not publish to " + s.conn.prefix + listConsumers + s.Name
+	if s.transformed {
+		unknown = "the stream transforms subjects"
+	}
+	info, err := s.conn.streamInfo(ctx, s.Name)
+	if err != nil || info.consumers == 0 {
+		return nil, unknown, err
+	}
+	return []string{">"}, unknown, nil
+}
+
+const listConsumers = "CONSUMER.LIST."
+
+// listFilters returns the filters of all consumers of a stream.
+func (c *Conn) listFilters(ctx context.Context, stream string) (filters []string, err error) {
+	ctx, deny := context.WithCancelCause(ctx)
+	defer deny(nil)
+	c.listing.Store(&deny, strconv.Quote(c.prefix+listConsumers+stream))
+	defer c.listing.Delete(&deny)
+	for offset := 0; ; {
+		var page struct {
+			Total     int `json:"total"`
+			Consumers []struct {
+				Config struct {
+					One  string   `json:"filter_subject"`
+					Many []string `json:"filter_subjects"`
+				} `json:"config"`
+			} `json:"consumers"`
+		}
+		if err := c.call(ctx, listConsumers+stream, map[string]int{"offset": offset}, &page); err != nil {
+			return nil, err
+		}
+		for _, consumer := range page.Consumers {
+			if filters = append(filters, consumer.Config.Many...); len(consumer.Config.Many) == 0 {
+				filters = append(filters, cmp.Or(consumer.Config.One, ">"))
+			}
+		}
+		if offset += len(page.Consumers); offset >= page.Total || len(page.Consumers) == 0 {
+			return filters, nil
+		}
+	}
+}
+
+// listDenied reports whether err denies the optional permission to list consumers. If so it ends the request: no answer follows.
+func (c *Conn) listDenied(err error) bool {
+	if !errors.Is(err, nats.ErrPermissionViolation) || !strings.Contains(err.Error(), "."+listConsumers) {
+		return false
+	}
+	for key, subject := range c.listing.Range {
+		if deny, ok := key.(*context.CancelCauseFunc); ok && strings.Contains(err.Error(), fmt.Sprint(subject)) {
+			(*deny)(err)
+		}
+	}
+	return true
+}
+
+func interestOf(c *jetstream.StreamConfig) *interest {
+	if c.Retention != jetstream.InterestPolicy {
+		return nil
+	}
+	return &interest{}
+}

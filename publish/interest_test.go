@@ -1,0 +1,41 @@
+package publish
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+func TestConsumersAreCountedIfTheyMayNotBeListed(t *testing.T) {
+	srv := startServer(t, func(o *server.Options) {
+		deny := &server.SubjectPermission{Deny: []string{"$JS.API.CONSUMER.LIST.>"}}
+		o.Users = []*server.User{{Username: "u", Password: "p", Permissions: &server.Permissions{Publish: deny}}}
+	})
+	c := connectWith(t, Config{URL: srv.URL(), User: "u", Password: "p"}, Hooks{Refused: func(err error) { t.Error(err) }})
+	ctx := testContext(t)
+	made, err := c.JetStream().CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"x.*"}, Retention: jetstream.InterestPolicy})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	for _, want := range []bool{false, true} {
+		if in, err := s.ReadInterest(ctx); err != nil || !strings.Contains(in.Unknown, "CONSUMER.LIST.S") || s.Keeps("x.a") != want {
+			t.Fatalf("with a consumer: %v; read %+v, %v", want, in, err)
+		}
+		if _, err := made.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "c"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestStreamThatAcknowledgesBeforeItWritesIsRefused(t *testing.T) {
+	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	if _, err := c.JetStream().CreateStream(ctx, jetstream.StreamConfig{Name: "S", PersistMode: jetstream.AsyncPersistMode}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.EnsureStream(ctx, StreamConfig{Name: "S"}, []string{"S"}, false); err == nil || !strings.Contains(err.Error(), "persist_mode async") {
+		t.Fatalf("got %v", err)
+	}
+}
