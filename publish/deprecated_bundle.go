@@ -759,11 +759,11 @@ func (p *orderedPublisher) Idle() bool { return p.waiting == 0 && p.inFlight.row
 // Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
 func (p *orderedPublisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
-		if d.refuses() {
-			return d.window.reason, d.window.since, true
+		if !yes && d.window.reason != "" {
+			reason, since, yes = d.window.reason, d.window.since, d.hasWork()
 		}
 	}
-	return "", time.Time{}, false
+	return reason, since, yes
 }
 
 // Refusing returns the names of the streams for which single messages are tried after a failure.
@@ -1305,6 +1305,11 @@ func (p *orderedPublisher) Unresolved(s *Stream) (after Mark, rows int) {
 // mark that Unresolved returns. Rows that a tail contains are completed and returned. The others are sent again with the same
 // ids, starting with a single message.
 func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
+	for _, d := range p.tracker.streams {
+		if d.hasWork() {
+			d.window.restart(p.uncertain, now)
+		}
+	}
 	var completed []*orderedRow
 	for _, r := range slices.SortedFunc(p.unknown, func(a, b *orderedRow) int { return cmp.Compare(a.ord, b.ord) }) { // in the order of adding
 		if r.inFlight {
@@ -1328,11 +1333,6 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 			p.begun(r, seq)
 		} else {
 			p.stats.Retries[p.uncertain]++
-		}
-	}
-	for _, d := range p.tracker.streams {
-		if d.hasWork() {
-			d.window.restart(p.uncertain, now)
 		}
 	}
 	p.uncertain = ""

@@ -31,7 +31,7 @@ func TestConsumersAreCountedIfTheyMayNotBeListed(t *testing.T) {
 }
 
 func TestStreamThatAcknowledgesBeforeItWritesIsRefused(t *testing.T) {
-	c, ctx := connect(t, startServer(t, nil)), testContext(t)
+	c, ctx := connect(t, startServer(t, func(*server.Options) {})), testContext(t) // older servers have no such mode
 	if _, err := c.JetStream().CreateStream(ctx, jetstream.StreamConfig{Name: "S", PersistMode: jetstream.AsyncPersistMode}); err != nil {
 		t.Fatal(err)
 	}

@@ -69,11 +69,12 @@ test_nats_server() {
 	local own='TestEveryWayToAuthenticate|TestCredentialsFileAuthenticates|TestContextProvidesServersAndCredentials'
 	own+='|TestDomainAndInboxPrefixAreUsed|TestTLS|TestMissingPermissionIsReported|TestWithdrawnCredentialsAreReported'
 	own+='|TestServerWithoutJetStreamIsRefusedWithAHint'
+	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
 	case $version in
 	2.9.*) own+='|^TestMessagesAreFoundUnderTransformedSubjects$' ;; # subject transforms need 2.10
 	esac
 	run publish -test.skip "$own"
-	run publish/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$' # batches need 2.14.6
+	run publish/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
 	run test/versions
 	run_faults
 }

@@ -8,13 +8,14 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
 var ErrStreamChanged = errors.New("settings of a stream changed")
 
-const problemConsumers = "consumers"
+const problemConsumers = slotmonitor.ProblemConsumers
 
 // FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
 // error when ctx ends.

@@ -71,6 +71,7 @@ func ownerOf(in *inflight.Row) *row {
 func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
+	t.releaseUnkept()
 	blocked := p.parked.blocked(t)
 
 	// 1. Lock partitions that have work, and read their rows.
@@ -359,7 +360,7 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 		case r.Unpublishable != nil:
 			p.waiting[r.aggregate] = true
 			p.park(r, now)
-		case !b.Stream.Keeps(r.Pub.Outgoing().Subject) || !b.Stream.Keeps(r.Pub.Msg.Subject):
+		case b.holdUnkept(r, now):
 			p.waiting[r.aggregate] = true
 		default:
 			p.publisher.Add(&r.Pub, now)

@@ -89,9 +89,12 @@ func (k *parkedRows) add(r *parking.Row) (released bool) {
 // once.
 type blockedRows struct{ aggregates, places []int64 }
 
-// blocked returns the parked rows of a table, with those that wait behind them.
+// blocked returns the rows of a table that are parked or have no consumer, with those that wait behind them.
 func (k *parkedRows) blocked(t *table) blockedRows {
 	first := map[int64]int64{}
+	for aggregate, r := range t.unkept {
+		first[aggregate] = r.place
+	}
 	for _, r := range k.rows {
 		if r.State != parking.Parked || r.Table != t.Table.Name {
 			continue

@@ -37,6 +37,8 @@ type table struct {
 	at        string // reads the unpublished rows at a place
 	floor     floor
 	limit     int // rows of the next batch: fewer than poll.batch while rows are large
+
+	unkept map[int64]unkeptRow // by aggregate
 }
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.

@@ -58,6 +58,7 @@ const (
 	ProblemCheckpoint = "checkpoint"
 	ProblemDrift      = "drift"
 	ProblemParking    = "parking"
+	ProblemConsumers  = "consumers"
 )
 
 // Stages of the pipeline, in the order in which a row passes them.

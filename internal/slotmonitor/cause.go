@@ -206,7 +206,7 @@ func slow(f Facts) (Cause, bool) {
 	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
 		return Cause{CauseSlow, "the pipeline has not responded for " + Span(quiet)}, true
 	}
-	for _, what := range []string{ProblemPublish, ProblemLookup, ProblemCheckpoint, ProblemParking, ProblemDrift} {
+	for _, what := range []string{ProblemPublish, ProblemConsumers, ProblemLookup, ProblemCheckpoint, ProblemParking, ProblemDrift} {
 		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, "commit of xid") {
 			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
 		}

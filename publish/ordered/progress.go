@@ -44,11 +44,11 @@ func (p *Publisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 
 // Probing reports whether single messages are tried after a failure, why, and since when no message has succeeded.
 func (p *Publisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
-		if d.refuses() {
-			return d.window.reason, d.window.since, true
+		if !yes && d.window.reason != "" {
+			reason, since, yes = d.window.reason, d.window.since, d.hasWork()
 		}
 	}
-	return "", time.Time{}, false
+	return reason, since, yes
 }
 
 // Refusing returns the names of the streams for which single messages are tried after a failure.

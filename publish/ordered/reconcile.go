@@ -37,6 +37,11 @@ func (p *Publisher) Unresolved(s *publish.Stream) (after publish.Mark, rows int)
 // mark that Unresolved returns. Rows that a tail contains are completed and returned. The others are sent again with the same
 // ids, starting with a single message.
 func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
+	for _, d := range p.tracker.streams {
+		if d.hasWork() {
+			d.window.restart(p.uncertain, now)
+		}
+	}
 	var completed []*Row
 	for _, r := range slices.SortedFunc(p.unknown, func(a, b *Row) int { return cmp.Compare(a.ord, b.ord) }) { // in the order of adding
 		if r.inFlight {
@@ -60,11 +65,6 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 			p.begun(r, seq)
 		} else {
 			p.stats.Retries[p.uncertain]++
-		}
-	}
-	for _, d := range p.tracker.streams {
-		if d.hasWork() {
-			d.window.restart(p.uncertain, now)
 		}
 	}
 	p.uncertain = ""
