@@ -146,9 +146,8 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.settings, s.interest = settingsOf(c), interestOf(c)
 }
 
-// settings holds what the bridge relies on in a stream's configuration, apart from the subjects.
+// settings holds what the bridge relies on in a stream's configuration, apart from subjects and max_msg_size.
 type settings struct {
-	maxMsgSize                           int32
 	duplicates                           time.Duration
 	retention                            jetstream.RetentionPolicy
 	usable, removes, batches, transforms bool
@@ -156,12 +155,13 @@ type settings struct {
 
 func settingsOf(c *jetstream.StreamConfig) settings {
 	return settings{
-		maxMsgSize: c.MaxMsgSize, duplicates: c.Duplicates, retention: c.Retention, usable: usable(c) == nil,
+		duplicates: c.Duplicates, retention: c.Retention, usable: usable(c) == nil,
 		removes: c.MaxMsgsPerSubject > 0, batches: c.AllowAtomicPublish && c.RePublish == nil, transforms: c.SubjectTransform != nil,
 	}
 }
 
-// Outdated reports whether a setting that affects publishing has changed since s was opened.
+// Outdated reports whether a setting that affects publishing has changed since s was opened. The subjects and max_msg_size do not
+// count: Recheck and Reopen read those.
 func (s *Stream) Outdated(ctx context.Context) (bool, error) {
 	info, err := s.conn.streamInfo(ctx, s.Name)
 	if err != nil {
