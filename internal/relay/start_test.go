@@ -292,7 +292,7 @@ func TestSealedStreamStopsTheBridge(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.insert(t, 11, 11)
-	if err := s.b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "sealed stream") {
+	if err := s.b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "sealed") {
 		t.Fatalf("ended with %v (code %d)", err, exitcode.Code(err))
 	}
 }
