@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -141,12 +140,9 @@ func (l *loader) checkNATS(n NATS) {
 		if file == "" {
 			continue
 		}
-		f, err := os.Open(file)
-		if err != nil {
+		if err := checkFile(file); err != nil {
 			l.problem(path, "cannot be opened: "+reason(err), "name a file that this user can read")
-			continue
 		}
-		f.Close()
 	}
 	l.require(n.TLS.Key != "" || n.TLS.Cert == "", "nats.tls.key", "is missing, but nats.tls.cert is given", "write the path of the key file")
 	l.require(n.TLS.Cert != "" || n.TLS.Key == "", "nats.tls.cert", "is missing, but nats.tls.key is given", "write the path of the certificate file")

@@ -2,9 +2,7 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -35,6 +33,9 @@ func (l *loader) set(path string, field reflect.Value) {
 	if given.raw == nil {
 		given = value{raw: key.Default, origin: "default"}
 	}
+	if text, isText := given.raw.(string); isText {
+		given.raw = cleanValue(key, text)
+	}
 	l.values[path] = given
 	if err := parseValue(field, given.raw); err != nil {
 		l.problem(path, err.reason, err.hint)
@@ -47,11 +48,7 @@ func (l *loader) set(path string, field reflect.Value) {
 // readSecret returns the content of a file, without the line break that editors add at the end.
 func (l *loader) readSecret(path string, file value) value {
 	name := fmt.Sprint(file.raw)
-	data, err := os.ReadFile(name)
-	text := strings.TrimRight(string(data), "\r\n")
-	if err == nil && text == "" {
-		err = errors.New("the file is empty")
-	}
+	text, err := ReadSecret(name)
 	if err != nil {
 		l.problems = append(l.problems, Problem{
 			Key: path + fileSuffix, Value: name, Origin: file.origin,

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -35,7 +34,7 @@ func (l *loader) addDefaultLists() {
 func (l *loader) addFile(named string) bool {
 	l.source++
 	name := cmp.Or(named, DefaultFile)
-	data, err := os.ReadFile(name)
+	data, err := ReadFile(name, maxFile)
 	if errors.Is(err, fs.ErrNotExist) && named == "" {
 		return false
 	}

@@ -1,0 +1,82 @@
+package config
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"unicode/utf16"
+)
+
+// maxFile is the size of the largest configuration, secret, key or certificate file.
+const maxFile = 1 << 20
+
+var errTooLarge = errors.New("it is larger than the limit")
+
+// ReadText returns the text of r as UTF-8 without a byte order mark. It refuses more than limit bytes, and reads no further.
+func ReadText(r io.Reader, limit int64) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, limit+1))
+	var order binary.ByteOrder
+	switch {
+	case err != nil:
+		return nil, err
+	case int64(len(data)) > limit:
+		return nil, fmt.Errorf("%w of %s", errTooLarge, formatSize(limit))
+	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xff, 0xfe}): // as PowerShell writes files
+		order = binary.LittleEndian
+	case len(data)%2 == 0 && bytes.HasPrefix(data, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return bytes.TrimPrefix(data, []byte("\ufeff")), nil
+	}
+	units := make([]uint16, len(data)/2-1)
+	for i := range units {
+		units[i] = order.Uint16(data[2+2*i:])
+	}
+	return []byte(string(utf16.Decode(units))), nil
+}
+
+// ReadFile is ReadText for a file. Its error is an *fs.PathError.
+func ReadFile(name string, limit int64) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := ReadText(f, limit)
+	if errors.Is(err, errTooLarge) {
+		err = &fs.PathError{Op: "read", Path: name, Err: err}
+	}
+	return data, err
+}
+
+// ReadSecret returns the secret in a file, without the line break and blank lines after it. Spaces on the secret's own line
+// belong to it. An empty file and one above 1 MiB are refused.
+func ReadSecret(name string) (string, error) {
+	data, err := ReadFile(name, maxFile)
+	if err != nil {
+		return "", err
+	}
+	text := string(data)
+	end := len(strings.TrimRight(text, " \t\r\n"))
+	if i := strings.IndexAny(text[end:], "\r\n"); i >= 0 {
+		text = text[:end+i]
+	}
+	if text == "" {
+		return "", &fs.PathError{Op: "read", Path: name, Err: errors.New("the file is empty")}
+	}
+	return text, nil
+}
+
+// checkFile tries a file that a library will read without a limit. A pipe is left alone, because it can be read only once.
+func checkFile(name string) error {
+	info, err := os.Stat(name)
+	if err == nil && info.Mode()&fs.ModeNamedPipe == 0 {
+		_, err = ReadFile(name, maxFile)
+	}
+	return err
+}
