@@ -29,13 +29,10 @@ func (c *Conn) EnsureParkedBucket(ctx context.Context, replicas int, named bool,
 	}
 	_, err := look(ctx, ParkedStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && !named {
-		_, err = c.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
+		err = c.createBucket(ctx, jetstream.KeyValueConfig{
 			Bucket: ParkedBucket, Description: "tidegate: rows that cannot be published, and requests about them",
-			Replicas: max(replicas, 1), Storage: jetstream.FileStorage,
+			Replicas: max(replicas, 1), Storage: jetstream.FileStorage, MaxBytes: c.parkedBytes,
 		})
-		if errors.Is(err, jetstream.ErrBucketExists) {
-			err = nil
-		}
 	}
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, streamError(ParkedStream, err)

@@ -32,13 +32,14 @@ type Checkpoints struct {
 func OpenCheckpoints(ctx context.Context, c *Conn, replicas int, storage jetstream.StorageType) (*Checkpoints, error) {
 	kv, err := c.js.KeyValue(ctx, Bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		kv, err = c.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
+		err = c.createBucket(ctx, jetstream.KeyValueConfig{
 			Bucket:      Bucket,
 			Description: "tidegate: the checkpoint of each source",
 			Replicas:    max(replicas, 1),
 			Storage:     storage,
+			MaxBytes:    c.checkpointsBytes,
 		})
-		if errors.Is(err, jetstream.ErrBucketExists) {
+		if err == nil {
 			kv, err = c.js.KeyValue(ctx, Bucket)
 		}
 	}

@@ -57,6 +57,11 @@ const (
 	codeWrongLastSequenceReplicated = 10164
 	codeNoMessage                   = 10037
 	codeReplicasNeedCluster         = 10074
+	codeMaxConsumers                = 10026
+	codeMaxStreams                  = 10027
+	codeNoStorage                   = 10047
+	codeMaxBytesRequired            = 10113
+	codeMaxBytesTooHigh             = 10122
 )
 
 var ErrNotAck = errors.New("read acknowledgement")

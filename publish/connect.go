@@ -31,6 +31,10 @@ type Config struct {
 	TLS         TLS
 	InboxPrefix string
 	Domain      string // of JetStream
+	// Streams names the streams of events. A new bucket gets at least as many replicas as those of them that exist.
+	Streams []string
+	// The sizes of new buckets. 0 means no limit, or a size that fits if the account requires one.
+	CheckpointsMaxBytes, ParkedMaxBytes int64
 	// WriteTimeout is how long the server may take to accept 16 KiB before the write fails; 0 means 4 s.
 	WriteTimeout time.Duration
 	// Fence is called before each write to a server. If it returns an error, nothing is written, and the client discards the
@@ -61,6 +65,9 @@ type Conn struct {
 	prefix string // of JetStream API subjects, with the final dot
 	dialer *dialer
 
+	streams                       []string // see Config
+	checkpointsBytes, parkedBytes int64
+
 	answered atomic.Bool            // JetStream has answered a request
 	domain   atomic.Pointer[string] // of the JetStream that answers
 	listing  sync.Map               // open requests of listFilters: the function that ends one, and its quoted subject
@@ -73,7 +80,7 @@ type Conn struct {
 
 // Connect connects to one of the servers, without retries. The error is a *ConnectError.
 func Connect(ctx context.Context, c Config, log *slog.Logger, h Hooks) (*Conn, error) {
-	conn := &Conn{log: log}
+	conn := &Conn{log: log, streams: c.Streams, checkpointsBytes: c.CheckpointsMaxBytes, parkedBytes: c.ParkedMaxBytes}
 	conn.setUp()
 	opts, err := conn.options(ctx, c, h)
 	if err != nil {

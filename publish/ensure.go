@@ -21,6 +21,7 @@ type StreamConfig struct {
 	MaxAge          time.Duration
 	DuplicateWindow time.Duration
 	Storage         jetstream.StorageType
+	MaxBytes        int64 // 0 means no limit, or a size that fits if the account requires one
 }
 
 // EnsureStream returns a stream that accepts all of the subjects. If s.Create is set, it creates the stream or adds the missing
@@ -60,10 +61,11 @@ func (s StreamConfig) made(subjects []string) jetstream.StreamConfig {
 		Name:       s.Name,
 		Subjects:   subjects,
 		Retention:  jetstream.LimitsPolicy,
-		Discard:    jetstream.DiscardNew, // if a size limit is added later, a full stream must not delete acknowledged messages
+		Discard:    jetstream.DiscardNew, // a full stream must not delete acknowledged messages
 		Storage:    s.Storage,
 		Replicas:   max(s.Replicas, 1),
 		MaxAge:     s.MaxAge,
+		MaxBytes:   s.MaxBytes,
 		Duplicates: s.DuplicateWindow,
 		// Older servers ignore it.
 		AllowAtomicPublish: true,
@@ -74,7 +76,12 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	if err := mayMake(s, subjects, named); err != nil {
 		return nil, err
 	}
-	_, err := c.js.CreateStream(ctx, s.made(widen(nil, subjects...)))
+	config := s.made(widen(nil, subjects...))
+	err := c.createSized(ctx, s.Name, config.Replicas, s.MaxBytes, func(size int64) error {
+		config.MaxBytes = size
+		_, err := c.js.CreateStream(ctx, config)
+		return err
+	})
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return nil, err
 	}
@@ -197,6 +204,10 @@ func streamError(name string, err error) error {
 	case code == codeReplicasNeedCluster:
 		e.Reason = "several replicas need a cluster, and this nats-server runs alone"
 		e.Fix = "set streams[].replicas to 1, or make the server part of a cluster"
+	case code == codeNoStorage, code == codeMaxBytesTooHigh:
+		e.Fix = "set " + sizingOf(name).key + " to a size that the account has room for; `nats account info` shows its limits"
+	case code == codeMaxStreams:
+		e.Fix = "delete an unused stream, or raise the account's max_streams; each KV bucket counts as a stream"
 	case code == codeNoPeers:
 		e.Reason = "the cluster has too few servers for its replicas: " + api.Description
 		e.Fix = "start the missing servers, or lower streams[].replicas"

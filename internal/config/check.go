@@ -81,6 +81,8 @@ func (l *loader) checkPublish(c *Config) {
 	l.require(p.MaxRow >= 1<<10, "publish.max_row", "is less than 1KiB", "write at least 1KiB; the default is 16MiB")
 	l.require(p.MaxRow <= p.MaxInFlightBytes, "publish.max_row", "is more than publish.max_in_flight_bytes ("+formatSize(p.MaxInFlightBytes)+")",
 		"raise publish.max_in_flight_bytes, or lower publish.max_row")
+	l.checkMaxBytes("park.max_bytes", c.Park.MaxBytes)
+	l.checkMaxBytes("nats.checkpoints_max_bytes", c.NATS.CheckpointsMaxBytes)
 	l.require(c.Park.MaxRows >= 1, "park.max_rows", "is less than 1", "write at least 1; the default is 10000")
 }
 

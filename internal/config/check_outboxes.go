@@ -25,6 +25,7 @@ func (l *loader) checkStreams(c *Config) {
 		names[s.Name] = i
 		l.require(l.isUsed(c, s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
 		l.require(s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
+		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
 
 		const least = 100 * time.Millisecond
 		l.require(s.MaxAge == 0 || s.MaxAge >= least, path+"max_age", "is shorter than 100ms", "write a longer time, or 0 for no limit")
@@ -32,6 +33,10 @@ func (l *loader) checkStreams(c *Config) {
 		l.require(s.MaxAge < least || s.DuplicateWindow <= s.MaxAge, path+"duplicate_window",
 			"is more than "+path+"max_age ("+formatDuration(s.MaxAge)+")", "raise "+path+"max_age, or lower "+path+"duplicate_window")
 	}
+}
+
+func (l *loader) checkMaxBytes(path string, size int64) {
+	l.require(size == 0 || size >= 64<<10, path, "is less than 64KiB", "write a larger size, such as 256MiB, or remove the key")
 }
 
 // isUsed reports whether an outbox names the stream. An outbox whose own stream setting is invalid may have meant it.

@@ -76,7 +76,8 @@ type Stream struct {
 	Name            string        `key:"name"`
 	Create          bool          `key:"create"`
 	Replicas        int           `key:"replicas"`
-	MaxAge          time.Duration `key:"max_age"` // 0: no limit
+	MaxAge          time.Duration `key:"max_age"`   // 0: no limit
+	MaxBytes        int64         `key:"max_bytes"` // 0: not given
 	DuplicateWindow time.Duration `key:"duplicate_window"`
 	Batches         bool          `key:"batches"`
 }
@@ -169,6 +170,8 @@ type NATS struct {
 	TLS             TLS    `key:"tls"`
 	InboxPrefix     string `key:"inbox_prefix"`
 	JetStreamDomain string `key:"jetstream_domain"`
+
+	CheckpointsMaxBytes int64 `key:"checkpoints_max_bytes"` // 0: not given
 }
 
 // TLS names the files of a TLS connection to NATS. With First, the TLS handshake comes before the server's greeting.
@@ -197,7 +200,8 @@ type Poll struct {
 
 // Park limits how many rows are parked or wait behind parked ones.
 type Park struct {
-	MaxRows int `key:"max_rows"`
+	MaxRows  int   `key:"max_rows"`
+	MaxBytes int64 `key:"max_bytes"` // 0: not given
 }
 
 // Retention is the cleanup of outbox tables by tidegate maintain: how long published rows stay in their table, where 0 deletes none,

@@ -75,6 +75,7 @@ func Keys() []Key {
 		{Path: "streams[].create", Default: "true", Doc: "Create the stream if it does not exist, and add missing subjects. Subjects are never removed, and the stream is never deleted."},
 		{Path: "streams[].replicas", Default: "1", Doc: "Replicas of a stream that tidegate creates: 1 to 5."},
 		{Path: "streams[].max_age", Default: "168h", Doc: "How long a stream that tidegate creates keeps messages. 0: no limit."},
+		{Path: "streams[].max_bytes", Doc: "The size of a stream that tidegate creates. While it is full, events wait in PostgreSQL. Default: no limit, or up to 1GiB if the account requires a size."},
 		{Path: "streams[].duplicate_window", Default: "2m", Doc: "The duplicate window (deduplication by `Nats-Msg-Id`) of a stream that tidegate creates; at most `max_age`."},
 		{Path: "streams[].batches", Default: "true", Doc: "Send the events of a busy aggregate in atomic batches, if the stream allows them. Turn it off if another stream takes the same subjects, as through an account import: that stream would refuse these events."},
 
@@ -150,6 +151,7 @@ func Keys() []Key {
 			"Prefix of the inbox subjects on which the bridge receives replies. Deny it to all other users: see security.md. Default: `_INBOX_tidegate.` followed by " +
 			"`source.name`, or the prefix of `nats.context`."},
 		{Path: "nats.jetstream_domain", Doc: "The JetStream domain, if it is not that of the server connected to."},
+		{Path: "nats.checkpoints_max_bytes", Doc: "The size of the bucket of checkpoints, when tidegate creates it. Default: no limit, or up to 4MiB if the account requires a size."},
 
 		{Path: "publish.max_in_flight", Default: "4096", Doc: "The maximum number of messages that are sent and not yet acknowledged."},
 		{Path: "publish.max_in_flight_bytes", Default: "64MiB", Doc: "The memory budget for rows that are received and not yet acknowledged."},
@@ -163,6 +165,7 @@ func Keys() []Key {
 		{Path: "poll.max_delay", Default: "1s", Doc: "With `source.kind: poll`: the longest wait between two batches. While no rows are found, the wait doubles up to this."},
 
 		{Path: "park.max_rows", Default: "10000", Doc: "How many rows may be parked or wait behind parked ones. At the limit, the bridge stops publishing until some are retried or discarded. At least 1."},
+		{Path: "park.max_bytes", Doc: "The size of the bucket of parked rows, when tidegate creates it. Default: no limit, or up to 256MiB if the account requires a size."},
 
 		{Path: "retention.keep", Default: "0", Doc: "" +
 			"How long published rows stay in the table until `tidegate maintain` deletes them; at least the stream's `max_age` plus 24h. 0: they " +

@@ -131,10 +131,15 @@ func (s *Source) Outbox(table string) *Outbox {
 // NATSConfig returns how to connect to NATS.
 func (s *Source) NATSConfig() publish.Config {
 	n := s.Config.NATS
+	streams := make([]string, len(s.Config.Streams))
+	for i, st := range s.Config.Streams {
+		streams[i] = st.Name
+	}
 	return publish.Config{
 		Name: "tidegate " + s.Config.Source.Name, URL: n.URL, Context: n.Context,
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
 		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain,
+		Streams: streams, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
 }
 
@@ -146,7 +151,7 @@ func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, 
 // StreamConfig converts the configuration of a stream for package publish.
 func StreamConfig(s config.Stream) publish.StreamConfig {
 	return publish.StreamConfig{
-		Name: s.Name, Create: s.Create, Replicas: s.Replicas, MaxAge: s.MaxAge,
+		Name: s.Name, Create: s.Create, Replicas: s.Replicas, MaxAge: s.MaxAge, MaxBytes: s.MaxBytes,
 		DuplicateWindow: s.DuplicateWindow, Storage: jetstream.FileStorage,
 	}
 }

@@ -21,6 +21,7 @@ type natsOptions struct {
 	name              string // server name; empty: testkit
 	store             string // JetStream's folder; empty: inside the server's own folder
 	maxFileStore      string // in nats-server's notation; empty: 8GB
+	jetStream         string // more settings of JetStream, each after a comma
 	extra             []string
 }
 
@@ -103,8 +104,8 @@ func (n *NATSServer) BareURL() string {
 func (o *natsOptions) conf(port int, dir string) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "listen: \"127.0.0.1:%d\"\nserver_name: %s\n", port, cmp.Or(o.name, "testkit"))
-	fmt.Fprintf(&text, "jetstream { store_dir: %q, max_file_store: %s, max_memory_store: 256MB }\n",
-		cmp.Or(o.store, filepath.Join(dir, "store")), cmp.Or(o.maxFileStore, "8GB"))
+	fmt.Fprintf(&text, "jetstream { store_dir: %q, max_file_store: %s, max_memory_store: 256MB%s }\n",
+		cmp.Or(o.store, filepath.Join(dir, "store")), cmp.Or(o.maxFileStore, "8GB"), o.jetStream)
 	switch {
 	case o.user != "":
 		fmt.Fprintf(&text, "authorization { user: %q, password: %q }\n", o.user, o.password)

@@ -1,0 +1,79 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// sizing chooses max_bytes where the account requires it and none is configured.
+type sizing struct {
+	key   string // of the configuration
+	most  int64
+	share int64 // at most this fraction of the account's free storage
+}
+
+func sizingOf(stream string) sizing {
+	switch stream {
+	case "KV_" + Bucket:
+		return sizing{"nats.checkpoints_max_bytes", 4 << 20, 16}
+	case ParkedStream:
+		return sizing{"park.max_bytes", 256 << 20, 8}
+	}
+	return sizing{"streams[].max_bytes", 1 << 30, 4}
+}
+
+// createSized calls create with size. If the account refuses a stream without a size, it calls it again with one that fits.
+func (c *Conn) createSized(ctx context.Context, stream string, replicas int, size int64, create func(size int64) error) error {
+	if err := create(size); !hasCode(err, codeMaxBytesRequired) {
+		return err
+	}
+	account, err := c.js.AccountInfo(ctx)
+	if err != nil {
+		return fmt.Errorf("read limits of the account: %w", err)
+	}
+	tier, copies := account.Tier, int64(replicas)
+	if own, ok := account.Tiers[fmt.Sprint("R", replicas)]; ok { // a tier counts each stream once
+		tier, copies = own, 1
+	}
+	by := sizingOf(stream)
+	size = by.most
+	if limit := tier.Limits.MaxStore; limit > 0 {
+		const least = 64 << 10
+		size = min(size, max(least, (limit-int64(tier.ReservedStore))/copies/by.share))
+	}
+	if limit := tier.Limits.StoreMaxStreamBytes; limit > 0 {
+		size = min(size, limit)
+	}
+	c.log.Warn("the NATS account requires a size and none is configured: choosing one", "stream", stream, "max_bytes", size, "key", by.key)
+	return create(size)
+}
+
+// createBucket creates a KV bucket unless it exists, with at least the replicas of Config.Streams. A full bucket refuses writes.
+func (c *Conn) createBucket(ctx context.Context, bucket jetstream.KeyValueConfig) error {
+	for _, name := range c.streams {
+		info, err := c.streamInfo(ctx, name)
+		if err == nil {
+			bucket.Replicas = max(bucket.Replicas, info.config.Replicas)
+		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return err
+		}
+	}
+	err := c.createSized(ctx, "KV_"+bucket.Bucket, bucket.Replicas, bucket.MaxBytes, func(size int64) error {
+		bucket.MaxBytes = size
+		_, err := c.js.CreateKeyValue(ctx, bucket)
+		return err
+	})
+	if errors.Is(err, jetstream.ErrBucketExists) {
+		return nil
+	}
+	return err
+}
+
+// hasCode reports whether JetStream has refused a request with an error code.
+func hasCode(err error, code jetstream.ErrorCode) bool {
+	var refusal *jetstream.APIError
+	return errors.As(err, &refusal) && refusal.ErrorCode == code
+}
