@@ -35,7 +35,7 @@ func explain(err error) error {
 	case "42P01", "3F000", "42703": // no such table, schema or column
 		return &configError{err, "create the consumer's tables in this database with inbox.Schema"}
 	case "42501":
-		return &configError{err, "GRANT USAGE ON SCHEMA tidegate_inbox, and SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox"}
+		return &configError{err, "GRANT USAGE ON SCHEMA tidegate_inbox TO <role>; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA tidegate_inbox TO <role>"}
 	}
 	return nil
 }

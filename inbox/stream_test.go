@@ -209,10 +209,13 @@ func TestPermanentErrorsEndRunWithAHint(t *testing.T) {
 		t.Fatal(err)
 	}
 	unprivileged.RawQuery += "&role=inbox_unprivileged"
-	if got := run(unprivileged.String(), inbox.Config{}); !strings.Contains(got, "GRANT USAGE ON SCHEMA tidegate_inbox") {
-		t.Errorf("without privileges: %s", got)
+	refusal, grant, found := strings.Cut(run(unprivileged.String(), inbox.Config{}), "GRANT")
+	if !found {
+		t.Fatalf("without privileges: %s", refusal)
 	}
-	stop := start(t, e.consumer(t, inbox.Config{}, record)) // an active instance: with a valid configuration, the next one would stand by
+	testkit.Exec(t, e.url, "GRANT"+strings.ReplaceAll(grant, "<role>", "inbox_unprivileged"))
+	// An active instance, with the privileges of the hint. With a valid configuration, the next one would stand by.
+	stop := start(t, e.consumerOn(t, inbox.Pgx(e.pool(t, unprivileged.String()), record), inbox.Config{}))
 	overlapping := inbox.Config{Subjects: []string{"outbox.order.*", "outbox.order.4711"}}
 	if got := run(e.url, overlapping); !strings.Contains(got, "correct Config.Subjects") {
 		t.Errorf("with overlapping subjects: %s", got)

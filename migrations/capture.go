@@ -256,7 +256,11 @@ func (s *captureScript) checkColumns() error {
 			return refuse("leave it out, or capture the table without --columns: the bridge then publishes the geometry as GeoJSON",
 				"column %s of %s is a geometry, which PostgreSQL cannot always convert to JSON", name, s.table.name)
 		case c.JSON && !slices.Contains(s.ID, name):
-			return refuse(fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE jsonb, or leave it out", s.table.ident(), quote(name)),
+			jsonb := "jsonb"
+			if c.Array {
+				jsonb += "[]"
+			}
+			return refuse(fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE %s, or leave it out", s.table.ident(), quote(name), jsonb),
 				"column %s of %s has type json, whose values jsonb cannot always hold", name, s.table.name)
 		case !c.NotNull && slices.Contains(s.ID, name):
 			return refuse("choose columns that are NOT NULL", "column %s of %s can be NULL, so it cannot identify an aggregate", name, s.table.name)
@@ -266,7 +270,10 @@ func (s *captureScript) checkColumns() error {
 		return nil
 	}
 	if c := s.table.column(s.Version); c == nil || !c.Integer {
-		hint := "name it with --version-column, or add one: ALTER TABLE " + s.table.ident() + " ADD COLUMN version integer NOT NULL DEFAULT 1"
+		hint := "name an integer column with --version-column"
+		if c == nil {
+			hint += ", or add one: ALTER TABLE " + s.table.ident() + " ADD COLUMN " + quote(s.Version) + " integer NOT NULL DEFAULT 1"
+		}
 		return refuse(hint, "%s has no integer column %s for the version", s.table.name, s.Version)
 	}
 	return nil

@@ -165,11 +165,16 @@ func (f Finding) of(object string) Finding {
 }
 
 func step(kind Kind, format string, args ...any) Step {
-	if len(args) == 0 {
-		return Step{kind, format}
+	s := Step{kind, format}
+	if len(args) > 0 {
+		s.Text = fmt.Sprintf(format, args...)
 	}
-	return Step{kind, fmt.Sprintf(format, args...)}
+	onStep(s)
+	return s
 }
+
+// onStep lets the tests find SQL steps that none of them executes.
+var onStep = func(Step) {}
 
 // oneLine returns the error's text on a single line. pgx writes a line for each address that it tried.
 func oneLine(err error) string {

@@ -262,6 +262,9 @@ func featureCases() []fixCase {
 			name: "features not readable", spatial: true, do: func(s *setup) { feature(s, features) },
 			want: expected{check: "features", level: doctor.Fail, seen: "may not read"},
 		},
+		{name: "no PostGIS", own: true, do: func(s *setup) {
+			s.exec("GRANT SELECT ON features TO " + feature(s, "CREATE TABLE features (id bigint PRIMARY KEY, version bigint, geom text)"))
+		}, want: expected{check: "features", level: doctor.Fail, seen: "no PostGIS"}},
 		{name: "features without an index", spatial: true, do: func(s *setup) {
 			role := feature(s, "CREATE TABLE features (id bigint, version bigint, geom geometry)")
 			s.exec("GRANT SELECT ON features TO " + role)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -27,7 +28,7 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 		}
 		all = append(all, f.yields(ctx, table).of(table))
 	}
-	return append(f.leftRowsOut(ctx, all), f.others()...)
+	return append(f.leftRowsOut(ctx, all), f.others(ctx)...)
 }
 
 // leftRowsOut adds the steps that accept a gap: rows may have been left out since the checkpoint, and run refuses to
@@ -129,9 +130,12 @@ func (f *Facts) leftOut(name string) (missing []string, needed bool) {
 	return missing, needed
 }
 
+// oneStatement matches up to a semicolon that is not in quotes.
+var oneStatement = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|[^;])+`)
+
 // statements splits SQL into one step for each statement.
 func statements(sql string) (steps []Step) {
-	for statement := range strings.SplitSeq(sql, ";") {
+	for _, statement := range oneStatement.FindAllString(sql, -1) {
 		if statement = strings.TrimSpace(statement); statement != "" {
 			steps = append(steps, step(SQL, "%s", statement))
 		}
@@ -140,8 +144,8 @@ func statements(sql string) (steps []Step) {
 }
 
 // others checks for changes that the publication sends and the bridge does not need.
-func (f *Facts) others() (all []Finding) {
-	name, p := f.slot.Publication, f.publication
+func (f *Facts) others(ctx context.Context) (all []Finding) {
+	p := f.publication
 	if p.update || p.delete || p.truncate {
 		all = append(all, f.moreThanInserts())
 	}
@@ -164,13 +168,25 @@ func (f *Facts) others() (all []Finding) {
 		case p.all:
 			finding.Fix = f.ownPublication()
 		default:
-			for _, table := range foreign {
-				finding.Fix = append(finding.Fix, step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", ident(name), relation(table)))
-			}
+			finding.Fix = []Step{f.dropOthers(ctx)}
 		}
 		all = append(all, finding)
 	}
 	return all
+}
+
+// dropOthers returns the step that removes other tables from the publication. It names them as they were added: a partition that is
+// published through its parent cannot be removed.
+func (f *Facts) dropOthers(ctx context.Context) Step {
+	const query = `SELECT coalesce(string_agg(format('ONLY %I.%I', n.nspname, c.relname), ', ' ORDER BY c.oid), '')
+		FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class c ON c.oid = r.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE p.pubname = $1 AND NOT EXISTS (SELECT FROM pg_class o JOIN pg_namespace s ON s.oid = o.relnamespace
+			WHERE s.nspname || '.' || o.relname = ANY ($2) AND (o.oid = c.oid OR c.oid IN (SELECT relid FROM pg_partition_ancestors(o.oid))))`
+	var tables string
+	if err := f.sql.QueryRow(ctx, query, f.slot.Publication, f.slot.Tables).Scan(&tables); err != nil || tables == "" {
+		return step(Do, "make the publication list only the outboxes, with publish_via_partition_root = true")
+	}
+	return step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", ident(f.slot.Publication), tables)
 }
 
 func (f *Facts) ownPublication() []Step {

@@ -25,8 +25,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
-
 // setup is a bridge's configuration and servers. A test breaks it, runs doctor, applies only the fix that doctor proposes, and runs
 // doctor again.
 type setup struct {
@@ -214,6 +212,7 @@ func (s *setup) apply(step doctor.Step) {
 	switch step.Kind {
 	case doctor.SQL:
 		s.admin(step.Text)
+		markExecuted(step)
 	case doctor.Restart:
 		s.pg.Restart(s, testkit.Fast)
 	case doctor.HBA:

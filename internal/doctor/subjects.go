@@ -35,8 +35,11 @@ func (f *Facts) subjects(ctx context.Context, i int, o relay.Examined, t *table)
 	}
 	count, err := f.distinct(ctx, o.Table.Name, columns, t)
 	if err != nil {
-		return unseen("how many subjects its rows produce", err,
-			step(SQL, "GRANT SELECT ON %s TO %s", relation(o.Table.Name), ident(f.database.role)))
+		fix := f.letRead(o.Table.Name, t)
+		if t.rowSecurity {
+			fix = append(fix, seeEverything(f.database.role))
+		}
+		return unseen("how many subjects its rows produce", err, fix...)
 	}
 	count *= math.Max(known, 1)
 	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, slotmonitor.Size(slotmonitor.Number(count*bytesPerSubject)))
