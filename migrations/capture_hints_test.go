@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/capture"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -18,17 +19,42 @@ func TestSQLOfAHintLetsTheTableBeCaptured(t *testing.T) {
 	} {
 		c.exec(`CREATE TABLE "`+name+`" (id int PRIMARY KEY, `+test.columns+`) PARTITION BY LIST (id)`,
 			`CREATE TABLE "`+name+` 1" PARTITION OF "`+name+`" DEFAULT`)
-		capture := migrations.Capture{Table: name, Columns: []string{"A b"}, Version: test.version}
+		table := migrations.Capture{Table: name, Columns: []string{"A b"}, Version: test.version}
 		var refused *migrations.CaptureError
-		if _, err := capture.Create(t.Context(), c.url); !errors.As(err, &refused) {
+		if _, err := table.Create(t.Context(), c.url); !errors.As(err, &refused) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		_, err := c.conn.Exec(t.Context(), statement.FindString(refused.Hint))
 		if err == nil {
-			_, err = capture.Create(t.Context(), c.url)
+			_, err = table.Create(t.Context(), c.url)
 		}
 		if err != nil {
 			t.Errorf("%s: %v", refused.Hint, err)
 		}
+	}
+}
+
+func TestSQLOfAHintSeparatesLayersAndEndsACapture(t *testing.T) {
+	c := newCaptureTest(t, `CREATE TABLE "Lakes" (LIKE features INCLUDING ALL)`)
+	c.create(migrations.Capture{Table: "features"})
+	c.exec("INSERT INTO features (id) VALUES (1)")
+	lakes := migrations.Capture{Table: "Lakes"}
+	var refused *migrations.CaptureError
+	if _, err := lakes.Create(t.Context(), c.url); !errors.As(err, &refused) {
+		t.Fatal(err)
+	}
+	c.exec(regexp.MustCompile(`CREATE TABLE [^;]*`).FindString(refused.Hint))
+	lakes.Outbox = "public.Lakes_outbox"
+	c.create(lakes)
+
+	c.exec(`DROP TABLE "Lakes"`)
+	layers := map[string]string{lakes.Outbox: "public.Lakes"}
+	faults, err := capture.Faults(t.Context(), c.conn, layers)
+	if err != nil || len(faults) != 1 {
+		t.Fatalf("faults %v, %v", faults, err)
+	}
+	c.exec(regexp.MustCompile(`DROP FUNCTION .*`).FindString(faults[0].Fix))
+	if left, err := capture.Faults(t.Context(), c.conn, layers); err != nil || len(left) > 0 {
+		t.Errorf("after %s: %v, %v", faults[0].Fix, left, err)
 	}
 }

@@ -54,7 +54,9 @@ func TestProposedSQLRunsOnUnusualTables(t *testing.T) {
 		{name: "no replica identity, and another reader", own: true, do: func(s *setup) {
 			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox; ALTER TABLE outbox DROP CONSTRAINT outbox_pkey")
 			s.exec("SELECT pg_create_logical_replication_slot('s_reader', 'pgoutput')")
-			s.Cleanup(func() { s.admin("SELECT pg_drop_replication_slot('s_reader'); DELETE FROM " + s.get("source.name") + ".outbox") })
+			s.Cleanup(func() {
+				s.admin("SELECT pg_drop_replication_slot('s_reader'); DELETE FROM " + s.get("source.name") + ".outbox")
+			})
 		}, want: expected{check: "publication", level: doctor.Fail, seen: "no replica identity"}},
 		{name: "changes of a dropped table", own: true, do: func(s *setup) {
 			if _, err := migrations.Up(s.Context(), s.url, migrations.Options{}); err != nil {

@@ -132,7 +132,7 @@ func (x *explaining) read(ctx context.Context) error {
 				Hint: "the id is the value of the column that outboxes[].columns.id names",
 			}
 		case pg.Code == "42501":
-			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.out.Table + " TO the bridge's role; if the table has row security, the role must see every row"}
+			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.QuotedName() + " TO the bridge's role; if the table has row security, the role must see every row"}
 		}
 	}
 	if err != nil || values == nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -113,6 +114,9 @@ func TestStateThatCannotBeOpenedIsLeftUntouched(t *testing.T) {
 
 	testkit.Exec(t, s.URL, "REVOKE SELECT ON tidegate.parked FROM PUBLIC")
 	refused("run", exitcode.Postgres, "GRANT SELECT ON tidegate.parked")
+	_, out := s.Program.Run(t, patience, testkit.Call{Args: []string{"run"}, Config: s.Config})
+	testkit.Exec(t, s.URL, regexp.MustCompile(`GRANT USAGE .*? tidegate.parked TO \w+`).FindString(out))
+	refused("run", exitcode.Drift, "which this server does not have")
 
 	s.checkpoint["version"], s.checkpoint["streams"] = 3, "of another type"
 	for _, line := range []string{"run", "accept --yes", "replay --missing", "verify --repair", "parked list"} {

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -81,6 +82,12 @@ func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
 			}
 			if exitcode.Hint(err) == "" {
 				t.Error("no hint")
+			}
+			if sql := regexp.MustCompile(`ALTER ROLE [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
+				f.exec(strings.ReplaceAll(sql, "…", tt.role))
+				if err := l.Batch(t.Context(), []*lookup.Row{f.row("1", "1")}); err != nil {
+					t.Errorf("after %s: %v", sql, err)
+				}
 			}
 		})
 	}

@@ -170,7 +170,7 @@ func TestExplainNeedsOnlySelectOnTheOutbox(t *testing.T) {
 	}
 	u.User = url.User("explainer")
 	e.cfg.Postgres.URL = u.String()
-	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "GRANT SELECT ON public.outbox") {
+	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), `GRANT SELECT ON "public"."outbox"`) {
 		t.Errorf("without a privilege: %v, hint %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, e.url, "GRANT SELECT ON outbox TO explainer")
