@@ -81,9 +81,9 @@ verify-large: setup ## verify two million rows with planted faults, and print th
 incidents: setup ## cause every incident in docs/incidents, and follow its guide
 	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all go test -count=1 -timeout 30m -v $(FLAGS) ./test/incidents
 
-faults: setup ## inject faults for an hour, and count lost events (ROUNDS=3 SEED=)
+faults: setup ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \
-		go test -count=1 -timeout 90m -parallel 3 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
+		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
 chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1); logs of failures go to bin/chaos

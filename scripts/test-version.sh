@@ -34,7 +34,7 @@ run_faults() {
 	local name
 	run test/faults -test.run "TestFaultsLoseNothing/fault/^($(IFS='|' && echo "${faults[*]}"))\$"
 	for name in "${faults[@]}"; do
-		grep -qF "/fault/$name (" "$log" || printf 'no tests to run: fault %s\n' "$name"
+		grep -qF "/fault/$name/slot (" "$log" || printf 'no tests to run: fault %s\n' "$name"
 	done
 }
 

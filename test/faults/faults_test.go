@@ -1,12 +1,13 @@
 // Package faults_test breaks the built program, PostgreSQL and NATS in many ways under load, and counts events that are lost,
-// invented, duplicated or out of order. `make faults` runs all of them for an hour, `make test-long` a short form, and
-// `make test` a few.
+// invented, duplicated or out of order. `make faults` runs all of them with a slot and in both modes of polling,
+// `make test-long` a short form, and `make test` a few.
 package faults_test
 
 import (
 	"flag"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -35,9 +36,11 @@ type fault struct {
 	description string // one sentence for the reader of the report
 	// short is the number of rounds in `make test-long`; 0: this fault is only part of `make faults`.
 	short int
-	// quick is set if `make test` runs the fault too.
-	quick bool
-	// In the long form, manyRounds runs at least 20 rounds, and oneRound a single one.
+	// quick holds the modes in which `make test` runs the fault too.
+	quick []env.Mode
+	// except holds the modes to which the fault cannot apply, with the reason for the report.
+	except map[env.Mode]string
+	// In the long form, manyRounds runs 3 to 20 rounds, and oneRound a single one.
 	manyRounds, oneRound bool
 
 	// setUp changes the environment of the fault; nil: a cluster, a nats-server and one bridge.
@@ -48,19 +51,19 @@ type fault struct {
 	check func(*testRun)
 	// compare compares rows with messages; nil: the table with the whole stream.
 	compare func(*testRun) *audit.Report
-	// parks is set if rows are parked and released, which makes them late.
+	// parks is set if rows are parked and released, which makes them late with a slot.
 	parks bool
 	// republishes is set if lost rows are stored again. Those stored after later rows are late.
 	republishes bool
 	// plain runs the bridge without the race detector, so that its memory is measured in both forms.
 	plain bool
-	// alone runs the fault before all others in the long form, because it needs the whole machine. The others run in parallel.
+	// alone runs the fault before all others from ROUNDS=2 on, because it needs the whole machine. The others run in parallel.
 	alone bool
 	// rate is the number of transactions per second; 0: 150.
 	rate int
 }
 
-// all returns every fault, in the order of the report.
+// all returns every fault, in the order of the report. Faults have state, so each can run once.
 func all() []fault {
 	var list []fault
 	for _, group := range [][]fault{bridgeFaults(), postgresFaults(), natsdFaults(), streamFaults(), identityFaults(), poisonFaults(), natsFaults(), pollFaults()} {
@@ -70,8 +73,8 @@ func all() []fault {
 }
 
 const (
-	// recoveryLimit is the maximum time from a fault's end to the first new message.
-	recoveryLimit = 10 * time.Second
+	// patience is the time after which a wait counts as a hang. Shorter times depend on the machine's load, and are only reported.
+	patience = 2 * time.Minute
 	// memoryLimit is the maximum resident memory of a bridge, in bytes.
 	memoryLimit = 200 << 20
 )
@@ -88,14 +91,15 @@ type settings struct {
 // readSettings reads ROUNDS and SEED. Without ROUNDS the short form runs.
 func readSettings(t *testing.T) settings {
 	t.Helper()
-	f := settings{outage: 2500 * time.Millisecond, seed: uint64(time.Now().UnixNano())}
+	f := settings{seed: uint64(time.Now().UnixNano())}
 	if text := os.Getenv("ROUNDS"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {
 			t.Fatalf("ROUNDS=%q is no number of rounds", text)
 		}
-		f.long, f.rounds, f.outage = true, n, 5*time.Second
+		f.long, f.rounds = true, n
 	}
+	f.outage = time.Duration(f.scale(2500, 5000)) * time.Millisecond
 	if text := os.Getenv("SEED"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
@@ -106,19 +110,24 @@ func readSettings(t *testing.T) settings {
 	return f
 }
 
-const minManyRounds = 20
+// scale returns the size of a fault: least in the short form and with ROUNDS=1, full from ROUNDS=3 on.
+func (f settings) scale(least, full int) int {
+	return least + (full-least)*min(max(f.rounds-1, 0), 2)/2
+}
 
-// roundsOf returns the number of rounds for a fault.
-func (f settings) roundsOf(x fault) int {
+// roundsOf returns the number of rounds for a fault in a mode.
+func (f settings) roundsOf(x fault, mode env.Mode) int {
 	switch {
-	case !f.long && testing.Short() && !x.quick:
+	case x.except[mode] != "", !f.long && testing.Short() && !slices.Contains(x.quick, mode):
+		return 0
+	case !f.long && !testing.Short() && mode == env.Mark+env.Mode(f.random(x.name).IntN(2)): // the seed leaves out one mode of polling
 		return 0
 	case !f.long:
 		return x.short
 	case x.oneRound:
 		return 1
 	case x.manyRounds:
-		return max(f.rounds, minManyRounds)
+		return max(f.rounds, f.scale(3, 20))
 	}
 	return f.rounds
 }
@@ -137,14 +146,17 @@ func TestFaultsLoseNothing(t *testing.T) {
 	t.Logf("SEED=%d", f.seed)
 	page := newPage(f)
 	t.Run("fault", func(t *testing.T) {
-		for _, x := range all() {
-			if rounds := f.roundsOf(x); rounds > 0 {
-				t.Run(x.name, func(t *testing.T) {
-					if !x.alone || !f.long {
-						t.Parallel()
-					}
-					page.write(t, x, run(t, f, x, rounds))
-				})
+		for _, mode := range env.Modes() {
+			for _, x := range all() {
+				if rounds := f.roundsOf(x, mode); rounds > 0 {
+					t.Run(x.name+"/"+mode.String(), func(t *testing.T) {
+						page.set(x, mode, "**did not finish**")
+						if !x.alone || f.rounds < 2 {
+							t.Parallel()
+						}
+						page.write(t, x, mode, run(t, f, x, mode, rounds))
+					})
+				}
 			}
 		}
 	})

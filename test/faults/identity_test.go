@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
 )
 
 // identityFaults are situations in which a message could be mistaken for that of another row, or not be recognised.
@@ -22,7 +23,7 @@ func identityFaults() []fault {
 	var refused intruder
 	return []fault{
 		{
-			name: "ids used again", description: "the outbox has a serial id: it is truncated with RESTART IDENTITY, and rows are deleted and inserted again under their ids, while the bridge runs and while it is killed",
+			name: "ids used again", description: "an outbox with a serial id is truncated with RESTART IDENTITY, and ids are inserted again, while the bridge runs and while it is killed",
 			short: 2, setUp: withSerialIDs, inject: reuseIDs,
 		},
 		{
@@ -45,11 +46,41 @@ func identityFaults() []fault {
 }
 
 func withSerialIDs(_ *testing.T, o *env.Options) func(*testRun) {
-	o.Setup, o.Table = env.SerialIDs, env.SerialOutbox
+	o.Setup, o.Table = env.SerialIDs+"ALTER TABLE outbox ADD published_at timestamptz", env.SerialOutbox
+	if o.Mode.Polls() {
+		o.Config = strings.Replace(env.Config, "kind: event", "kind: event, order_by: id", 1)
+	}
 	return nil
 }
 
+// reusePolledIDs removes only rows that are published, because polling cannot read a row that is gone.
+func reusePolledIDs(tr *testRun) {
+	drain := func() {
+		tr.writer.End()
+		tr.commit("BEGIN; LOCK outbox; COMMIT") // waits for a commit that was on its way
+		tr.AwaitConfirmed(tr, patience)
+	}
+	restart := func() {
+		tr.commit("TRUNCATE outbox RESTART IDENTITY")
+		tr.writer = load.Write(tr, tr.URL, defaultRate, tr.random.Uint64())
+		tr.waitOutage()
+	}
+	drain()
+	restart()
+	drain()
+	tr.commit(`DELETE FROM outbox WHERE id <= 20;
+		INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type) SELECT id, 'again', id % 5, 'again' FROM generate_series(1, 20) id`)
+	drain()
+	tr.bridge.Kill(tr)
+	restart()
+	tr.bridge = tr.Launch(tr)
+}
+
 func reuseIDs(tr *testRun) {
+	if tr.Mode.Polls() {
+		reusePolledIDs(tr)
+		return
+	}
 	reuse := func() {
 		testkit.Exec(tr, tr.URL, "TRUNCATE outbox RESTART IDENTITY")
 		tr.wait(200 * time.Millisecond)
@@ -137,7 +168,7 @@ type intruder struct {
 // setUp lets the test log in as a user with all permissions. The intruder has no permissions of its own, so the defaults apply.
 func (i *intruder) setUp(t *testing.T, o *env.Options) func(*testRun) {
 	t.Helper()
-	text := testkit.ConfigText(t, env.Config, map[string]string{"PG": "postgres://gate@localhost/app", "NATS": "nats://localhost"})
+	text := testkit.ConfigText(t, o.Mode.Configure(env.Config), map[string]string{"PG": "postgres://gate@localhost/app", "NATS": "nats://localhost"})
 	conf := strings.Replace(leastprivilege.Permissions(t, text, nil).ServerConf(), "users: [", `users: [
     { user: test, password: test, permissions: { publish: ">", subscribe: ">" } }
     { user: intruder, password: intruder }`, 1)

@@ -58,8 +58,13 @@ nats: {url: "{{.NATS}}"}
 // bridgeServer is the server of a bridge that has only one address.
 const bridgeServer = 0
 
-// checkpoint is the stream behind the KV bucket with the checkpoint.
-const checkpoint = "KV_tidegate"
+// progress returns the stream behind the KV bucket in which the bridge records its progress.
+func (tr *testRun) progress() string {
+	if tr.Mode.Polls() {
+		return publish.ParkedStream
+	}
+	return "KV_" + publish.Bucket
+}
 
 // isolation is longer than the stream's duplicate window, and than the time after which an isolated leader steps down.
 const isolation = 8 * time.Second
@@ -67,7 +72,7 @@ const isolation = 8 * time.Second
 // setUp configures the bridge with the addresses of all servers.
 func (c *cluster) setUp(t *testing.T, o *env.Options) func(*testRun) {
 	t.Helper()
-	c.NATSCluster = testkit.StartNATSCluster(t, leastprivilege.NATS(t, replicatedConfig))
+	c.NATSCluster = testkit.StartNATSCluster(t, leastprivilege.NATS(t, o.Mode.Configure(replicatedConfig)))
 	o.NATSURL, o.AdminURL, o.JS, o.Servers, o.Config = c.BridgeURL(), c.URL(), c.JetStream(t), c.Servers[:], replicatedConfig
 	return nil
 }
@@ -95,8 +100,8 @@ func (c *cluster) setUpOneAddress(t *testing.T, o *env.Options) func(*testRun) {
 // awaitReplicas waits until all replicas are current, so that only one fault is active at a time.
 func (c *cluster) awaitReplicas(tr *testRun) {
 	tr.Helper()
-	c.InSync(tr, tr.JS, env.Stream, time.Minute)
-	c.InSync(tr, tr.JS, checkpoint, time.Minute)
+	c.InSync(tr, tr.JS, env.Stream, patience)
+	c.InSync(tr, tr.JS, tr.progress(), patience)
 }
 
 func (c *cluster) killLeader(tr *testRun) {
@@ -124,7 +129,7 @@ func (c *cluster) isolateLeader(tr *testRun) {
 func (c *cluster) isolateFollower(tr *testRun) {
 	c.awaitReplicas(tr)
 	c.MakeLeader(tr, tr.JS, env.Stream, bridgeServer)
-	c.MakeLeader(tr, tr.JS, checkpoint, bridgeServer) // otherwise the checkpoint may need an election first
+	c.MakeLeader(tr, tr.JS, tr.progress(), bridgeServer) // otherwise the checkpoint may need an election first
 	tr.AwaitStored(tr, 50)
 	follower := 1 + tr.random.IntN(2)
 	before, _ := tr.Stored()
@@ -153,7 +158,7 @@ func (c *cluster) restartAll(tr *testRun) {
 		server.Start(tr)
 	}
 	c.Leader(tr, tr.JS, env.Stream)
-	c.Leader(tr, tr.JS, checkpoint)
+	c.Leader(tr, tr.JS, tr.progress())
 }
 
 func (c *cluster) killLeaderOfBucket(tr *testRun) {

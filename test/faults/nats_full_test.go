@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -18,15 +17,14 @@ func fullFaults() []fault {
 	return []fault{
 		{
 			name: "stream full", description: "max_msgs or max_bytes is reached with discard new, and raised after the outage",
-			quick: true, short: 1, inject: fillStream, check: checkReady,
+			quick: []env.Mode{env.Slot}, short: 1, inject: fillStream, check: checkReady,
 		},
 		{
 			name: "max_file_store reached", description: "the server may store half a megabyte more than it has, and is restarted with a larger limit after the outage",
 			inject: fillServer, check: checkReady,
 		},
 		{
-			name: "JetStream's disk full", description: "JetStream's filesystem is full; nats-server then does not answer, and refuses to write until it is restarted, even if there is room again; " +
-				"after the outage the filesystem is made larger and the server restarted",
+			name: "JetStream's disk full", description: "JetStream's filesystem is full; after the outage it is made larger, and the server is restarted",
 			setUp: disk.setUp, inject: disk.fill, check: checkReady,
 		},
 	}
@@ -48,7 +46,7 @@ func fillStream(tr *testRun) {
 	}
 	refused := tr.bridge.Metric(tr, "tidegate_publish_retries_total", `reason="stream_full"`)
 	tr.update(config)
-	testkit.Eventually(tr, 30*time.Second, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		return tr.bridge.Metric(tr, "tidegate_publish_retries_total", `reason="stream_full"`) > refused
 	}, "the stream is full")
 	before, _ := tr.Stored()
@@ -80,7 +78,7 @@ func (tr *testRun) storedBytes() uint64 {
 func fillServer(tr *testRun) {
 	refused := strings.Count(tr.NATS.Log(), limitReached)
 	tr.NATS.Reconfigure(tr, testkit.NATSMaxFileStore(fmt.Sprint(tr.storedBytes()+512<<10)))
-	testkit.Eventually(tr, 30*time.Second, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		return strings.Count(tr.NATS.Log(), limitReached) > refused
 	}, "the server's limit is reached")
 	tr.waitOutage()
@@ -112,7 +110,7 @@ func (d *smallDisk) setUp(t *testing.T, o *env.Options) func(*testRun) {
 func (d *smallDisk) fill(tr *testRun) {
 	refused := strings.Count(tr.NATS.Log(), diskFull)
 	d.resize(tr, d.size-int(d.Free(tr))+512<<10)
-	testkit.Eventually(tr, 30*time.Second, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		return strings.Count(tr.NATS.Log(), diskFull) > refused
 	}, "the disk is full")
 	tr.waitOutage()

@@ -34,7 +34,7 @@ func networkFaults() []fault {
 			rate: 3 * defaultRate, setUp: narrow.setUp, inject: func(tr *testRun) { narrow.slowDown(tr, 0, 100_000) },
 		},
 		{
-			name: "slot taken over while NATS is silent", description: "the active bridge's connections to NATS are silent for 6 s and then deliver what was sent; in the meantime, its walsender is terminated or PostgreSQL is restarted, and the second bridge takes over",
+			name: "slot taken over while NATS is silent", description: "a bridge's connections to NATS are silent for 6 s, and then deliver; meanwhile it loses its slot or its locks, and a second bridge takes over",
 			short: 2, setUp: silent.setUp, inject: silent.takeOver, check: checkFormerStandsBy,
 		},
 	}
@@ -91,9 +91,6 @@ func (p *proxies) silence(tr *testRun) {
 	forEach(sides, (*testkit.Proxy).Cut)
 }
 
-// noticeLimit is twice as long as the bridge tolerates a silent PostgreSQL.
-const noticeLimit = time.Minute
-
 // silenceForGood returns when the bridge has noticed the silence. Data that was sent on the silent connections is lost.
 func (p *proxies) silenceForGood(tr *testRun) {
 	side, name := p.postgres, "postgres"
@@ -104,7 +101,7 @@ func (p *proxies) silenceForGood(tr *testRun) {
 	began := time.Now()
 	side.Swallow()
 	side.Heal()
-	testkit.Eventually(tr, noticeLimit, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		return tr.bridge.Metric(tr, "tidegate_reconnects_total") > before
 	}, "the bridge notices that %s is silent", name)
 	tr.Logf("round %d: %s was found to be silent after %s", tr.round, name, time.Since(began).Round(time.Millisecond))
@@ -115,9 +112,10 @@ func (p *proxies) slowDown(tr *testRun, latency time.Duration, bytesPerSecond in
 	forEach(sides, func(p *testkit.Proxy) { p.Slow(latency, bytesPerSecond) })
 	before, _ := tr.Stored()
 	tr.wait(3 * tr.outage)
-	if after, _ := tr.Stored(); after == before {
-		tr.Errorf("round %d: nothing was stored over the slow connection", tr.round)
-	}
+	testkit.Eventually(tr, patience, func() bool {
+		after, _ := tr.Stored()
+		return after > before
+	}, "a message is stored over the slow connection")
 	forEach(sides, func(p *testkit.Proxy) { p.Slow(0, 0) })
 }
 
@@ -150,12 +148,11 @@ const silence = 6 * time.Second
 
 func (p *takeover) takeOver(tr *testRun) {
 	tr.startStandby()
-	walsender := tr.walsender()
 	p.active.Pause()
 	over := time.Now().Add(silence)
 	tr.wait(500 * time.Millisecond)
 	if tr.round%2 == 1 {
-		testkit.Exec(tr, tr.URL, "SELECT pg_terminate_backend($1)", walsender)
+		tr.terminateSessions()
 	} else {
 		tr.stopPostgres()
 		tr.PG.Start(tr)

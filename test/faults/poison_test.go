@@ -24,28 +24,29 @@ func poisonFaults() []fault {
 	deleted := &deletedBucket{}
 	return []fault{
 		{
-			name: "poison rows of every kind", description: "rows that are too large for the stream or for max_row, have an invalid header, too long a subject, or NULL as the aggregate's type or id or the event's type; alone, at the head, in the middle and at the end of transactions, while the bridge is killed; then fixed and retried, while the bridge is killed again",
-			quick: true, short: 1, parks: true, setUp: withStrictLimits, inject: poisonOfEveryKind,
+			name: "poison rows of every kind", description: "rows are too large, or have an invalid header, subject or NULL, anywhere in a transaction; the bridge is killed before and during their retry",
+			quick: []env.Mode{env.Slot, env.Mark}, short: 1, parks: true, setUp: withStrictLimits, inject: poisonOfEveryKind,
 		},
 		{
-			name: "storm of poison rows", description: "20,000 rows of 500 aggregates that cannot be published (1,000 in the short form) in transactions of 100, followed by rows that could be published; all other aggregates continue, and after a fix and a retry all rows are published in order",
+			name: "storm of poison rows", description: "1,000 to 20,000 rows of 500 aggregates cannot be published; other aggregates continue, and a retry publishes all in order",
 			short: 1, parks: true, setUp: withStrictLimits, inject: poisonStorm,
 		},
 		{
-			name: "killed while parking", description: "the bridge is killed five times while it parks 5,000 rows; all are published after a fix",
+			name: "killed while parking", description: "the bridge is killed five times while it parks 1,000 to 5,000 rows; all are published after a fix",
 			parks: true, setUp: withStrictLimits, inject: killWhileParking,
 		},
 		{
-			name: "killed while releasing", description: "the bridge is killed five times while it publishes 5,000 parked rows, whose retry was requested once",
+			name: "killed while releasing", description: "the bridge is killed five times while it publishes 1,000 to 5,000 parked rows, whose retry was requested once",
 			parks: true, setUp: withStrictLimits, inject: killWhileReleasing,
 		},
 		{
-			name: "bucket of parked rows deleted: exit 6", description: "the KV bucket is deleted while rows are parked in it; the bridge ends with exit 6 and names the bucket, and continues after `tidegate accept`. The parked rows count as stored, and nothing else is missing",
+			name: "bucket of parked rows deleted: exit 6", description: "the KV bucket is deleted while rows are parked; the bridge continues after `tidegate accept`. Polling parks the rows again",
 			republishes: true, setUp: withStrictLimits, inject: deleted.inject, compare: deleted.compare,
 		},
 		{
-			name: "NATS restored to five minutes ago: exit 6", description: "NATS is restored from a backup that was made five minutes before. In between, parked rows were published and others were parked; the bridge ends with exit 6, and continues after `tidegate accept` and `tidegate verify --repair`",
-			oneRound: true, parks: true, rate: 30, setUp: withStrictLimits, inject: restoreNATS,
+			name: "NATS restored to five minutes ago: exit 6", description: "rows are released and others parked after a backup of NATS, which is restored up to five minutes later; then `tidegate accept` and `verify --repair`",
+			except:   map[env.Mode]string{env.Delete: "deleted rows cannot be repaired"},
+			oneRound: true, parks: true, republishes: true, rate: 30, setUp: withStrictLimits, inject: restoreNATS,
 		},
 		{
 			name: "parked aggregate under constant load", description: "a row is parked whose aggregate gets 200 events per second; all of its rows leave the bucket while new events arrive",
@@ -78,18 +79,14 @@ const (
 )
 
 func withStrictLimits(_ *testing.T, o *env.Options) func(*testRun) {
-	o.Config = poisonConfig
-	return func(tr *testRun) {
-		tr.limitMessageSize(strictSize)
-		tr.allowNulls()
-	}
+	o.Config, o.Setup, o.Table = poisonConfig, allowNulls, audit.Outbox(env.Source)
+	o.Table.AggregateType, o.Table.AggregateID = "filled_type", "filled_id"
+	return func(tr *testRun) { tr.limitMessageSize(strictSize) }
 }
 
 // allowNulls allows NULL in the columns that the bridge needs. For the corrected configuration it adds copies without NULL. No order
 // is promised for rows without an aggregate, so each of them gets an aggregate of its own.
-func (tr *testRun) allowNulls() {
-	tr.Helper()
-	testkit.Exec(tr, tr.URL, `
+const allowNulls = `
 		ALTER TABLE outbox ALTER aggregate_type DROP NOT NULL, ALTER aggregate_id DROP NOT NULL, ALTER event_type DROP NOT NULL,
 			ADD filled_type text, ADD filled_id text, ADD filled_event text;
 		CREATE FUNCTION fill_nulls() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -98,9 +95,7 @@ func (tr *testRun) allowNulls() {
 			NEW.filled_event := coalesce(NEW.event_type, 'lost');
 			RETURN NEW;
 		END $$;
-		CREATE TRIGGER fill_nulls BEFORE INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION fill_nulls()`)
-	tr.Table.AggregateType, tr.Table.AggregateID = "filled_type", "filled_id"
-}
+		CREATE TRIGGER fill_nulls BEFORE INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION fill_nulls()`
 
 // limitMessageSize creates the stream, or changes the size of its largest message.
 func (tr *testRun) limitMessageSize(size int32) {
@@ -182,13 +177,13 @@ func poisonOfEveryKind(tr *testRun) {
 }
 
 func poisonStorm(tr *testRun) {
-	rows := 1000
-	if tr.long {
-		rows = 20_000
-	}
+	rows := tr.scale(1000, 20_000)
 	stored, _ := tr.Stored()
 	tr.storm(rows)
 	tr.awaitParked(rows)
+	if tr.Mode.Polls() { // only the first row of each aggregate is parked, which takes too little time to count
+		tr.AwaitStored(tr, 50)
+	}
 	if now, _ := tr.Stored(); now < stored+50 {
 		tr.Errorf("round %d: only %d other messages were stored during the storm", tr.round, now-stored)
 	}
@@ -214,13 +209,13 @@ func (tr *testRun) storm(rows int) {
 	}
 }
 
-const (
-	killedRows = 5000
-	kills      = 5
-)
+const kills = 5
 
 func killWhileParking(tr *testRun) {
+	killedRows := tr.scale(1000, 5000)
+	tr.bridge.Kill(tr) // or it could park all rows before the first kill
 	tr.storm(killedRows)
+	tr.bridge = tr.Launch(tr)
 	for n := range kills {
 		tr.awaitParked(killedRows / (kills + 1) * (n + 1))
 		tr.bridge.Kill(tr)
@@ -231,6 +226,7 @@ func killWhileParking(tr *testRun) {
 }
 
 func killWhileReleasing(tr *testRun) {
+	killedRows := tr.scale(1000, 5000)
 	tr.storm(killedRows)
 	tr.awaitParked(killedRows)
 	var left []int
@@ -247,17 +243,25 @@ func (d *deletedBucket) inject(tr *testRun) {
 	const rows = 200
 	tr.storm(rows)
 	tr.awaitParked(rows + rows/10)
-	tr.AwaitConfirmed(tr, 20*time.Second)
+	if !tr.Mode.Polls() { // with polling, parked rows stay unpublished
+		tr.AwaitConfirmed(tr, patience)
+	}
 	lost := len(tr.parked())
 	if err := tr.JS.DeleteKeyValue(tr.Context(), publish.ParkedBucket); err != nil {
 		tr.Fatal(err)
 	}
-	if code := tr.bridge.Wait(tr, 30*time.Second); code != exitNATS || !strings.Contains(tr.bridge.Log(), publish.ParkedStream) {
+	if code := tr.bridge.Wait(tr, patience); code != exitNATS || !strings.Contains(tr.bridge.Log(), publish.ParkedStream) {
 		tr.Errorf("round %d: the bridge ended with %d", tr.round, code)
+	}
+	tr.accept()
+	if tr.Mode.Polls() {
+		tr.AwaitActive(tr, tr.bridge)
+		tr.awaitParked(rows + rows/10)
+		tr.fixAndRetry(tr.killWhenLeft(), slices.Concat(fixLimits, fixHeaders)...)
+		return
 	}
 	d.lost += lost
 	tr.RecordLost(uint64(lost))
-	tr.accept()
 }
 
 func (d *deletedBucket) compare(tr *testRun) *audit.Report {
@@ -275,10 +279,12 @@ func restoreNATS(tr *testRun) {
 	tr.fixAndRetry(tr.killWhenLeft(), slices.Concat(fixLimits, fixHeaders)...)
 	tr.storm(rows)
 	tr.awaitParked(rows)
-	tr.wait(time.Until(began.Add(5 * time.Minute)))
-	tr.AwaitConfirmed(tr, 20*time.Second)
+	tr.wait(time.Until(began.Add(time.Duration(tr.scale(10, 300)) * time.Second)))
+	if !tr.Mode.Polls() { // with polling, parked rows stay unpublished
+		tr.AwaitConfirmed(tr, patience)
+	}
 	tr.NATS.Restore(tr, backup)
-	if code := tr.bridge.Wait(tr, 30*time.Second); code != exitNATS {
+	if code := tr.bridge.Wait(tr, patience); code != exitNATS {
 		tr.Errorf("round %d: the bridge ended with %d", tr.round, code)
 	}
 	tr.accept()
@@ -314,14 +320,24 @@ func releaseUnderLoad(tr *testRun) {
 // awaitParked waits until at least n rows are parked or wait behind parked ones.
 func (tr *testRun) awaitParked(n int) {
 	tr.Helper()
-	testkit.Eventually(tr, 2*time.Minute, func() bool { return len(tr.parked()) >= n }, "%d rows are parked or wait", n)
+	testkit.Eventually(tr, patience, func() bool {
+		rows := tr.parked()
+		if !tr.Mode.Polls() {
+			return len(rows) >= n
+		}
+		var aggregates []string // their rows wait in the table
+		for _, r := range rows {
+			aggregates = append(aggregates, r.AggregateID)
+		}
+		return testkit.Value[int](tr, tr.URL, "SELECT count(*) FROM "+tr.Mode.Unpublished()+" WHERE aggregate_id = ANY ($1)", aggregates) >= n
+	}, "%d rows are parked or wait", n)
 }
 
 // awaitEveryReason waits until a row of each kind is parked with its reason.
 func (tr *testRun) awaitEveryReason() {
 	tr.Helper()
 	for _, p := range poisonKinds {
-		testkit.Eventually(tr, 2*time.Minute, func() bool {
+		testkit.Eventually(tr, patience, func() bool {
 			return slices.ContainsFunc(tr.parked(), func(r *parking.Row) bool { return strings.Contains(r.Reason, p.reason) })
 		}, "a row is parked whose reason names %q", p.reason)
 	}
@@ -357,14 +373,14 @@ func (tr *testRun) fixAndRetry(during func(), replacements ...string) {
 	tr.retry()
 	during()
 	tr.awaitReleased(0)
-	tr.bridge.WaitLog(tr, time.Minute, `"msg":"streaming"`) // all rows may have been released before the last kill
+	tr.AwaitActive(tr, tr.bridge) // all rows may have been released before the last kill
 	env.Stop(tr, tr.bridge)
 	tr.Config = strict
 	tr.limitMessageSize(strictSize)
 	tr.bridge = tr.Launch(tr)
 }
 
-// awaitReleased waits until at most left rows are in the bucket.
+// awaitReleased waits until at most left rows are in the bucket, or with polling wait in the table.
 func (tr *testRun) awaitReleased(left int) {
 	tr.Helper()
 	over := time.Now().Add(2 * time.Minute)
@@ -376,13 +392,17 @@ func (tr *testRun) awaitReleased(left int) {
 	if len(rows) > left {
 		tr.Fatalf("%d rows are left in the bucket; the first is %s: %s", len(rows), rows[0].State, rows[0].Reason)
 	}
+	if tr.Mode.Polls() {
+		query, now := "SELECT count(*) FROM "+tr.Mode.Unpublished()+" WHERE filled_type <> 'order' AND created_at <= $1", time.Now()
+		testkit.Eventually(tr, patience, func() bool { return testkit.Value[int](tr, tr.URL, query, now) <= left }, "waiting rows are published")
+	}
 }
 
 // retry requests that all parked rows are published. The requests survive a killed bridge, so the command does not wait for answers.
 func (tr *testRun) retry() {
 	tr.Helper()
 	call := testkit.Call{Args: []string{"parked", "retry", "--all", "--timeout", "0"}, Config: tr.Config}
-	if code, out := tr.Program.Run(tr, time.Minute, call); code != 0 {
+	if code, out := tr.Program.Run(tr, patience, call); code != 0 {
 		tr.Fatalf("parked retry ended with %d: %s", code, out)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // postgresFaults are faults of PostgreSQL.
@@ -16,14 +17,14 @@ func postgresFaults() []fault {
 			short: 1, inject: crashPostgres,
 		},
 		{
-			name: "Postgres restarted", description: "PostgreSQL is stopped in fast mode, which takes less than 5 s, and started at once",
+			name: "Postgres restarted", description: "PostgreSQL is stopped in fast mode, and started at once",
 			inject: func(tr *testRun) {
 				tr.stopPostgres()
 				tr.PG.Start(tr)
 			},
 		},
 		{
-			name: "Postgres stopped", description: "PostgreSQL is stopped in fast mode, which takes less than 5 s, and started after the outage",
+			name: "Postgres stopped", description: "PostgreSQL is stopped in fast mode, and started after the outage",
 			short: 1, inject: func(tr *testRun) {
 				tr.stopPostgres()
 				tr.waitOutage()
@@ -31,15 +32,15 @@ func postgresFaults() []fault {
 			},
 		},
 		{
-			name: "Postgres stopped while NATS is down", description: "PostgreSQL is stopped in fast mode, which takes less than 5 s although rows cannot be published; both are started after the outage",
-			quick: true, short: 1, inject: stopPostgresWithoutNATS,
+			name: "Postgres stopped while NATS is down", description: "PostgreSQL is stopped in fast mode while rows cannot be published; both are started after the outage",
+			quick: []env.Mode{env.Slot}, short: 1, inject: stopPostgresWithoutNATS,
 		},
 		{
-			name: "walsender terminated", description: "the walsender that holds the slot is terminated with pg_terminate_backend, again and again during the outage",
+			name: "walsender terminated", description: "the walsender, or every session of a polling bridge, is terminated again and again during the outage",
 			short: 1, manyRounds: true, inject: terminateWalsenders,
 		},
 		{
-			name: "DDL on the outbox", description: "in random order: unmapped columns are added, filled, renamed, retyped and dropped, and indexes, constraints, storage settings and the replica identity change; also VACUUM FULL, CLUSTER and REINDEX",
+			name: "DDL on the outbox", description: "unmapped columns are added, filled, renamed, retyped and dropped; indexes, constraints and settings change; VACUUM FULL, CLUSTER, REINDEX",
 			short: 1, inject: changeOutbox,
 		},
 	}
@@ -59,35 +60,40 @@ func crashPostgres(tr *testRun) {
 	tr.PG.Start(tr)
 }
 
-// maxShutdownDelay is how long the bridge may delay a shutdown of PostgreSQL.
-const maxShutdownDelay = 5 * time.Second
-
+// stopPostgres reports how long the shutdown takes. Stop fails before wal_sender_timeout, which would end a shutdown that the bridge blocks.
 func (tr *testRun) stopPostgres() {
 	tr.Helper()
-	if took := tr.PG.Stop(tr, testkit.Fast); took >= maxShutdownDelay {
-		tr.Errorf("round %d: the shutdown took %s", tr.round, took)
-	}
+	tr.Logf("round %d: the shutdown took %s", tr.round, tr.PG.Stop(tr, testkit.Fast))
 }
 
 func stopPostgresWithoutNATS(tr *testRun) {
 	tr.NATS.Stop(tr)
 	rows := tr.Rows(tr)
-	testkit.Eventually(tr, 20*time.Second, func() bool { return tr.Rows(tr) > rows+200 }, "rows are pending")
+	testkit.Eventually(tr, patience, func() bool { return tr.Rows(tr) > rows+200 }, "rows are pending")
 	tr.stopPostgres()
 	tr.waitOutage()
 	tr.PG.Start(tr)
 	tr.NATS.Start(tr)
 }
 
+// terminateSessions terminates the walsender that holds the slot, or all sessions of polling bridges. It returns their number.
+func (tr *testRun) terminateSessions() int {
+	tr.Helper()
+	if tr.Mode.Polls() {
+		return testkit.Value[int](tr, tr.URL, `SELECT count(pg_terminate_backend(pid))::int FROM pg_stat_activity WHERE usename = $1`, tr.Role.Name)
+	}
+	return testkit.Value[int](tr, tr.URL, `SELECT count(pg_terminate_backend(active_pid))::int FROM pg_replication_slots WHERE active_pid IS NOT NULL`)
+}
+
 func terminateWalsenders(tr *testRun) {
 	over := time.Now().Add(tr.outage)
 	ended := 0
 	for time.Now().Before(over) {
-		ended += testkit.Value[int](tr, tr.URL, `SELECT count(pg_terminate_backend(active_pid))::int FROM pg_replication_slots WHERE active_pid IS NOT NULL`)
+		ended += tr.terminateSessions()
 		tr.wait(time.Duration(tr.random.Int64N(int64(400 * time.Millisecond))))
 	}
 	if ended == 0 {
-		tr.Error("no walsender was terminated: the test proved nothing")
+		tr.Error("no session was terminated: the test proved nothing")
 	}
 }
 

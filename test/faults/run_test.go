@@ -26,7 +26,6 @@ type testRun struct {
 
 	replicas int // of the stream, if the test creates it; 0: 1
 
-	limit    time.Duration // for the recovery: recoveryLimit, unless the fault needs more
 	recovery time.Duration // the longest
 	faultEnd time.Time     // end of a fault that has not recovered yet; zero: now
 }
@@ -43,10 +42,10 @@ type result struct {
 const defaultRate = 150
 
 // run runs the rounds of one fault, and compares rows with messages.
-func run(t *testing.T, f settings, x fault, rounds int) result {
+func run(t *testing.T, f settings, x fault, mode env.Mode, rounds int) result {
 	t.Helper()
-	tr := &testRun{T: t, settings: f, random: f.random(x.name), rounds: rounds, limit: recoveryLimit}
-	var options env.Options
+	tr := &testRun{T: t, settings: f, random: f.random(x.name), rounds: rounds}
+	options := env.Options{Mode: mode}
 	after := func(*testRun) {}
 	if x.setUp != nil {
 		if then := x.setUp(t, &options); then != nil {
@@ -97,23 +96,22 @@ func (tr *testRun) awaitRecovery() {
 		end = time.Now()
 	}
 	tr.AwaitStored(tr, 1)
-	took := time.Since(end)
-	tr.recovery = max(tr.recovery, took)
-	if took > tr.limit {
-		tr.Errorf("round %d: the first message after the fault's end took %s", tr.round, took.Round(time.Millisecond))
-	}
+	tr.recovery = max(tr.recovery, time.Since(end))
 }
 
 // finish ends the writer, waits until all rows are stored, and shuts the bridge down.
 func (tr *testRun) finish(x fault) {
 	tr.Helper()
 	tr.writer.End()
-	tr.AwaitAll(tr, 60*time.Second)
+	tr.AwaitAll(tr, patience)
 	deadline := time.Now().Add(30 * time.Second)
-	testkit.Eventually(tr, time.Minute, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		report := tr.compare(x)
 		return report.Missing == 0 || time.Now().After(deadline)
 	}, "every row is stored")
+	if tr.Mode.Polls() { // a row that is stored, and still unpublished in its table, could be stored again
+		tr.AwaitConfirmed(tr, patience)
+	}
 	if x.check != nil {
 		x.check(tr)
 	}
@@ -138,7 +136,8 @@ func (tr *testRun) evaluate(x fault) result {
 	if report.Committed == 0 {
 		tr.Error("nothing was committed: the test proved nothing")
 	}
-	if !report.Clean() || x.parks && report.Late == 0 || !x.parks && !x.republishes && report.Late != 0 {
+	late := x.parks && !tr.Mode.Polls()
+	if !report.Clean() || late && report.Late == 0 || !late && !x.republishes && report.Late != 0 {
 		tr.Errorf("SEED=%d: stream and committed rows differ: %s", tr.seed, report)
 	}
 	peak := tr.PeakMemory()

@@ -136,7 +136,7 @@ func (r *recorder) add(m *nats.Msg) {
 // compare waits until every stored message is recorded, and checks that the record has no gap.
 func (r *recorder) compare(tr *testRun) *audit.Report {
 	stored, _ := tr.Stored()
-	testkit.Eventually(tr, 30*time.Second, func() bool {
+	testkit.Eventually(tr, patience, func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return uint64(len(r.messages)) >= stored
@@ -175,7 +175,7 @@ func startWorker(tr *testRun, stream jetstream.Stream) {
 
 // killAfterAcks kills the bridge once the workers have removed messages.
 func killAfterAcks(tr *testRun) {
-	testkit.Eventually(tr, 2*tr.ackDelay()+20*time.Second, func() bool {
+	testkit.Eventually(tr, 2*tr.ackDelay()+patience, func() bool {
 		stream, err := tr.JS.Stream(tr.Context(), env.Stream)
 		return err == nil && stream.CachedInfo().State.FirstSeq > 1
 	}, "messages are removed")

@@ -24,17 +24,27 @@ func binDir(t *testing.T, version string) string {
 
 func failOver(s *system) { s.FailOver(s.T, s.standby, testkit.Immediate) }
 
-// failOverToLaggingStandby promotes a standby that lacks the last events, because the slot did not wait for it.
-func failOverToLaggingStandby(s *system) {
+// switchOver promotes a standby that has everything.
+func switchOver(s *system) { s.FailOver(s.T, s.standby, testkit.Fast) }
+
+// promoteLaggingStandby promotes a standby that lacks the last events, because the bridge did not wait for it.
+func promoteLaggingStandby(s *system) {
 	s.DetachStandby(s.T, s.standby)
 	s.AwaitStored(s.T, 300)
+	if s.Mode.Polls() { // the 300 may have been a backlog
+		s.AwaitConfirmed(s.T, timeout)
+	}
 	s.FailOver(s.T, s.standby, testkit.Immediate)
 	s.losesEvents = true
+}
+
+func failOverToLaggingStandby(s *system) {
+	promoteLaggingStandby(s)
 	s.awaitExit(7)
 }
 
 func failOverWithoutSlot(s *system) {
-	s.FailOver(s.T, s.standby, testkit.Fast)
+	switchOver(s)
 	s.awaitExit(4)
 }
 
@@ -49,6 +59,15 @@ func restorePostgres(s *system) {
 	s.awaitRows(100)
 	s.bridge = s.Launch(s.T)
 	s.awaitExit(4)
+}
+
+// restoreUnderBridge restores the database while the bridge runs.
+func restoreUnderBridge(s *system) {
+	s.PG.Backup(s.T)
+	s.awaitRows(300)
+	s.AwaitConfirmed(s.T, timeout)
+	s.PG.FailOver(s.T)
+	s.losesEvents = true
 }
 
 // upgrade is the worst case: no preparation, and the application continues to write at once.

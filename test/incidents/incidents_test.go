@@ -19,24 +19,31 @@ type incident struct {
 	options env.Options
 	version string // of PostgreSQL, as installed for `make test-versions`; empty: the installed one
 	standby bool   // the source has a streaming standby
-	short   bool   // part of `make test`
+	short   bool   // part of `make test`, with a slot
 	cause   func(*system)
 	check   func(*system) // checks more than that every row is stored once; may be nil
+
+	// slotOnly says why the incident cannot happen with polling.
+	slotOnly string
+	// replace is the cause with polling, if the database is replaced. The bridge then continues, so the guide "failover" applies.
+	replace func(*system)
 }
 
+const noSlot = "polling has no slot"
+
 var incidents = []incident{
-	{page: "slot-lost", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "1MB")}}, cause: loseSlot},
-	{page: "slot-dropped", short: true, cause: dropSlot},
-	{page: "failover", version: "18", standby: true, cause: failOver},
-	{page: "failover-behind", version: "17", standby: true, cause: failOverToLaggingStandby},
-	{page: "failover-without-slot", standby: true, cause: failOverWithoutSlot},
-	{page: "postgres-restored", cause: restorePostgres},
-	{page: "major-upgrade", cause: upgrade},
-	{page: "publication-altered", cause: alterPublication},
+	{page: "slot-lost", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "1MB")}}, cause: loseSlot, slotOnly: noSlot},
+	{page: "slot-dropped", short: true, cause: dropSlot, slotOnly: noSlot},
+	{page: "failover", version: "18", standby: true, cause: failOver, replace: switchOver},
+	{page: "failover-behind", version: "17", standby: true, cause: failOverToLaggingStandby, replace: promoteLaggingStandby},
+	{page: "failover-without-slot", standby: true, cause: failOverWithoutSlot, slotOnly: noSlot},
+	{page: "postgres-restored", cause: restorePostgres, replace: restoreUnderBridge},
+	{page: "major-upgrade", cause: upgrade, replace: func(s *system) { s.PG.Upgrade(s.T) }},
+	{page: "publication-altered", cause: alterPublication, slotOnly: "polling has no publication"},
 	{page: "stream-deleted", cause: deleteStream},
 	{page: "stream-purged", cause: purgeStream},
 	{page: "nats-restored", cause: restoreNATS},
-	{page: "wal-filling", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "256MB")}}, cause: fillWAL, check: checkWALReleased},
+	{page: "wal-filling", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "256MB")}}, cause: fillWAL, check: checkWALReleased, slotOnly: noSlot},
 	{page: "bridge-stuck", cause: fillStream},
 }
 
@@ -45,21 +52,24 @@ const allEnv = "INCIDENTS"
 
 func TestGuideResolvesItsIncident(t *testing.T) {
 	for _, i := range incidents {
-		if !i.short && os.Getenv(allEnv) == "" {
-			continue
-		}
-		t.Run(i.page, func(t *testing.T) {
-			t.Parallel()
-			p := readPage(t, i.page)
-			s := newSystem(t, &i)
-			i.cause(s)
-			s.awaitSymptoms(p)
-			s.follow(p)
-			s.checkResolved()
-			if i.check != nil {
-				i.check(s)
+		for _, mode := range env.Modes() {
+			if mode.Polls() && i.slotOnly != "" || (!i.short || mode.Polls()) && os.Getenv(allEnv) == "" {
+				continue
 			}
-		})
+			t.Run(i.page+"/"+mode.String(), func(t *testing.T) {
+				t.Parallel()
+				i := i.in(mode)
+				p := readPage(t, i.page)
+				s := newSystem(t, &i)
+				i.cause(s)
+				s.awaitSymptoms(p)
+				s.follow(p)
+				s.checkResolved()
+				if i.check != nil {
+					i.check(s)
+				}
+			})
+		}
 	}
 }
 
@@ -89,7 +99,7 @@ func deleteStream(s *system) {
 	if err := s.JS.DeleteStream(s.Context(), env.Stream); err != nil {
 		s.Fatal(err)
 	}
-	s.awaitExit(6)
+	s.awaitLoss()
 }
 
 func purgeStream(s *system) {
@@ -101,7 +111,7 @@ func purgeStream(s *system) {
 	if err := stream.Purge(s.Context()); err != nil {
 		s.Fatal(err)
 	}
-	s.awaitExit(6)
+	s.awaitLoss()
 }
 
 // restoreNATS restores stream and checkpoint to an earlier state.
@@ -111,7 +121,7 @@ func restoreNATS(s *system) {
 	s.AwaitStored(s.T, 300)
 	s.AwaitConfirmed(s.T, timeout)
 	s.NATS.Restore(s.T, backup)
-	s.awaitExit(6)
+	s.awaitLoss()
 }
 
 // awaitRows waits until the application has committed n more rows.

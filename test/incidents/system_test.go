@@ -80,7 +80,7 @@ func newSystem(t *testing.T, i *incident) *system {
 		"HOME=" + s.dir, "SHIMS=" + shims, "DATABASE_URL=" + s.URL, "TIDEGATE_HTTP_LISTEN=" + listen,
 	}
 	s.bridge = s.Start(t)
-	if s.standby != nil {
+	if s.standby != nil && !s.Mode.Polls() {
 		s.PG.AwaitSlot(t, s.standby, "tidegate")
 	}
 	s.writer = load.Write(t, s.URL, 100, 1)
@@ -95,8 +95,8 @@ func (s *system) follow(p page) {
 		began := time.Now()
 		out, code := s.runLine(c.text)
 		s.Logf("$ %s\n%sexit code %d after %.1f s", c.text, out, code, time.Since(began).Seconds())
-		if code != c.exitCode {
-			s.Fatalf("%s: %q ended with %d, and not %d", p.name, c.text, code, c.exitCode)
+		if want := s.exitCode(c); code != want {
+			s.Fatalf("%s: %q ended with %d, and not %d", p.name, c.text, code, want)
 		}
 	}
 }
@@ -182,7 +182,11 @@ func (s *system) awaitExit(code int) {
 // checkResolved checks that nothing is missing or stored twice, and that verify finds the same.
 func (s *system) checkResolved() {
 	s.Helper()
+	s.awaitRows(100)
 	s.writer.End()
+	if s.Mode.Polls() {
+		s.AwaitConfirmed(s.T, timeout)
+	}
 	var report *audit.Report
 	testkit.Eventually(s.T, timeout, func() bool {
 		report = s.Compare(s.T)
@@ -192,6 +196,9 @@ func (s *system) checkResolved() {
 		s.Fatal(report)
 	}
 	s.Log(report)
+	if s.Mode == env.Delete {
+		return
+	}
 	want, extra := 0, regexp.MustCompile(fmt.Sprintf(`extra +%d\b`, report.Extra))
 	if s.losesEvents {
 		want = 3

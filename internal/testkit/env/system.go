@@ -30,7 +30,7 @@ const (
 	Source = "app"
 
 	answerTimeout  = 5 * time.Second
-	startTimeout   = 30 * time.Second
+	startTimeout   = 2 * time.Minute
 	storedTimeout  = 2 * time.Minute // not a promise: tests measure the time and report it
 	compareTimeout = 2 * time.Minute
 )
@@ -63,6 +63,8 @@ type Options struct {
 
 	// Config is a template with .PG and .NATS. If it is empty, the constant Config is used.
 	Config string
+	// Mode is set in Config. With Delete, a ledger table keeps the rows, unless Table.From names one.
+	Mode Mode
 	// Migrations are the options with which the outbox is created.
 	Migrations migrations.Options
 	// Setup is SQL that changes the outbox before the bridge's role is created. Table then describes how to read its rows.
@@ -76,6 +78,7 @@ type Options struct {
 // System is a database with an outbox, a nats-server, and the bridge between them. Methods that take a testing.TB must
 // be called from the test's goroutine.
 type System struct {
+	Mode    Mode
 	PG      *testkit.PG
 	URL     string              // of the source's database
 	NATS    *testkit.NATSServer // nil if Options provided the servers
@@ -103,7 +106,8 @@ func New(t testing.TB, o Options) *System {
 	if o.Table.Name == "" {
 		o.Table = audit.Outbox(Source)
 	}
-	s := &System{PG: testkit.Postgres(t, o.Postgres...), Program: o.Program, JS: o.JS, Admin: o.AdminURL, Table: o.Table}
+	o.Config = o.Mode.Configure(o.Config)
+	s := &System{Mode: o.Mode, PG: testkit.Postgres(t, o.Postgres...), Program: o.Program, JS: o.JS, Admin: o.AdminURL, Table: o.Table}
 	natsURL := o.NATSURL
 	if natsURL == "" {
 		s.NATS = testkit.NATS(t, append([]testkit.NATSOption{leastprivilege.NATS(t, o.Config)}, o.NATS...)...)
@@ -118,6 +122,10 @@ func New(t testing.TB, o Options) *System {
 	}
 	if o.Setup != "" {
 		testkit.Exec(t, s.URL, o.Setup)
+	}
+	if o.Mode == Delete && s.Table.From == "" {
+		s.Table.From = "public.ledger"
+		testkit.Exec(t, s.URL, ledgerSQL(s.Table))
 	}
 	s.Role = leastprivilege.New(t, s.PG, s.URL)
 	s.Role.Watch(t, o.Servers...)
@@ -138,19 +146,29 @@ func (s *System) Launch(t testing.TB) *testkit.Process {
 	return p
 }
 
-// Start starts the bridge and waits until it streams.
+// Start starts the bridge and waits until it streams or polls.
 func (s *System) Start(t testing.TB) *testkit.Process {
 	t.Helper()
 	p := s.Launch(t)
-	p.WaitLog(t, startTimeout, `"msg":"streaming"`)
+	s.AwaitActive(t, p)
 	return p
+}
+
+// AwaitActive waits until a bridge has begun to stream or poll.
+func (s *System) AwaitActive(t testing.TB, p *testkit.Process) {
+	t.Helper()
+	message := `"msg":"streaming"`
+	if s.Mode.Polls() {
+		message = `"msg":"polling"`
+	}
+	p.WaitLog(t, startTimeout, message)
 }
 
 // Stop shuts a bridge down cleanly. Its exit code must be 0.
 func Stop(t testing.TB, p *testkit.Process) {
 	t.Helper()
 	p.Signal(t, syscall.SIGTERM)
-	if code := p.Wait(t, 20*time.Second); code != 0 {
+	if code := p.Wait(t, time.Minute); code != 0 {
 		t.Fatalf("the bridge exited with code %d", code)
 	}
 }
@@ -294,8 +312,16 @@ func (s *System) Ledger(t testing.TB) *audit.Ledger {
 }
 
 // AwaitConfirmed waits until everything that is committed now is confirmed to PostgreSQL, which then will not send it again.
+// With polling, the rows are then marked or deleted.
 func (s *System) AwaitConfirmed(t testing.TB, timeout time.Duration) {
 	t.Helper()
+	if s.Mode.Polls() {
+		now := time.Now()
+		testkit.Eventually(t, timeout, func() bool {
+			return testkit.Value[bool](t, s.URL, "SELECT count(*) = 0 FROM "+s.Mode.Unpublished()+" WHERE created_at <= $1", now)
+		}, "everything committed so far is marked or deleted")
+		return
+	}
 	now := testkit.Value[string](t, s.URL, "SELECT pg_current_wal_insert_lsn()::text")
 	testkit.Eventually(t, timeout, func() bool {
 		return testkit.Value[bool](t, s.URL, "SELECT confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = 'tidegate'", now)
