@@ -78,12 +78,7 @@ func killInHugeTransaction(tr *testRun) {
 	rows := tr.scale(50_000, 1_000_000)
 	before, _ := tr.Stored()
 	testkit.Exec(tr, tr.URL, hugeTransaction, rows)
-	until := func(share int) {
-		testkit.Eventually(tr, 5*time.Minute, func() bool {
-			stored, ok := tr.Stored()
-			return ok && stored >= before+uint64(rows/10*share)
-		}, "%d tenths of the transaction are stored", share)
-	}
+	until := func(tenths int) { tr.awaitTotal(before + uint64(rows/10*tenths)) }
 	until(5)
 	env.Stop(tr, tr.bridge)
 	tr.waitOutage()

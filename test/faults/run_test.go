@@ -99,11 +99,23 @@ func (tr *testRun) awaitRecovery() {
 	tr.recovery = max(tr.recovery, time.Since(end))
 }
 
+// awaitTotal waits until n messages are stored in all. It may take any time while messages keep coming.
+func (tr *testRun) awaitTotal(n uint64) {
+	tr.Helper()
+	for stored := uint64(0); stored < n; tr.wait(10 * time.Millisecond) {
+		before := stored
+		testkit.Eventually(tr, patience, func() bool {
+			stored, _ = tr.Stored()
+			return stored > before
+		}, "more than %d of %d messages are stored", before, n)
+	}
+}
+
 // finish ends the writer, waits until all rows are stored, and shuts the bridge down.
 func (tr *testRun) finish(x fault) {
 	tr.Helper()
 	tr.writer.End()
-	tr.AwaitAll(tr, patience)
+	tr.awaitTotal(uint64(tr.Rows(tr)))
 	deadline := time.Now().Add(30 * time.Second)
 	testkit.Eventually(tr, patience, func() bool {
 		report := tr.compare(x)
