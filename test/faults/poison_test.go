@@ -337,6 +337,9 @@ func (tr *testRun) awaitParked(n int) {
 func (tr *testRun) awaitEveryReason() {
 	tr.Helper()
 	for _, p := range poisonKinds {
+		if tr.Mode.Polls() && p.reason == "max_row" { // it limits what a slot sends; the stream refuses the row
+			continue
+		}
 		testkit.Eventually(tr, patience, func() bool {
 			return slices.ContainsFunc(tr.parked(), func(r *parking.Row) bool { return strings.Contains(r.Reason, p.reason) })
 		}, "a row is parked whose reason names %q", p.reason)
