@@ -71,6 +71,12 @@ var lostRange = regexp.MustCompile(`messages at sequences [1-9]\d* to [1-9]\d* m
 func (l *loss) inject(tr *testRun) {
 	tr.AwaitConfirmed(tr, patience)
 	tr.bridge.Signal(tr, syscall.SIGSTOP) // so that the lost messages are known exactly
+	testkit.Eventually(tr, patience, func() bool {
+		before, _ := tr.Stored()
+		tr.wait(250 * time.Millisecond)
+		after, ok := tr.Stored()
+		return ok && after == before
+	}, "the messages in flight are stored")
 	l.lost = append(l.lost, tr.messages()...)
 	stream, err := tr.JS.Stream(tr.Context(), env.Stream)
 	if err != nil {
