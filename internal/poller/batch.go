@@ -100,6 +100,11 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if len(b.rows) > 0 {
 		failed = p.publish(ctx, b)
 	}
+	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the receipt knows the range
+		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
+			failed = ranged
+		}
+	}
 	if publish.IsLoss(failed) {
 		return 0, false, failed
 	}
@@ -259,7 +264,24 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	}
 	b.tail = tail
 	p.transformer.SetTail(b.Stream, tail)
+	if tail != nil {
+		b.markOvertaken(p.Config.Source.Name)
+	}
 	return nil
+}
+
+// markOvertaken marks rows as late if the stream has a later row of their aggregate, as after a purge in the middle of a batch.
+func (b *batch) markOvertaken(source string) {
+	overtaken := map[int64]bool{}
+	for _, r := range slices.Backward(b.rows) {
+		id := event.AppendMsgID(nil, source, b.Table.Name, r.Event.Key, "")
+		aggregate := event.AggregateKey(nil, b.Table.Name, r.Event.AggregateType, r.Event.AggregateID)
+		if _, stored := b.tail.Has(id, aggregate, event.Position{}); stored {
+			overtaken[r.aggregate] = true
+		} else if overtaken[r.aggregate] {
+			r.Event.Late = event.LateRepair
+		}
+	}
 }
 
 // sendRows sends the rows of a batch, as many at a time as the memory allows.

@@ -55,7 +55,7 @@ func (f *fullStreams) record(t *table, stored int, full bool) {
 	}
 	why := map[string]bool{}
 	for o := range f.refused {
-		why["stream "+o.stream+" does not accept messages: "+publish.ReasonStreamFull] = true
+		why["the stream does not accept messages: "+publish.ReasonStreamFull+" in "+o.stream] = true
 	}
 	if len(why) == 0 {
 		f.health.Clear(problemPublish)

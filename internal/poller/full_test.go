@@ -38,7 +38,7 @@ func TestFullStreamIsNamedAndStopsNoOtherOutbox(t *testing.T) {
 	b := e.start(config + "poll: {max_delay: 100ms}\n")
 	testkit.Eventually(t, 20*time.Second, func() bool {
 		r := b.Health.Readiness()
-		return !r.Ready && strings.Contains(fmt.Sprint(r.Problems), "stream OUTBOX does not accept messages: stream_full")
+		return !r.Ready && strings.Contains(fmt.Sprint(r.Problems), "the stream does not accept messages: stream_full in OUTBOX")
 	}, "readiness names the stream")
 	testkit.Exec(t, e.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '1')")
 	testkit.Eventually(t, 20*time.Second, func() bool {

@@ -194,3 +194,25 @@ func TestRepeatedBatchDoesNotReplaceTheNewestEvent(t *testing.T) {
 		t.Errorf("the stream has event %s, want 3", newest)
 	}
 }
+
+func TestRowBehindAStoredLaterRowIsMarkedLate(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	stream, err := e.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+		Name: "OUTBOX", Subjects: []string{"outbox.>"}, Duplicates: 100 * time.Millisecond,
+	})
+	noError(t, err)
+	for n := 1; n <= 3; n++ {
+		e.insert("a", n, 10)
+	}
+	e.interruptCommit(testkit.CommitLost)
+	noError(t, stream.DeleteMsg(t.Context(), 2))
+	e.waitForDuplicateWindow()
+	e.start(pollConfig)
+	e.wantUnpublished("")
+	m, err := stream.GetLastMsgForSubject(t.Context(), "outbox.order.a")
+	noError(t, err)
+	if got := m.Header.Get(event.HeaderEventType) + " " + m.Header.Get(event.HeaderLate); got != "2 repair" {
+		t.Errorf("the last message is %q, want event 2 as a repair", got)
+	}
+}
