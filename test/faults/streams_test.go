@@ -31,7 +31,7 @@ func streamFaults() []fault {
 			short: 1, setUp: newest.setUp(jetstream.StreamConfig{MaxMsgsPerSubject: 1}), inject: killBridge, compare: newest.compare,
 		},
 		{
-			name: "stream with work-queue retention", description: "workers acknowledge messages after the time of five outages, which removes them, while the bridge is killed; messages are recorded as they are stored",
+			name: "stream with work-queue retention", description: "workers acknowledge messages after 25 s, which removes them, while the bridge is killed; messages are recorded as they are stored",
 			short: 1, setUp: queue.setUp(jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy}), inject: killAfterAcks, compare: queue.compare,
 		},
 	}
@@ -156,7 +156,7 @@ func (r *recorder) compare(tr *testRun) *audit.Report {
 
 // ackDelay is how far the workers of a queue lag. Messages stored since the last checkpoint must still be there when the bridge
 // returns: otherwise it cannot find out that they were stored.
-func (f settings) ackDelay() time.Duration { return 5 * f.outage }
+const ackDelay = 25 * time.Second
 
 // startWorker removes messages from the queue, each some time after it arrived.
 func startWorker(tr *testRun, stream jetstream.Stream) {
@@ -166,7 +166,7 @@ func startWorker(tr *testRun, stream jetstream.Stream) {
 	if err != nil {
 		tr.Fatal(err)
 	}
-	consuming, err := consumer.Consume(func(m jetstream.Msg) { time.AfterFunc(tr.ackDelay(), func() { _ = m.Ack() }) })
+	consuming, err := consumer.Consume(func(m jetstream.Msg) { time.AfterFunc(ackDelay, func() { _ = m.Ack() }) })
 	if err != nil {
 		tr.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func startWorker(tr *testRun, stream jetstream.Stream) {
 
 // killAfterAcks kills the bridge once the workers have removed messages.
 func killAfterAcks(tr *testRun) {
-	testkit.Eventually(tr, 2*tr.ackDelay()+patience, func() bool {
+	testkit.Eventually(tr, 2*ackDelay+patience, func() bool {
 		stream, err := tr.JS.Stream(tr.Context(), env.Stream)
 		return err == nil && stream.CachedInfo().State.FirstSeq > 1
 	}, "messages are removed")
