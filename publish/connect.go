@@ -40,6 +40,9 @@ type Config struct {
 	// Fence is called before each write to a server. If it returns an error, nothing is written, and the client discards the
 	// messages that it was about to write. The client may keep the connection: call Drop to reconnect. Fence may be nil.
 	Fence func() error
+	// Current, unless nil, returns the URL, Password and Token for a reconnect. Credentials that the server no longer accepts are then
+	// retried without end, and reported to Hooks.Disconnected instead of Hooks.Refused.
+	Current func() Config
 }
 
 // TLS holds the paths of the files for TLS. First is set to begin with the TLS handshake, before the server sends INFO.
@@ -64,6 +67,7 @@ type Conn struct {
 	log    *slog.Logger
 	prefix string // of JetStream API subjects, with the final dot
 	dialer *dialer
+	dialed atomic.Pointer[nats.Conn] // nc, for callbacks that may run before it is set
 
 	streams                       []string // see Config
 	checkpointsBytes, parkedBytes int64
@@ -107,6 +111,7 @@ func (c *Conn) dial(cfg Config, opts []nats.Option) (settings natscontext.Settin
 	} else {
 		c.nc, err = nats.Connect(cfg.URL, opts...)
 	}
+	c.dialed.Store(c.nc)
 	return settings, err
 }
 
@@ -160,7 +165,7 @@ func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option,
 		opts = append(opts, nats.CustomInboxPrefix(cfg.InboxPrefix))
 	}
 	auth, err := authOptions(cfg)
-	return append(append(opts, auth...), tlsOptions(cfg.TLS)...), err
+	return slices.Concat(opts, auth, tlsOptions(cfg.TLS), c.renewOptions(cfg, h)), err
 }
 
 func authOptions(cfg Config) (opts []nats.Option, err error) {

@@ -6,6 +6,7 @@
 package slot
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -35,6 +36,9 @@ type Config struct {
 	// ReplicationURL is the connection string for replication; empty means URL. It must lead to the
 	// same server, without a pooler.
 	ReplicationURL string
+	// Login, unless nil, is called for each new connection with URL or ReplicationURL. It calls connect, once or until that succeeds,
+	// with a connection string that holds the current credentials.
+	Login func(ctx context.Context, url string, connect func(url string) error) error
 
 	Slot        string
 	Publication string
@@ -116,6 +120,13 @@ func ValidName(name string) error {
 		Check: "slot name", Seen: fmt.Sprintf("%q", name),
 		Fix: "use 1 to 63 of the characters a-z, 0-9 and _ in slot.name",
 	}
+}
+
+func (c Config) login(ctx context.Context, url string, connect func(url string) error) error {
+	if c.Login == nil {
+		return connect(url)
+	}
+	return c.Login(ctx, url, connect)
 }
 
 // sqlConfig returns the configuration of an ordinary connection with the application_name app.

@@ -85,7 +85,7 @@ var serverHints = []serverHint{
 	{"28000", "client certificate", "set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"},
 	{"28000", "pg_hba", "add a pg_hba.conf line for this host, role and database (lines for \"replication\" do not match logical replication), then SELECT pg_reload_conf()"},
 	{"28000", "", "check the role in postgres.url: CREATE ROLE <role> LOGIN REPLICATION"},
-	{"28P01", "", "check user and password in postgres.url (or PGPASSWORD, the passfile, postgres.url_file)"},
+	{"28P01", "", "check user and password in postgres.url (or PGPASSWORD, the passfile, postgres.url_file, postgres.password_file, postgres.password_command)"},
 	{"3D000", "", "check the database name in postgres.url"},
 	{"08P01", "", fixDirect},
 	{"22023", "", "views, temporary and unlogged tables cannot be published; for an unlogged table: ALTER TABLE <table> SET LOGGED"},

@@ -41,7 +41,16 @@ func (s *State) Lost() bool { return s.WALStatus == "lost" || s.Invalidation != 
 
 // ConnectSQL opens an ordinary connection to the slot's database, with the application_name
 // "tidegate_<slot>_<purpose>". It uses no prepared statements, so it works through poolers.
-func ConnectSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
+func ConnectSQL(ctx context.Context, c Config, purpose string) (conn *pgx.Conn, err error) {
+	err = c.login(ctx, c.URL, func(url string) error {
+		c.URL = url
+		conn, err = dialSQL(ctx, c, purpose)
+		return err
+	})
+	return conn, err
+}
+
+func dialSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
 	pc, err := c.sqlConfig(cutName("tidegate_" + c.Slot + "_" + purpose))
 	if err != nil {
 		return nil, err

@@ -81,7 +81,20 @@ func Connect(ctx context.Context, c Config) (*Stream, error) {
 	return s, nil
 }
 
-func connectReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
+func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err error) {
+	used := &c.ReplicationURL
+	if *used == "" {
+		used = &c.URL
+	}
+	err = c.login(ctx, *used, func(url string) error {
+		*used = url
+		pg, err = dialReplication(ctx, c)
+		return err
+	})
+	return pg, err
+}
+
+func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
 	pc, err := c.replicationConfig()
 	if err != nil {
 		return nil, err

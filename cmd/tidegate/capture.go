@@ -44,7 +44,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.Table = args[0]
-		url, _, err := m.target(cmd)
+		cfg, _, err := m.target(cmd)
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			if *remove {
 				script = c.RemoveSQL
 			}
-			text, err := script(cmd.Context(), url)
+			text, err := loggedIn(cmd.Context(), cfg, script)
 			if err != nil {
 				return explainCapture(err)
 			}
@@ -68,7 +68,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			run = c.Remove
 		}
 		end := showElapsed(cmd.ErrOrStderr(), "waiting for "+c.Table+", and changing its triggers")
-		r, err := run(cmd.Context(), url)
+		r, err := loggedIn(cmd.Context(), cfg, run)
 		end()
 		if err != nil {
 			return explainCapture(err)

@@ -42,22 +42,31 @@ func newMigrateCmd(s *settings) *cobra.Command {
 	return group(cmd, m.newUpCmd(), m.newStatusCmd(), m.newSQLCmd(), m.newCaptureCmd())
 }
 
-// target returns the database's URL, and whether the configuration needs PostGIS there.
-func (m *migrateCmd) target(cmd *cobra.Command) (url string, spatial bool, err error) {
+// target returns the configuration of the database, and whether it needs PostGIS there.
+func (m *migrateCmd) target(cmd *cobra.Command) (cfg *config.Config, spatial bool, err error) {
 	if cmd.Flags().Changed("url") {
 		if err := config.CheckPostgresURL(m.url); err != nil {
-			return "", false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
+			return nil, false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
 		}
-		return m.url, false, nil
+		return &config.Config{Postgres: config.Postgres{URL: m.url}}, false, nil
 	}
-	cfg, _, err := m.settings.load(cmd)
+	cfg, _, err = m.settings.load(cmd)
 	if err != nil {
-		return "", false, err
+		return nil, false, err
 	}
 	for _, o := range cfg.Outboxes {
 		spatial = spatial || o.Kind == "feature"
 	}
-	return cfg.Postgres.URL, spatial, nil
+	return cfg, spatial, nil
+}
+
+// loggedIn calls do with a URL that holds the current credentials, and again if they change meanwhile.
+func loggedIn[T any](ctx context.Context, cfg *config.Config, do func(context.Context, string) (T, error)) (result T, err error) {
+	err = cfg.Login(ctx, cfg.Postgres.URL, func(url string) error {
+		result, err = do(ctx, url)
+		return err
+	})
+	return result, err
 }
 
 func (m *migrateCmd) newUpCmd() *cobra.Command {
@@ -76,16 +85,18 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		if !slices.Contains([]string{"", migrations.Daily, migrations.Hourly}, *partition) {
 			return usage(fmt.Sprintf("migrate up: unknown --partition %q", *partition), migrations.Daily+" or "+migrations.Hourly)
 		}
-		url, spatial, err := m.target(cmd)
+		cfg, spatial, err := m.target(cmd)
 		if err != nil {
 			return err
 		}
 		end := showElapsed(cmd.ErrOrStderr(), "applying migrations")
-		r, err := migrations.Up(cmd.Context(), url, migrations.Options{
-			CreatePostGIS:  *postgis,
-			RequirePostGIS: spatial,
-			Partition:      *partition,
-			Waiting:        func() { fmt.Fprintln(cmd.ErrOrStderr(), "waiting for another migration of this database to end") },
+		r, err := loggedIn(cmd.Context(), cfg, func(ctx context.Context, url string) (*migrations.Result, error) {
+			return migrations.Up(ctx, url, migrations.Options{
+				CreatePostGIS:  *postgis,
+				RequirePostGIS: spatial,
+				Partition:      *partition,
+				Waiting:        func() { fmt.Fprintln(cmd.ErrOrStderr(), "waiting for another migration of this database to end") },
+			})
 		})
 		end()
 		if r != nil && (err == nil || len(r.Applied) > 0) { // an error alone leaves nothing to print
@@ -138,11 +149,11 @@ func (m *migrateCmd) newStatusCmd() *cobra.Command {
 	}
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		url, _, err := m.target(cmd)
+		cfg, _, err := m.target(cmd)
 		if err != nil {
 			return err
 		}
-		list, err := migrations.List(cmd.Context(), url)
+		list, err := loggedIn(cmd.Context(), cfg, migrations.List)
 		if err != nil {
 			return explainMigration(err)
 		}
@@ -238,7 +249,7 @@ func connectHint(err error, url string) string {
 	if errors.As(err, &connect) {
 		return "check host, port and database in " + url + ", and that the server is running"
 	}
-	return ""
+	return exitcode.Hint(err)
 }
 
 // oneLine returns an error of pgx in this program's style: pgx writes a line for each address that it tried.

@@ -51,6 +51,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 		o := relay.MonitorOptions(cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
 		o.All, o.Bridge = true, asker(cfg.HTTP.Listen, cfg)
 		if *once {
+			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, o, *asJSON)
 		}
 		return monitor(cmd.Context(), o, *listen)

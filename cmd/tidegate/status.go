@@ -44,6 +44,7 @@ func newStatusCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		cfg.AwaitPassword(cmd.Context())
 		if *bridge == "" {
 			*bridge = cfg.HTTP.Listen
 		}

@@ -58,6 +58,8 @@ func Address(url string) string { return maskPostgres(strings.TrimSpace(url)) }
 // maskSecret masks what is secret in the value of a key: nothing, the password in an address, or the whole value.
 func maskSecret(k Key, value string) string {
 	switch {
+	case value != "" && (k.Path == "postgres.password" || k.Path == passwordCommand):
+		return mask
 	case !k.Secret || value == "":
 		return value
 	case strings.HasPrefix(k.Path, "postgres."):

@@ -36,6 +36,7 @@ func (l *loader) require(ok bool, path, reason, hint string) {
 func matches(pattern, s string) bool { return regexp.MustCompile(pattern).MatchString(s) }
 
 func (l *loader) checkPostgres(c *Config) {
+	l.checkPassword(&c.Postgres)
 	for path, conn := range map[string]string{
 		"postgres.url": c.Postgres.URL, "postgres.replication_url": c.Postgres.ReplicationURL, "postgres.lookup_url": c.Postgres.LookupURL,
 	} {

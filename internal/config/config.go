@@ -28,6 +28,8 @@ type Config struct {
 	Monitor   Monitor   `key:"monitor"`
 	HTTP      HTTP      `key:"http"`
 	Log       Log       `key:"log"`
+
+	credentials *credentials
 }
 
 // Source is the database whose outboxes are published. If Name is not given, Load uses the name of the database.
@@ -45,6 +47,10 @@ type Postgres struct {
 	URL            string `key:"url"`
 	ReplicationURL string `key:"replication_url"`
 	LookupURL      string `key:"lookup_url"`
+
+	Password        string        `key:"password"`
+	PasswordCommand []string      `key:"password_command"`
+	PasswordTimeout time.Duration `key:"password_timeout"`
 }
 
 // Replication returns the URL for the replication connection.

@@ -55,6 +55,11 @@ func Keys() []Key {
 		{Path: "postgres.lookup_url", Secret: true, Doc: "" +
 			"The server to read geometries from: the primary or a streaming standby. If the standby has not replayed the event's commit after a " +
 			"second, they are read from the primary. Default: `postgres.url`."},
+		{Path: "postgres.password", Secret: true, Doc: "The password for all three URLs. It replaces theirs, unless one names another user than `postgres.url`."},
+		{Path: passwordCommand, Default: "[]", Doc: "" +
+			"Instead of `postgres.password`: a program that prints the password or token, and its arguments, as a list. No shell is used. In a " +
+			"variable, write the list as JSON."},
+		{Path: "postgres.password_timeout", Default: "30s", Doc: "How long `postgres.password_command` may run."},
 
 		{Path: "slot.name", Default: "tidegate", Flag: "slot", Doc: "The replication slot: lower-case letters, digits and `_`, at most 63."},
 		{Path: "slot.publication", Default: "tidegate", Doc: "The publication of the outbox tables."},

@@ -56,6 +56,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	}
 	l.derive(cfg)
 	l.check(cfg)
+	cfg.credentials = l.credentials()
 	warnings := l.checkDeprecated()
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()

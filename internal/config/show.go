@@ -50,7 +50,7 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 		if o.Of(path) == "" {
 			return
 		}
-		if key := keys[general(path)]; key.Secret {
+		if key := keys[general(path)]; key.Secret || path == passwordCommand && v.Len() > 0 {
 			v = reflect.ValueOf(maskSecret(key, v.String()))
 		}
 		n := yamlValue(v, typed)

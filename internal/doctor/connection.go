@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/grants"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -123,7 +125,7 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 	at, parseErr := pgx.ParseConfig(url)
 	var pg *pgconn.PgError
 	if parseErr != nil || !errors.As(err, &pg) {
-		if hint := slot.Explain(err); hint != "" {
+		if hint := cmp.Or(slot.Explain(err), exitcode.Hint(err)); hint != "" {
 			return []Step{step(Do, "%s", hint)}
 		}
 		return []Step{step(Do, "start PostgreSQL, or correct host and port in %s", key)}

@@ -61,6 +61,7 @@ func (f *Facts) otherReaders() (names []string) {
 }
 
 func (f *Facts) gatherPostgres(ctx context.Context) {
+	f.config.AwaitPassword(ctx)
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	if f.sql, f.sqlErr = slot.ConnectSQL(ctx, f.slot, "doctor"); f.sqlErr != nil {

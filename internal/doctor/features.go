@@ -84,7 +84,7 @@ func (f *Facts) slow(t *table, key []string) bool {
 
 // lookUp tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
 func (f *Facts) lookUp(ctx context.Context, t *lookup.Table) (away string, err error) {
-	l, err := lookup.New(f.config.Postgres.Lookup(), f.config.Postgres.LookupURL, slog.New(slog.DiscardHandler))
+	l, err := lookup.NewWithLogin(f.config.Postgres.Lookup(), f.config.Postgres.LookupURL, f.config.Login, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return "", err
 	}

@@ -195,7 +195,7 @@ func (x *explaining) geometry(ctx context.Context) (*geometry.Feature, error) {
 		for _, r := range rows {
 			r.Table = &places
 		}
-		l, err := lookup.New(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Log)
+		l, err := lookup.NewWithLogin(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Config.Login, x.Log)
 		if err != nil {
 			return nil, err
 		}

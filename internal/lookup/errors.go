@@ -12,6 +12,7 @@ import (
 	"github.com/sethvargo/go-retry"
 
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/login"
 )
 
 // errStandby is transient: the server may be promoted, or the URL may lead to the primary again.
@@ -91,7 +92,7 @@ func brief(err error) string {
 		return pg.Message
 	case errors.As(err, &op):
 		return "cannot reach PostgreSQL: " + op.Err.Error()
-	case refused(err):
+	case refused(err), login.IsLapsed(err):
 		return err.Error()
 	case errors.Is(err, context.DeadlineExceeded):
 		return "PostgreSQL does not answer"

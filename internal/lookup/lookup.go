@@ -68,7 +68,7 @@ type Lookup struct {
 	replica *replica // nil: only the primary is asked
 	left    int      // rows of the last batch that the replica left to the primary
 	yields  bool     // another server can answer instead: errors are returned, not retried
-	config  *pgconn.Config
+	server  server
 	log     *slog.Logger
 	silence time.Duration // how long a server may be silent before it is checked
 	session *session
@@ -80,11 +80,16 @@ type Lookup struct {
 // New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
 // empty, it is the server to ask before the primary: a standby, or the primary through another address.
 func New(primary, first string, log *slog.Logger) (*Lookup, error) {
-	l, err := newLookup(primary, log)
+	return NewWithLogin(primary, first, nil, log)
+}
+
+// NewWithLogin is New for credentials that may change.
+func NewWithLogin(primary, first string, login Login, log *slog.Logger) (*Lookup, error) {
+	l, err := newLookup(server{primary, login}, log)
 	if err != nil || first == "" {
 		return l, err
 	}
-	other, err := newLookup(first, log)
+	other, err := newLookup(server{first, login}, log)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +98,39 @@ func New(primary, first string, log *slog.Logger) (*Lookup, error) {
 	return l, nil
 }
 
-func newLookup(connString string, log *slog.Logger) (*Lookup, error) {
+func newLookup(at server, log *slog.Logger) (*Lookup, error) {
+	if at.login == nil {
+		if _, err := parseURL(at.url); err != nil {
+			return nil, err
+		}
+		at.login = func(_ context.Context, url string, connect func(string) error) error { return connect(url) }
+	}
+	return &Lookup{server: at, log: log, silence: silence}, nil
+}
+
+// Login supplies the current credentials, like slot.Config.Login.
+type Login func(ctx context.Context, url string, connect func(url string) error) error
+
+// server is where to connect, and how to log in.
+type server struct {
+	url   string
+	login Login
+}
+
+// connect reads the URL and its files anew, and lets adjust change the settings.
+func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn *pgconn.PgConn, err error) {
+	err = s.login(ctx, s.url, func(url string) error {
+		config, err := parseURL(url)
+		if err == nil {
+			adjust(config)
+			conn, err = pgconn.ConnectConfig(ctx, config)
+		}
+		return err
+	})
+	return conn, err
+}
+
+func parseURL(connString string) (*pgconn.Config, error) {
 	config, err := pgconn.ParseConfig(connString)
 	if err != nil {
 		return nil, fmt.Errorf("read look-up URL: %w", err)
@@ -101,7 +138,7 @@ func newLookup(connString string, log *slog.Logger) (*Lookup, error) {
 	slot.SetUp(config, cmp.Or(config.RuntimeParams["application_name"], "tidegate lookup"))
 	delete(config.RuntimeParams, "replication") // may be set in postgres.replication_url
 	config.DialFunc = slot.Dialer().DialContext
-	return &Lookup{config: config, log: log, silence: silence}, nil
+	return config, nil
 }
 
 // Close closes the connections. It may be called more than once.

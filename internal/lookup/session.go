@@ -47,11 +47,11 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	s := &session{
-		log: l.log, watch: watch{config: l.config, silence: l.silence},
+		log: l.log, watch: watch{server: l.server, silence: l.silence},
 		catalogs: make(map[question]catalog), prepared: make(map[question]string),
 	}
 	var err error
-	if s.conn, err = pgconn.ConnectConfig(ctx, s.watch.listening()); err != nil {
+	if s.conn, err = l.server.connect(ctx, s.watch.listen); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/login"
 )
 
 const (
@@ -20,15 +22,14 @@ const (
 // watch distinguishes a slow statement from a dead connection, which neither TCP nor the server may notice. When nothing
 // arrives for a while, it asks the server through another connection whether the first one's process is working.
 type watch struct {
-	config  *pgconn.Config
+	server  server
 	silence time.Duration
 	pid     string       // the server process
 	heard   atomic.Int64 // when data last arrived, in Unix nanoseconds
 }
 
-// listening returns the configuration for the watched connection.
-func (w *watch) listening() *pgconn.Config {
-	config := w.config.Copy()
+// listen sets up the watched connection.
+func (w *watch) listen(config *pgconn.Config) {
 	dial := config.DialFunc
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
@@ -37,7 +38,6 @@ func (w *watch) listening() *pgconn.Config {
 		}
 		return &line{conn, &w.heard}, nil
 	}
-	return config
 }
 
 // line is a connection that records when data arrived.
@@ -99,9 +99,9 @@ func (w *watch) busy(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var refusal *pgconn.PgError
-	conn, err := pgconn.ConnectConfig(ctx, w.config)
+	conn, err := w.server.connect(ctx, func(*pgconn.Config) {})
 	if err != nil {
-		return errors.As(err, &refusal)
+		return errors.As(err, &refusal) || login.IsLapsed(err)
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	const query = `SELECT FROM pg_catalog.pg_stat_activity

@@ -5,6 +5,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -129,6 +130,9 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 		if time.Since(began) > retryReset {
 			delay = retryMin
+		}
+		if link := b.Link.State(); b.Conn != nil && !link.Up {
+			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 		}
 		b.Health.Report("session", err.Error())
 		log := b.Log

@@ -242,9 +242,7 @@ func (b *Relay) connectNATS(ctx context.Context) error {
 // dialNATS connects without opening the checkpoints.
 func (b *Relay) dialNATS(ctx context.Context) error {
 	if b.Conn == nil {
-		c := b.NATSConfig()
-		c.Fence = b.Stall.WriteFence
-		conn, err := publish.Connect(ctx, c, b.Log, publish.Hooks{Disconnected: b.Link.Lost, Reconnected: b.Link.Back, Refused: b.Link.Refused})
+		conn, err := b.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Link.Lost, Reconnected: b.Link.Back, Refused: b.Link.Refused}, b.Stall.WriteFence)
 		if err != nil {
 			return errorpolicy.FromNATS(err)
 		}

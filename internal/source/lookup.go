@@ -25,7 +25,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		if l != nil {
 			continue
 		}
-		if l, err = lookup.New(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Log); err != nil {
+		if l, err = lookup.NewWithLogin(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Log); err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "check postgres.lookup_url"}
 		}
 	}

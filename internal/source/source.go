@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/features"
+	"github.com/tidegate-cdc/tidegate/internal/login"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -68,7 +69,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
 // SlotConfig returns how to connect to the slot. The tables are not set.
 func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 	return slot.Config{
-		URL: cfg.Postgres.URL, ReplicationURL: cfg.Postgres.ReplicationURL,
+		URL: cfg.Postgres.URL, ReplicationURL: cfg.Postgres.ReplicationURL, Login: cfg.Login,
 		Slot: cfg.Slot.Name, Publication: cfg.Slot.Publication,
 		MaxRow: int(cfg.Publish.MaxRow), Failover: cfg.Slot.Failover, Logger: log,
 	}
@@ -130,7 +131,10 @@ func (s *Source) Outbox(table string) *Outbox {
 
 // NATSConfig returns how to connect to NATS.
 func (s *Source) NATSConfig() publish.Config {
-	n := s.Config.NATS
+	n, err := s.Config.CurrentNATS()
+	if err != nil {
+		s.Log.Warn("secret not read again; using the previous one", "error", err)
+	}
 	streams := make([]string, len(s.Config.Streams))
 	for i, st := range s.Config.Streams {
 		streams[i] = st.Name
@@ -138,14 +142,30 @@ func (s *Source) NATSConfig() publish.Config {
 	return publish.Config{
 		Name: "tidegate " + s.Config.Source.Name, URL: n.URL, Context: n.Context,
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
-		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain,
+		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain, Current: s.NATSConfig,
 		Streams: streams, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
 }
 
 // DialNATS connects to NATS. The caller closes the connection.
 func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, error) {
-	return publish.Connect(ctx, s.NATSConfig(), s.Log, h)
+	return s.DialFencedNATS(ctx, h, nil)
+}
+
+// DialFencedNATS is DialNATS with a publish.Config.Fence.
+func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func() error) (conn *publish.Conn, err error) {
+	n := s.Config.NATS
+	inFiles := n.CredsFile != "" || n.NKeyFile != "" || slices.ContainsFunc([]string{"nats.url", "nats.password", "nats.token"}, s.Config.InFile)
+	err = login.Retry(ctx, func(err error) bool {
+		_, reason := publish.Classify(err)
+		return inFiles && reason == publish.ReasonPermission
+	}, func() error {
+		c := s.NATSConfig()
+		c.Fence = fence
+		conn, err = publish.Connect(ctx, c, s.Log, h)
+		return err
+	})
+	return conn, err
 }
 
 // StreamConfig converts the configuration of a stream for package publish.

@@ -1,0 +1,150 @@
+package config
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"reflect"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/login"
+)
+
+const passwordCommand = "postgres.password_command"
+
+// credentials is what a process learns about its secrets after Load.
+type credentials struct {
+	files    map[string]string // the regular files that secrets were read from, by key; a pipe can be read only once
+	last     sync.Map          // the last valid content of each, by key
+	postgres login.Postgres
+}
+
+// Login calls connect with the current form of url, which is one of the URLs in c.Postgres. See login.Postgres.Do.
+func (c *Config) Login(ctx context.Context, url string, connect func(url string) error) error {
+	if c.credentials == nil {
+		return connect(url)
+	}
+	return c.credentials.postgres.Do(ctx, url, func() login.Credentials { return c.currentPostgres(url) }, connect)
+}
+
+// AwaitPassword runs postgres.password_command, for a caller whose own time limits may be too short for it. Login reports a failure.
+func (c *Config) AwaitPassword(ctx context.Context) {
+	if c.credentials != nil {
+		c.credentials.postgres.Prepare(ctx, c.currentPostgres(c.Postgres.URL))
+	}
+}
+
+func (c *Config) currentPostgres(url string) (now login.Credentials) {
+	p, path := c.Postgres, ""
+	switch url {
+	case p.URL:
+		path = "postgres.url"
+	case p.ReplicationURL:
+		path = "postgres.replication_url"
+	case p.LookupURL:
+		path = "postgres.lookup_url"
+	}
+	now.URL, now.Outdated = c.current(path, url)
+	now.InFiles = c.InFile(path) || c.InFile("postgres.password")
+	if own := parsed(url); own.Password != "" && own.User != parsed(p.URL).User {
+		return now
+	}
+	password, err := c.current("postgres.password", p.Password)
+	now.Password, now.Command, now.Timeout, now.Outdated = password, p.PasswordCommand, p.PasswordTimeout, cmp.Or(err, now.Outdated)
+	return now
+}
+
+// parsed returns the settings of a URL, or none if it cannot be read.
+func parsed(url string) *pgconn.Config {
+	c, _ := pgconn.ParseConfig(url)
+	return cmp.Or(c, &pgconn.Config{})
+}
+
+// CurrentNATS returns c.NATS with the secrets that its files hold now. If a file is not valid, the error says so, and its last valid
+// content is used.
+func (c *Config) CurrentNATS() (NATS, error) {
+	var errs [3]error
+	n := c.NATS
+	n.URL, errs[0] = c.current("nats.url", n.URL)
+	n.Password, errs[1] = c.current("nats.password", n.Password)
+	n.Token, errs[2] = c.current("nats.token", n.Token)
+	return n, errors.Join(errs[:]...)
+}
+
+// InFile reports whether the secret with this key is read again from a file.
+func (c *Config) InFile(path string) bool {
+	return c.credentials != nil && c.credentials.files[path] != ""
+}
+
+// current returns the present value of a secret that Load has read as loaded. With an error it returns the last valid one.
+func (c *Config) current(path, loaded string) (string, error) {
+	if !c.InFile(path) {
+		return loaded, nil
+	}
+	text, err := readAgain(path, c.credentials.files[path], loaded)
+	if err != nil {
+		last, _ := c.credentials.last.LoadOrStore(path, loaded)
+		return fmt.Sprint(last), fmt.Errorf("%s%s: %w", path, fileSuffix, err)
+	}
+	c.credentials.last.Store(path, text)
+	return text, nil
+}
+
+// readAgain reads the file of a secret as Load does.
+func readAgain(path, file, loaded string) (text string, err error) {
+	l := &loader{keys: keysByPath(), values: map[string]value{path + fileSuffix: {raw: file, source: 1}}, failed: map[string]bool{}}
+	l.set(path, reflect.ValueOf(&text).Elem())
+	if len(l.problems) > 0 {
+		return "", errors.New(l.problems[0].Reason)
+	}
+	if text == loaded || !strings.HasPrefix(path, "postgres.") || path == "postgres.password" {
+		return text, nil
+	}
+	if err := CheckPostgresURL(text); err != nil {
+		return "", err
+	}
+	if was := parsed(loaded).Database; was != "" && was != parsed(text).Database {
+		return "", errors.New("names another database, which needs a restart")
+	}
+	return text, nil
+}
+
+// credentials returns the state for the secrets that were read.
+func (l *loader) credentials() *credentials {
+	c := &credentials{files: map[string]string{}}
+	for path, key := range l.keys {
+		if file := l.values[path+fileSuffix]; key.Secret && file.raw != nil && file.source == l.values[path].source {
+			if info, err := os.Stat(fmt.Sprint(file.raw)); err == nil && info.Mode().IsRegular() {
+				c.files[path] = fmt.Sprint(file.raw)
+			}
+		}
+	}
+	return c
+}
+
+// checkPassword keeps the password or the command, whichever has the stronger source, and checks the command.
+func (l *loader) checkPassword(p *Postgres) {
+	const form = `write the program and its arguments as a list, like ["gcloud", "sql", "generate-login-token"]; no shell is used`
+	l.require(p.PasswordTimeout > 0, "postgres.password_timeout", "must be longer than 0", "write 30s")
+	if args := p.PasswordCommand; len(args) == 1 && strings.HasPrefix(args[0], "[") { // from a variable
+		l.require(json.Unmarshal([]byte(args[0]), &p.PasswordCommand) == nil, passwordCommand, "is not a JSON list of texts", form)
+	}
+	switch lead := l.values["postgres.password"].source - l.values[passwordCommand].source; {
+	case len(p.PasswordCommand) == 0:
+	case p.Password != "" && lead == 0:
+		l.problem(passwordCommand, "is given together with postgres.password or postgres.password_file", "keep one of them")
+	case p.Password != "" && lead > 0:
+		p.PasswordCommand = nil
+	default:
+		p.Password = ""
+		_, err := exec.LookPath(p.PasswordCommand[0])
+		l.require(err == nil, passwordCommand, "does not begin with a program that this user can run", form)
+	}
+}

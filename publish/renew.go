@@ -1,0 +1,59 @@
+package publish
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// renewOptions make each reconnect use the current credentials. The client itself reads certificates and a credentials file again.
+func (c *Conn) renewOptions(cfg Config, h Hooks) []nats.Option {
+	if cfg.Current == nil {
+		return nil
+	}
+	urls := cfg.URL
+	opts := []nats.Option{
+		nats.IgnoreAuthErrorAbort(),
+		// The client calls this without its lock, in the goroutine that then logs in.
+		nats.CustomReconnectDelay(func(attempts int) time.Duration {
+			if nc := c.dialed.Load(); nc != nil {
+				if err := nc.LastError(); err != nil && h.Disconnected != nil && !c.isClosed() {
+					h.Disconnected(fmt.Errorf("reconnect: %w", err))
+				}
+				urls = c.renewServers(nc, urls, cfg.Current().URL)
+				renewNKey(nc, cfg.NKeyFile)
+			}
+			return reconnectDelay(attempts)
+		}),
+	}
+	if cfg.User != "" {
+		opts = append(opts, nats.UserInfo("", ""), nats.UserInfoHandler(func() (string, string) { return cfg.User, cfg.Current().Password }))
+	}
+	if cfg.Token != "" && !strings.Contains(cfg.URL, "@") { // credentials in the URL come first
+		opts = append(opts, nats.Token(""), nats.TokenHandler(func() string { return cfg.Current().Token }))
+	}
+	return opts
+}
+
+// renewServers replaces URLs that have changed, and returns those in use.
+func (c *Conn) renewServers(nc *nats.Conn, was, now string) string {
+	list := strings.Fields(strings.ReplaceAll(now, ",", " "))
+	if now != was && (len(list) == 0 || nc.SetServerPool(list) != nil) { // the error would quote the password
+		c.log.Warn("new nats url is not valid; keeping the previous one")
+		return was
+	}
+	return now
+}
+
+// renewNKey reads the public key again: the client does so only for the seed, and reports a file that it cannot read.
+func renewNKey(nc *nats.Conn, file string) {
+	if file == "" {
+		return
+	}
+	var o nats.Options
+	if set, err := nats.NkeyOptionFromSeed(file); err == nil && set(&o) == nil {
+		nc.Opts.Nkey = o.Nkey
+	}
+}
