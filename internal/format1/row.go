@@ -1,6 +1,7 @@
 package format1
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -126,14 +127,11 @@ func (s *State) identify(ctx context.Context, o *source.Outbox, r *row) error {
 		if columns, values, err = backfill.One(ctx, s.SQL, o.Rows(), []byte(r.ID), ""); err != nil && (slot.Transient(err) || ctx.Err() != nil) {
 			return err
 		}
-		binding, _ = o.Table.BindColumns(columns)
-	}
-	if binding == nil || values == nil {
-		return nil
+		binding, _ = o.Table.BindColumns(columns) // it reads the columns that the table has
 	}
 	var ev event.Event
 	_ = binding.Fill(&ev, values) // errors are found again when it is published
-	r.Key = string(ev.Key)
+	r.Key = cmp.Or(string(ev.Key), r.Key)
 	if r.Late != event.LateParked && r.State == parking.Waiting && ev.AggregateType != nil && ev.AggregateID != nil {
 		r.aggregate = event.AggregateKey(nil, r.Table, ev.AggregateType, ev.AggregateID)
 		r.AggregateType, r.AggregateID, r.EventType = string(ev.AggregateType), string(ev.AggregateID), string(ev.EventType)

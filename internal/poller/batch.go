@@ -24,6 +24,9 @@ const (
 	idleTimeout = 60 * time.Second
 	// grace is how long each step may take that saves the progress of a failed or stopped batch.
 	grace = 2 * time.Second
+	// minQuiet, or the duplicate window if that is longer, is the time without a message after which an interrupted batch has no more
+	// on their way.
+	minQuiet = 2 * minLease
 )
 
 // batch holds the rows of one transaction.
@@ -35,9 +38,10 @@ type batch struct {
 	more  bool // there may be more rows in these partitions
 
 	// An interrupted batch may have sent the rows. The stream was read up to the sequence readUpTo, its last one at lookedUp.
-	lookedUp time.Time
-	readUpTo uint64
-	tail     *publish.Tail // what was found, nil if the stream was not read
+	lookedUp   time.Time
+	readUpTo   uint64
+	quietSince time.Time     // no more of its messages were found after this look-up
+	tail       *publish.Tail // what was found, nil if the stream was not read
 }
 
 // row is an unpublished row of the table.
@@ -257,7 +261,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 			tail = nil
 		}
 		for _, r := range b.rows {
-			if r.Pub.Missing = tail == nil; tail != nil { // the server may still store messages of an instance that was killed
+			if r.Pub.Missing = tail == nil; tail != nil && !b.isQuiet() { // the server may still store messages of an instance that was killed
 				r.Pub.SetLookedUp(b.lookedUp)
 			}
 		}
@@ -312,7 +316,7 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 
 // readTail reads which rows of a batch the stream holds after a sequence. It keeps nothing of other messages: there may be very
 // many, because other pollers publish at the same time. Reading them can take so long that the stream stores more of the interrupted batch,
-// and forgets its ids. So the end of the stream is read again until that is quick.
+// and forgets its ids. So the end of the stream is read again until that is quick, or until nothing more can arrive.
 func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
 	source, ids := p.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
@@ -322,6 +326,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 	}
 	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
 	for {
+		known := tail.Count
 		for m, err := range b.Stream.Read(ctx, after, b.readUpTo) {
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
@@ -330,7 +335,10 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 				tail.Add(m)
 			}
 		}
-		if time.Since(b.lookedUp) < b.Stream.DuplicateWindow/4 {
+		if tail.Count > known || b.quietSince.IsZero() {
+			b.quietSince = b.lookedUp
+		}
+		if time.Since(b.lookedUp) < b.Stream.DuplicateWindow/4 || b.isQuiet() {
 			return tail, nil
 		}
 		after = b.readUpTo
@@ -338,6 +346,11 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			return nil, err
 		}
 	}
+}
+
+// isQuiet reports whether all messages of an interrupted batch had arrived at the last look-up.
+func (b *batch) isQuiet() bool {
+	return b.lookedUp.Sub(b.quietSince) >= max(b.Stream.DuplicateWindow, minQuiet)
 }
 
 // lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read.

@@ -55,7 +55,9 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 			p.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", problem.hint())
 		}
 	}
-	p.LogUnnamed(o, binding)
+	if p.first {
+		p.LogUnnamed(o, binding)
+	}
 	t := &table{Outbox: o, binding: binding, limit: p.Config.Poll.Batch, floor: floor{place: lowest}}
 	t.prepare(order)
 	return t, nil
