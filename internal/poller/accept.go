@@ -85,7 +85,7 @@ func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *
 	}
 	s, err := conn.OpenStream(ctx, name, subjects)
 	if err == nil {
-		err = r.verify(ctx, s, (*publish.Verifier).Check)
+		err = r.verify(ctx, s, fully)
 	}
 	var lost *publish.LostError
 	switch {

@@ -53,13 +53,19 @@ func (r *receipt) write(ctx context.Context, conn *publish.Conn, key string, rev
 	return conn.Put(ctx, key, body, revision)
 }
 
-// verification is Verifier.Check or Verifier.QuickCheck.
-type verification func(*publish.Verifier, context.Context, publish.Mark) error
+// verification selects Verifier.Check or Verifier.QuickCheck.
+type verification bool
+
+const fully, quickly verification = true, false
 
 // verify returns a *publish.LostError if the stream has lost what the receipt records. Otherwise it updates the fingerprint.
 func (r *receipt) verify(ctx context.Context, s *publish.Stream, how verification) error {
 	v := s.NewVerifier(r.Fingerprint)
-	err := publish.ConfirmLoss(ctx, nil, func() error { return how(v, ctx, r.Mark) })
+	check := v.QuickCheck
+	if how == fully {
+		check = v.Check
+	}
+	err := publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, r.Mark) })
 	if err == nil {
 		r.Fingerprint, r.Disputed = v.Fingerprint(), false
 	}
@@ -180,7 +186,7 @@ func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err 
 	case w.stored.Disputed || time.Since(w.checkedAt) >= checkEvery:
 		err = w.checkFully(ctx, s)
 	case !idle:
-		err = w.own.verify(ctx, s, (*publish.Verifier).QuickCheck)
+		err = w.own.verify(ctx, s, quickly)
 	}
 	if err == nil {
 		err = w.save(ctx)
@@ -192,11 +198,11 @@ func (w *watched) checkFully(ctx context.Context, s *publish.Stream) error {
 	if err := w.read(ctx); err != nil {
 		return err
 	}
-	if err := w.own.verify(ctx, s, (*publish.Verifier).Check); err != nil {
+	if err := w.own.verify(ctx, s, fully); err != nil {
 		return err
 	}
 	if other := w.stored; other.Disputed || other.Mark.Seq > w.own.Mark.Seq {
-		err := other.verify(ctx, s, (*publish.Verifier).Check)
+		err := other.verify(ctx, s, fully)
 		if publish.IsLoss(err) || err == nil && other.Mark.Seq > w.own.Mark.Seq {
 			w.own = other
 		}
