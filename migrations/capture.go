@@ -169,7 +169,10 @@ func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table
 	if err != nil {
 		return err
 	}
-	return do(db, t)
+	if err := do(db, t); err != nil {
+		return err
+	}
+	return commit(ctx, db)
 }
 
 // script checks table and outbox against the options, and returns what is needed to write the SQL.

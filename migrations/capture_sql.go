@@ -251,14 +251,14 @@ func (t *table) removeSQL() string {
 // check returns a statement that fails if the table's values do not fit into the outbox, or if the table's owner may not write it.
 func (s *captureScript) check() string {
 	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), s.table.ident(), s.table.ident(), removed}
-	return "SET LOCAL ROLE " + quote(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; RESET ROLE"
+	return "SET LOCAL ROLE " + quote(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; SET LOCAL role TO DEFAULT"
 }
 
 // publishWaiting returns the SQL that writes the events of changes that wait.
 func (s *captureScript) publishWaiting() string {
 	body := s.fillWaiting(waitingSQL)
 	return "SET LOCAL " + strings.Join(captureSettings, "; SET LOCAL ") + ";\n" +
-		"SET LOCAL ROLE " + quote(s.table.owner) + ";\nDO " + dollar("waiting", body) + ";\nRESET ROLE;\n"
+		"SET LOCAL ROLE " + quote(s.table.owner) + ";\nDO " + dollar("waiting", body) + ";\nSET LOCAL role TO DEFAULT;\n"
 }
 
 // waits returns the condition for changes in tidegate.uncaptured of the table and its partitions.

@@ -109,6 +109,9 @@ func (r *Result) completeFormat1(ctx context.Context, conn *pgx.Conn) error {
 			if _, err := conn.Exec(ctx, t.upgrade()); err != nil {
 				return fmt.Errorf("add column %s to %s: %w", t.column, t.name, err)
 			}
+			if err := endStep(ctx, conn); err != nil {
+				return err
+			}
 			if _, ok := recorded[m.Version]; ok { // else goose reports it
 				r.Applied = append(r.Applied, m)
 			}

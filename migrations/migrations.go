@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/pressly/goose/v3"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -102,6 +103,15 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	var notices sync.Mutex
+	applying := false
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if applying && n.Code == "42P07" { // duplicate_table
+			notices.Lock()
+			defer notices.Unlock()
+			r.Kept = append(r.Kept, n.Message)
+		}
+	}
 	guard, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, err
@@ -115,27 +125,25 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.RuntimeParams["search_path"] = searchPath(gis)
-	var notices sync.Mutex
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-		if n.Code == "42P07" { // duplicate_table
-			notices.Lock()
-			defer notices.Unlock()
-			r.Kept = append(r.Kept, n.Message)
-		}
-	}
 	before, err := outboxes(ctx, guard)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.completeFormat1(ctx, guard); err != nil {
-		return &r, err
+	err = r.completeFormat1(ctx, guard)
+	applying = true
+	if err == nil && pgsession.Pooled(guard.PgConn()) {
+		err = r.applyPooled(ctx, guard, gis)
+	} else if err == nil {
+		config.RuntimeParams["search_path"] = searchPath(gis)
+		db := stdlib.OpenDB(*config)
+		defer db.Close()
+		err = r.apply(ctx, db, gis != "")
 	}
-	db := stdlib.OpenDB(*config)
-	defer db.Close()
-	err = r.apply(ctx, db, gis != "")
 	if err == nil && o.Partition != "" {
 		err = r.partition(ctx, guard, o.Partition, before)
+	}
+	if err == nil {
+		err = commit(ctx, guard)
 	}
 	return &r, err
 }
@@ -147,15 +155,24 @@ func parse(conn string) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 	slot.SetUp(&config.Config, "tidegate_migrate")
+	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler would keep prepared statements
 	if config.ValidateConnect == nil {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
 	return config, nil
 }
 
+// lock waits until no other migration runs. Behind a pooler only a transaction can hold the lock, so it begins one: see commit.
 func lock(ctx context.Context, conn *pgx.Conn, waiting func()) error {
+	kind := "advisory_lock($1)"
+	if pgsession.Pooled(conn.PgConn()) {
+		kind = "advisory_xact_lock($1)"
+		if _, err := conn.Exec(ctx, "BEGIN"); err != nil {
+			return fmt.Errorf("take migration lock: %w", err)
+		}
+	}
 	var free bool
-	if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock($1)", int64(lockID)).Scan(&free); err != nil {
+	if err := conn.QueryRow(ctx, "SELECT pg_try_"+kind, int64(lockID)).Scan(&free); err != nil {
 		return fmt.Errorf("take migration lock: %w", err)
 	}
 	if free {
@@ -164,7 +181,7 @@ func lock(ctx context.Context, conn *pgx.Conn, waiting func()) error {
 	if waiting != nil {
 		waiting()
 	}
-	if _, err := conn.Exec(ctx, "SELECT pg_advisory_lock($1)", int64(lockID)); err != nil {
+	if _, err := conn.Exec(ctx, "SELECT pg_"+kind, int64(lockID)); err != nil {
 		return fmt.Errorf("wait for another migration: %w", err)
 	}
 	return nil

@@ -23,7 +23,13 @@ func newest() int64 {
 func refuseNewer(ctx context.Context, conn *pgx.Conn) error {
 	applied, err := appliedAt(ctx, conn)
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && pg.Code == "42501" { // insufficient_privilege
-		return nil
+		if conn.PgConn().TxStatus() == 'I' {
+			return nil
+		}
+		if _, err := conn.Exec(ctx, "ROLLBACK"); err != nil { // behind a pooler, the error has aborted the transaction of the lock
+			return err
+		}
+		return lock(ctx, conn, nil)
 	}
 	var highest int64
 	for version := range applied {

@@ -54,7 +54,7 @@ func (r *Result) partition(ctx context.Context, conn *pgx.Conn, length string, b
 		case old:
 			r.Kept = append(r.Kept, fmt.Sprintf("table %s exists and is not partitioned; docs/maintenance.md says how to replace it", table))
 		default:
-			if _, err := conn.Exec(ctx, "BEGIN;"+fmt.Sprintf(partitionSQL, table, step, name, count)+"COMMIT", pgx.QueryExecModeSimpleProtocol); err != nil {
+			if _, err := conn.Exec(ctx, fmt.Sprintf(partitionSQL, table, step, name, count), pgx.QueryExecModeSimpleProtocol); err != nil {
 				return fmt.Errorf("partition table %s: %w", table, err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 // Catalog describes a publication, and the tables that it must yield, as PostgreSQL's catalog had them at one
@@ -155,6 +156,9 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 		schemas[i], names[i], _ = strings.Cut(table, ".")
 	}
 	batch.Queue(catalogSQL(conn), publication, schemas, names).Query(c.take)
+	if pg := conn.PgConn(); pgsession.Pooled(pg) && pg.TxStatus() == 'I' { // a batch gets the settings only from a transaction
+		return c, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return tx.SendBatch(ctx, &batch).Close() })
+	}
 	return c, conn.SendBatch(ctx, &batch).Close()
 }
 

@@ -129,7 +129,7 @@ func Transient(err error) bool {
 	case errors.As(err, &typed):
 		return false
 	case errors.As(err, &pe):
-		return transientCode(pe.Code)
+		return transientCode(pe.Code) || transientInPooler(pe)
 	case tlsTrouble(err):
 		return false
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed), errors.Is(err, pgconn.ErrConnClosed):
@@ -148,6 +148,19 @@ func transientCode(code string) bool {
 		return true
 	}
 	return strings.HasPrefix(code, "08") || strings.HasPrefix(code, "57P") || strings.HasPrefix(code, "53")
+}
+
+// poolerOutage matches the messages of a PgBouncer that is full, is stopping, or cannot reach the server. All of its errors have the
+// same SQLSTATE.
+var poolerOutage = regexp.MustCompile(`^(\w+_timeout|(query|connect|idle transaction|transaction) timeout)|server conn crashed|` +
+	`server login has been failing|cannot connect|connect failed|no more connections allowed|client connections exceeded|shutting down|` +
+	`is disabled|does not allow connections|database (removed|configuration changed)|pause mode|the database system is|` +
+	`(send|response from) (auth_query|login query)`)
+
+// transientInPooler reports whether a pooler has no session to offer for now, or has begun to lead to a standby.
+func transientInPooler(pe *pgconn.PgError) bool {
+	return pe.Code == "08P01" && poolerOutage.MatchString(pe.Message) ||
+		pe.Code == "0A000" && strings.Contains(pe.Message, "read-write mode during recovery")
 }
 
 // tlsTrouble reports whether TLS negotiation failed for a reason that a retry does not remove.

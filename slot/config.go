@@ -136,6 +136,7 @@ func (c Config) sqlConfig(app string) (*pgx.ConnConfig, error) {
 		return nil, &RefusedError{Check: "postgres.url", Seen: err.Error(), Fix: "see docs/configuration.md, postgres.url", Err: err}
 	}
 	prepare(&pc.Config, app)
+	delete(pc.RuntimeParams, "replication") // Watch uses ReplicationURL
 	return pc, nil
 }
 

@@ -87,6 +87,10 @@ var serverHints = []serverHint{
 	{"28000", "", "check the role in postgres.url: CREATE ROLE <role> LOGIN REPLICATION"},
 	{"28P01", "", "check user and password in postgres.url (or PGPASSWORD, the passfile, postgres.url_file, postgres.password_file, postgres.password_command)"},
 	{"3D000", "", "check the database name in postgres.url"},
+	{"08P01", "authentication failed", "the pooler refuses the login: check user and password in postgres.url"},
+	{"08P01", "no such database", "the pooler does not know the database: check its name in postgres.url"},
+	{"08P01", "query_wait_timeout", "the pooler has no free connection to the server: check that the server is up, or raise the pool's size"},
+	{"08P01", "statement pooling", "set the pooler's pool_mode to transaction or session"},
 	{"08P01", "", fixDirect},
 	{"22023", "", "views, temporary and unlogged tables cannot be published; for an unlogged table: ALTER TABLE <table> SET LOGGED"},
 	{"22P05", "", "a value has a character that cannot be converted to UTF-8: correct it in the table. If the slot cannot get past the row, drop the slot with pg_drop_replication_slot; " +

@@ -3,62 +3,67 @@ package slot
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 // sessionSettings are the settings that this program relies on. The role, the database or the server may have other values
 // for them. search_path is not set, because PostgreSQL uses it to find the operators of the application's own types.
 var sessionSettings = []struct {
-	since int // the first major version that has the setting; 0 means all supported versions
-	sql   string
+	since       int // the first major version that has the setting; 0 means all supported versions
+	name, value string
 }{
 	// Values must have the same text on every connection, whether they come from the WAL or from a table.
-	{0, "DateStyle = 'ISO, MDY'"},
-	{0, "IntervalStyle = 'postgres'"},
-	{0, "TimeZone = 'UTC'"},
-	{0, "extra_float_digits = 3"},
-	{0, "bytea_output = 'hex'"},
-	{0, "standard_conforming_strings = on"},
-	{0, "array_nulls = on"},
+	{0, "DateStyle", "ISO, MDY"},
+	{0, "IntervalStyle", "postgres"},
+	{0, "TimeZone", "UTC"},
+	{0, "extra_float_digits", "3"},
+	{0, "bytea_output", "hex"},
+	{0, "standard_conforming_strings", "on"},
+	{0, "array_nulls", "on"},
 	// With off, a query whose rows a policy would filter fails. With on, the hidden rows would look deleted.
-	{0, "row_security = off"},
+	{0, "row_security", "off"},
 	// PostgreSQL 18 reports a missing publication only by a warning.
-	{0, "client_min_messages = 'notice'"},
+	{0, "client_min_messages", "notice"},
 	// Each statement must see everything that was committed before it began.
-	{0, "default_transaction_isolation = 'read committed'"},
-	{0, "default_transaction_read_only = off"},
+	{0, "default_transaction_isolation", "read committed"},
+	{0, "default_transaction_read_only", "off"},
 	// Operations that can take long have timeouts of their own.
-	{0, "statement_timeout = 0"},
-	{0, "lock_timeout = 0"},
-	{0, "idle_in_transaction_session_timeout = 0"},
-	{14, "idle_session_timeout = 0"},
-	{17, "transaction_timeout = 0"},
+	{0, "statement_timeout", "0"},
+	{0, "lock_timeout", "0"},
+	{0, "idle_in_transaction_session_timeout", "0"},
+	{14, "idle_session_timeout", "0"},
+	{17, "transaction_timeout", "0"},
 }
 
 // SetUp sets the application name and the settings that this program relies on. They override those of the role, the database
 // and the server. Every connection to PostgreSQL uses SetUp. The settings are sent as SQL, because poolers refuse most of
-// them as startup parameters.
+// them as startup parameters. Behind a pooler they are sent with each transaction, and do not reach its other clients.
 func SetUp(pc *pgconn.Config, application string) {
 	pc.RuntimeParams["application_name"] = application
 	pc.AfterConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		if err := pg.Exec(ctx, settingsSQL(pg)).Close(); err != nil {
+		if err := applySettings(ctx, pg, pc.RuntimeParams["replication"] != ""); err != nil {
 			return fmt.Errorf("set up session: %w", err)
 		}
 		return nil
 	}
 }
 
-func settingsSQL(pg *pgconn.PgConn) string {
-	var sql strings.Builder
-	fmt.Fprintf(&sql, "SET client_encoding = '%s'", clientEncoding(pg.ParameterStatus("server_encoding")))
-	for _, s := range sessionSettings {
-		if s.since <= majorVersion(pg) {
-			sql.WriteString("; SET " + s.sql)
+func applySettings(ctx context.Context, pg *pgconn.PgConn, replication bool) error {
+	if !replication { // no pooler shares a walsender
+		if err := pgsession.Detect(ctx, pg); err != nil {
+			return err
 		}
 	}
-	return sql.String()
+	all := []pgsession.Setting{{Name: "client_encoding", Value: clientEncoding(pg.ParameterStatus("server_encoding"))}}
+	for _, s := range sessionSettings {
+		if s.since <= majorVersion(pg) {
+			all = append(all, pgsession.Setting{Name: s.name, Value: s.value})
+		}
+	}
+	return pgsession.Set(ctx, pg, all...)
 }
 
 // clientEncoding returns UTF8, except for a database with encoding SQL_ASCII. Such a database may hold any bytes,

@@ -1,6 +1,7 @@
 package slot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -21,6 +22,7 @@ const (
 // reconnects. If the connection is lost while the server runs, Watch only reconnects. It calls onShutdown once for each
 // shutdown, and onShutdown must not block for long. Watch returns when ctx is done, or with an error that is not transient.
 func Watch(ctx context.Context, c Config, onShutdown func()) error {
+	c.URL = cmp.Or(c.ReplicationURL, c.URL) // a pooler does not tell idle clients of a shutdown
 	var (
 		pause    backoff
 		reported bool

@@ -31,8 +31,8 @@ func serverChecks() []check {
 			checkPrimary,
 		},
 		{
-			"postgres-pooler", "whether `postgres.url` goes through a pooler", "most poolers do not pass replication connections, and some break prepared statements",
-			"the server's direct address in `postgres.replication_url` and `postgres.lookup_url`",
+			"postgres-pooler", "whether `postgres.url` goes through a pooler", "most poolers do not pass replication connections",
+			"the server's direct address in `postgres.replication_url`",
 			[]need{sql},
 			checkPooler,
 		},

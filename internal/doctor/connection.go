@@ -82,27 +82,15 @@ func checkPooler(_ context.Context, f *Facts) []Finding {
 	if p.ReplicationURL == "" && !f.polls() {
 		fix = append(fix, step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>"))
 	}
-	if p.LookupURL == "" && f.hasFeatures() {
-		fix = append(fix, step(Config, "postgres.lookup_url: <the server's direct address, not the pooler's>"))
-	}
 	switch {
 	case len(fix) == 0 && f.polls():
 		return one(ok("%s; polling works through it", seen))
 	case len(fix) == 0:
-		return one(ok("%s; replication and look-ups bypass it", seen))
+		return one(ok("%s; replication bypasses it", seen))
 	case f.replicationErr != nil:
 		return one(found(Fail, seen, fix...))
 	}
 	return one(found(Warn, seen, fix...))
-}
-
-func (f *Facts) hasFeatures() bool {
-	for _, o := range f.outboxes {
-		if o.Features != nil {
-			return true
-		}
-	}
-	return false
 }
 
 // cause returns the core of an error, without the check's name and the fix, which the finding already shows.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 const (
@@ -26,7 +28,7 @@ const (
 
 // settings are applied in addition to those of slot.SetUp. lock_timeout is shorter than the statement timeout, so that waiting
 // for a lock is not mistaken for a slow geometry. JIT costs more time than it saves here.
-const settings = `SET jit = off; SET client_min_messages = 'error'; SET lock_timeout = '500ms'`
+var settings = []pgsession.Setting{{Name: "jit", Value: "off"}, {Name: "client_min_messages", Value: "error"}, {Name: "lock_timeout", Value: "500ms"}}
 
 // session is a connection and what was learned over it. It is closed after any error, except when the server only refuses a
 // value.
@@ -66,7 +68,7 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 }
 
 func (s *session) prepare(ctx context.Context) error {
-	if err := s.conn.Exec(ctx, settings).Close(); err != nil {
+	if err := pgsession.Set(ctx, s.conn, settings...); err != nil {
 		return classify("prepare the connection", err)
 	}
 	if err := s.bound(ctx, judgeTimeout); err != nil {
@@ -77,8 +79,8 @@ func (s *session) prepare(ctx context.Context) error {
 		return err
 	}
 	s.standby = standby == "true"
-	if s.watch.pid, err = s.one(ctx, "SELECT pg_catalog.pg_backend_pid()::text"); err != nil { // behind a pooler it may differ
-		return err
+	if !pgsession.Pooled(s.conn) {
+		s.watch.pid = strconv.FormatUint(uint64(s.conn.PID()), 10)
 	}
 	return s.look(ctx)
 }
@@ -94,7 +96,7 @@ func (s *session) look(ctx context.Context) error {
 
 // bound sets the statement timeout.
 func (s *session) bound(ctx context.Context, limit time.Duration) error {
-	if err := s.conn.Exec(ctx, fmt.Sprintf("SET statement_timeout = %d", limit.Milliseconds())).Close(); err != nil {
+	if err := pgsession.Set(ctx, s.conn, pgsession.Setting{Name: "statement_timeout", Value: strconv.FormatInt(limit.Milliseconds(), 10)}); err != nil {
 		return classify("prepare the connection", err)
 	}
 	return nil
@@ -116,6 +118,9 @@ func (s *session) answer(ctx context.Context, rows []*Row) error {
 	}
 	before, began := len(s.invisible), time.Now()
 	err = s.ask(ctx, rows, func(ctx context.Context, keys [][]byte) *pgconn.ResultReader {
+		if name == "" {
+			return s.conn.ExecParams(ctx, s.asked.sql(s.catalogs[rows[0].question()], true), keys, textArray, binaryFormat, binaryFormat)
+		}
 		return s.conn.ExecPrepared(ctx, name, keys, binaryFormat, binaryFormat)
 	})
 	if tookTooLong(err) && time.Since(began) >= judgeTimeout {
@@ -243,7 +248,8 @@ func (s *session) read(rows []*Row, values [][]byte) error {
 	return nil
 }
 
-// statement returns the name of the prepared statement for q, and prepares it at first use.
+// statement returns the name of the prepared statement for q, and prepares it at first use. Behind a pooler the name is
+// empty: the server only checks the statement, and does not keep it.
 func (s *session) statement(ctx context.Context, q question) (string, error) {
 	if name, ok := s.prepared[q]; ok {
 		return name, nil
@@ -254,6 +260,9 @@ func (s *session) statement(ctx context.Context, q question) (string, error) {
 		return "", err
 	}
 	name := "lookup_" + strconv.Itoa(len(s.prepared))
+	if pgsession.Pooled(s.conn) {
+		name = ""
+	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if _, err := s.conn.Prepare(ctx, name, t.sql(c, true), textArray); err != nil {

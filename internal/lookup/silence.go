@@ -24,7 +24,7 @@ const (
 type watch struct {
 	server  server
 	silence time.Duration
-	pid     string       // the server process
+	pid     string       // the server process; "" behind a pooler, where any with our application_name counts
 	heard   atomic.Int64 // when data last arrived, in Unix nanoseconds
 }
 
@@ -105,7 +105,8 @@ func (w *watch) busy(ctx context.Context) bool {
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	const query = `SELECT FROM pg_catalog.pg_stat_activity
-		WHERE pid::text = $1 AND state = 'active' AND coalesce(wait_event_type, '') <> 'Client'`
+		WHERE (pid::text = $1 OR $1 = '' AND pid <> pg_catalog.pg_backend_pid() AND application_name = pg_catalog.current_setting('application_name'))
+		AND state = 'active' AND coalesce(wait_event_type, '') <> 'Client'`
 	result := conn.ExecParams(ctx, query, [][]byte{[]byte(w.pid)}, nil, nil, nil).Read()
 	if result.Err != nil {
 		return errors.As(result.Err, &refusal)

@@ -141,6 +141,7 @@ func TestPollingWorksThroughPgBouncerInTransactionMode(t *testing.T) {
 	e.role.URL = testkit.PgBouncer(t, e.role.URL)
 	e.start(pollConfig)
 	e.start(pollConfig)
+	testkit.ProbePool(t, e.role.URL, "")
 	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
 	e.wantUnpublished("")
 }

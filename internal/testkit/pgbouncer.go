@@ -8,31 +8,49 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
 
 const bouncerConfig = `[databases]
-%s = host=%s port=%s user=%s
+%s
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = %d
 unix_socket_dir =
-auth_type = any
 pool_mode = transaction
-default_pool_size = 5
+%s
 `
 
 // PgBouncer starts PgBouncer in transaction mode in front of the database at a URL, and returns the URL that leads through it.
-func PgBouncer(t testing.TB, database string) string {
+// settings are further lines of pgbouncer.ini.
+func PgBouncer(t testing.TB, database string, settings ...string) string {
+	t.Helper()
+	u := parsePGURL(t, database)
+	target := fmt.Sprintf("%s = host=%s port=%s user=%s", filepath.Base(u.Path), u.Hostname(), u.Port(), u.User.Username())
+	if password, has := u.User.Password(); has {
+		target += " password='" + password + "'"
+	}
+	u.Host = startBouncer(t, "nobody", target, append([]string{"auth_type = any", "default_pool_size = 5"}, settings...), nil)
+	return u.String()
+}
+
+func parsePGURL(t testing.TB, database string) *url.URL {
+	t.Helper()
+	u, err := url.Parse(database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return u
+}
+
+// startBouncer starts PgBouncer in a folder with files, and returns its address. If the test runs as root, PgBouncer runs as account.
+func startBouncer(t testing.TB, account, database string, settings []string, files map[string]string) string {
 	t.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		program = "/usr/sbin/pgbouncer" // not in every PATH
-	}
-	u, err := url.Parse(database)
-	if err != nil {
-		t.Fatal(err)
 	}
 	temp, err := holdTemp("tidegate-pgbouncer-")
 	if err != nil {
@@ -43,29 +61,30 @@ func PgBouncer(t testing.TB, database string) string {
 			t.Error(err)
 		}
 	})
-	login := u.User.Username()
-	if password, has := u.User.Password(); has {
-		login += " password='" + password + "'"
+	for name, text := range files {
+		writeFile(t, filepath.Join(temp.Dir(), name), text)
 	}
 	port := freePort(t)
 	config := filepath.Join(temp.Dir(), "pgbouncer.ini")
-	writeFile(t, config, fmt.Sprintf(bouncerConfig, filepath.Base(u.Path), u.Hostname(), u.Port(), login, port))
+	writeFile(t, config, fmt.Sprintf(bouncerConfig, database, port, strings.Join(settings, "\n")))
 	args := []string{config}
 	if os.Geteuid() == 0 { // it refuses to run as root
-		args = []string{"-u", "nobody", config}
+		args = []string{"-u", account, config}
 	}
-	p, err := startProcess(temp, "pgbouncer", exec.Command(program, args...))
+	cmd := exec.Command(program, args...)
+	cmd.Dir = temp.Dir()
+	p, err := startProcess(temp, "pgbouncer", cmd)
 	if err != nil {
 		t.Fatalf("%v; make setup installs it", err)
 	}
 	t.Cleanup(func() { p.finish(t) })
-	u.Host = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	Eventually(t, 10*time.Second, func() bool {
-		conn, err := net.Dial("tcp", u.Host)
+		conn, err := net.Dial("tcp", address)
 		if err == nil {
 			conn.Close()
 		}
 		return err == nil
 	}, "pgbouncer listens")
-	return u.String()
+	return address
 }

@@ -1,0 +1,67 @@
+package migrations
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+)
+
+// applyPooled applies the pending migrations behind a pooler, each in a transaction that holds the lock. goose would need a second
+// connection, which the pool may not have while other migrations wait for the lock.
+func (r *Result) applyPooled(ctx context.Context, conn *pgx.Conn, gis string) error {
+	for _, m := range All() {
+		if m.PostGIS && gis == "" {
+			r.Waiting = append(r.Waiting, m)
+			continue
+		}
+		applied, err := appliedAt(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if _, done := applied[m.Version]; done {
+			continue
+		}
+		sql, err := m.sql()
+		if err != nil {
+			return err
+		}
+		if _, err := conn.Exec(ctx, "SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+note(m.Version)); err != nil {
+			return fmt.Errorf("apply migration %s: %w", m.Name, err)
+		}
+		if err := endStep(ctx, conn); err != nil {
+			return err
+		}
+		r.Applied = append(r.Applied, m)
+	}
+	return nil
+}
+
+// endStep commits behind a pooler, and takes the lock again. Keeping the table locks of several steps could deadlock with the
+// application. Another migration may run in between.
+func endStep(ctx context.Context, conn *pgx.Conn) error {
+	if !pgsession.Pooled(conn.PgConn()) {
+		return nil
+	}
+	if err := commit(ctx, conn); err != nil {
+		return err
+	}
+	return lock(ctx, conn, nil)
+}
+
+// commit commits the transaction that lock has begun behind a pooler, if it is still open.
+func commit(ctx context.Context, conn *pgx.Conn) error {
+	if conn.PgConn().TxStatus() == 'I' {
+		return nil
+	}
+	tag, err := conn.Exec(ctx, "COMMIT")
+	if err == nil && tag.String() != "COMMIT" {
+		err = pgx.ErrTxCommitRollback
+	}
+	if err != nil {
+		return fmt.Errorf("commit migration: %w", err)
+	}
+	return nil
+}
