@@ -11,10 +11,14 @@ import (
 // GeoJSON returns the area of a GeoJSON object: a geometry of any type, a Feature, or a collection with all its members. A surface
 // or line crosses the antimeridian if it is cut there as RFC 7946 requires, if its longitudes continue beyond 180, or if two
 // neighbouring positions are more than 180 degrees apart and no position lies on the antimeridian itself. A ring that runs around
-// the world encloses the pole that it is nearer to.
+// the world encloses the pole that it is nearer to. Collections may be nested 32 deep.
 func GeoJSON(text []byte) (*Area, error) {
 	a := &Area{}
-	if err := a.read(text); err != nil {
+	var o object
+	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &o); err != nil {
+		return nil, fmt.Errorf("read GeoJSON: %w", err)
+	}
+	if err := a.read(o, 0); err != nil {
 		return nil, fmt.Errorf("read GeoJSON: %w", err)
 	}
 	if len(a.shapes) == 0 {
@@ -25,31 +29,33 @@ func GeoJSON(text []byte) (*Area, error) {
 
 // object holds the members of all GeoJSON types.
 type object struct {
-	Type        string            `json:"type"`
-	Coordinates json.RawMessage   `json:"coordinates"`
-	Geometry    json.RawMessage   `json:"geometry"`
-	Geometries  []json.RawMessage `json:"geometries"`
-	Features    []json.RawMessage `json:"features"`
+	Type        string          `json:"type"`
+	Coordinates json.RawMessage `json:"coordinates"`
+	Geometry    *object         `json:"geometry"`
+	Geometries  []object        `json:"geometries"`
+	Features    []object        `json:"features"`
 }
 
-func (a *Area) read(text []byte) error {
-	var o object
-	if err := json.Unmarshal(text, &o); err != nil {
-		return err
+// maxDepth is how many collections and features may enclose an object.
+const maxDepth = 32
+
+func (a *Area) read(o object, depth int) error {
+	if depth > maxDepth {
+		return fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
 	}
 	switch o.Type {
 	case "FeatureCollection", "GeometryCollection":
 		for _, member := range append(o.Features, o.Geometries...) {
-			if err := a.read(member); err != nil {
+			if err := a.read(member, depth+1); err != nil {
 				return err
 			}
 		}
 		return nil
 	case "Feature":
-		if len(o.Geometry) == 0 || string(o.Geometry) == "null" {
+		if o.Geometry == nil {
 			return nil
 		}
-		return a.read(o.Geometry)
+		return a.read(*o.Geometry, depth+1)
 	case "Point":
 		return readAll(o, func(p coordinates) error { return a.add(false, []coordinates{p}) })
 	case "MultiPoint":

@@ -97,6 +97,15 @@ func covers(t *testing.T, c *area.Cover, p h3.LatLng) bool {
 	return false
 }
 
+func TestNestingIsLimited(t *testing.T) {
+	for depth, refused := range map[int]bool{32: false, 33: true, 4000: true} {
+		text := strings.Repeat(`{"type":"GeometryCollection","geometries":[`, depth) + `{"type":"Point","coordinates":[1,2]}` + strings.Repeat("]}", depth)
+		if _, err := area.GeoJSON([]byte(text)); (err != nil) != refused || refused && !strings.Contains(err.Error(), "limit of 32") {
+			t.Errorf("%d collections: error %v", depth, err)
+		}
+	}
+}
+
 func TestInvalidGeoJSONIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                                      "read GeoJSON: unexpected end of JSON input",

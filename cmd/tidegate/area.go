@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 
@@ -39,13 +38,13 @@ func newAreaCmd(s *settings) *cobra.Command {
 	}
 	s.addFileFlag(cmd)
 	cmd.Flags().StringVar(&f.bbox, "bbox", "", "the area as west,south,east,north in degrees; west is greater than east across the antimeridian")
-	cmd.Flags().StringVar(&f.geojson, "geojson", "", "a file with the area as a GeoJSON geometry, Feature or FeatureCollection; - is standard input")
+	cmd.Flags().StringVar(&f.geojson, "geojson", "", "a file with the area as GeoJSON or WKT, at most 32 MiB and 32 nested collections; - is standard input")
 	cmd.Flags().StringVar(&f.outbox, "outbox", "", "the outbox whose features to follow, as schema.table, if there are several")
 	cmd.Flags().StringVar(&f.options.Subject, "subject", "", "subject template with {h3}, instead of the outbox's; a value in place of a placeholder narrows it")
 	cmd.Flags().IntVar(&f.options.Resolution, "resolution", 0, "the resolution of {h3} in the subjects")
-	cmd.Flags().IntVar(&f.options.Max, "max", area.DefaultMax, "maximum number of filters; with fewer filters the margin is wider")
+	cmd.Flags().IntVar(&f.options.Max, "max", area.DefaultMax, "maximum number of filters, up to 100000; with fewer filters the margin is wider")
 	asJSON := addJSON(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	printCover := func() error {
 		a, err := f.area(cmd.InOrStdin())
 		if err != nil {
 			return err
@@ -53,7 +52,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 		if err := f.complete(cmd, s); err != nil {
 			return err
 		}
-		cover, err := a.Cover(f.options)
+		cover, err := f.cover(a)
 		if err != nil {
 			return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "tidegate area --help explains the flags"}
 		}
@@ -69,6 +68,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(cover.Filters, "\n"))
 		return err
 	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return untilSignal(cmd.Context(), printCover) }
 	return cmd
 }
 
@@ -94,10 +94,8 @@ func (f *areaFlags) area(stdin io.Reader) (a *area.Area, err error) {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--max %d: want at least 1", f.options.Max), Hint: "the default is " + strconv.Itoa(area.DefaultMax)}
 	case f.bbox != "":
 		a, err = readBox(f.bbox)
-	case f.geojson == "-":
-		a, err = readGeoJSON(io.ReadAll(stdin))
 	default:
-		a, err = readGeoJSON(os.ReadFile(f.geojson))
+		a, err = readArea(f.geojson, stdin)
 	}
 	if err != nil {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: hint}
@@ -105,27 +103,25 @@ func (f *areaFlags) area(stdin io.Reader) (a *area.Area, err error) {
 	return a, nil
 }
 
-func readBox(text string) (*area.Area, error) {
-	parts := strings.Split(text, ",")
-	if len(parts) != 4 {
-		return nil, fmt.Errorf("--bbox %q: want 4 numbers, got %d", text, len(parts))
-	}
-	var box [4]float64
-	for i, part := range parts {
-		v, err := strconv.ParseFloat(strings.TrimSpace(part), 64)
-		if err != nil {
-			return nil, fmt.Errorf("--bbox %q: %q is not a number", text, part)
-		}
-		box[i] = v
-	}
-	return area.Box(box[0], box[1], box[2], box[3])
-}
+// maxFilters bounds the time and memory of a cover.
+const maxFilters = 100_000
 
-func readGeoJSON(text []byte, err error) (*area.Area, error) {
-	if err != nil {
-		return nil, fmt.Errorf("read GeoJSON: %w", err)
+// cover returns the filters. It refuses a --max above the limit only if the area may need that many, which a coarse cover tells
+// quickly: with each resolution, the cells along an edge grow by a factor of √7.
+func (f *areaFlags) cover(a *area.Area) (*area.Cover, error) {
+	o := f.options
+	if o.Max > maxFilters {
+		o.Max = area.DefaultMax
+		coarse, err := a.Cover(o)
+		if err != nil {
+			return nil, err
+		}
+		if float64(len(coarse.Filters))*math.Pow(7, float64(o.Resolution-coarse.Resolution)/2) > maxFilters {
+			return nil, fmt.Errorf("--max %d: the limit is %d filters", f.options.Max, maxFilters)
+		}
+		o.Max = maxFilters
 	}
-	return area.GeoJSON(text)
+	return a.Cover(o)
 }
 
 // complete takes the subject template and the resolution from the configured outbox, unless flags set them.

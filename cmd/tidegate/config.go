@@ -43,15 +43,16 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		Use:   "check",
 		Short: "Print everything that is wrong with the configuration",
 		Long: "Prints every problem with its key, value, origin and fix. It connects to no server. Exit code 2 if there is a problem.\n" +
-			"A deprecated key gets a warning, which does not change the exit code.",
+			"A deprecated key or a doubtful value gets a warning, which does not change the exit code.",
 		Args: noArgs,
 	}
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, origins, err := s.load(cmd)
+		cfg, origins, err := s.read(cmd)
 		warnings := []config.Problem{}
 		if err == nil {
 			warnings = append(warnings, origins.Warnings()...)
+			warnings = append(warnings, origins.Doubts()...)
 		}
 		if *asJSON {
 			return printProblems(cmd.OutOrStdout(), warnings, err)

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -78,11 +80,41 @@ func (f *initFlags) text(cmd *cobra.Command, s *settings) (string, error) {
 		return f.access(cfg)
 	}
 	var page bytes.Buffer
+	f.url = config.CleanPostgresURL(f.url)
+	given, err := f.givenKeys(cmd)
+	if err != nil {
+		return "", err
+	}
 	d, err := f.draft(cmd.Context(), cmd.ErrOrStderr())
 	if err == nil {
+		maps.Copy(d.Values, given.Values)
+		d.Notes = append(d.Notes, given.Notes...)
+		for _, note := range given.Notes {
+			fmt.Fprintln(cmd.ErrOrStderr(), note)
+		}
 		err = d.Write(&page)
 	}
 	return page.String(), err
+}
+
+var natsLogin = regexp.MustCompile(`[^/,]*@`)
+
+// givenKeys returns the keys that flags such as --nats-url set, without their secrets.
+func (f *initFlags) givenKeys(cmd *cobra.Command) (d config.Draft, err error) {
+	if d.Values, err = config.FlagValues(cmd.Flags()); err != nil {
+		return d, err
+	}
+	if servers := d.Values["nats.url"]; natsLogin.MatchString(servers) {
+		d.Values["nats.url"] = natsLogin.ReplaceAllString(servers, "")
+		d.Notes = append(d.Notes, "The NATS login was left out: set nats.user and nats.password_file, or nats.token_file.")
+	}
+	if conn := d.Values["postgres.url"]; conn != "" {
+		var hadPassword bool
+		if d.Values["postgres.url"], hadPassword, err = loginAs(conn, f.role); hadPassword {
+			d.Notes = append(d.Notes, "The password of --postgres-url was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
+		}
+	}
+	return d, err
 }
 
 // access returns the SQL or the NATS permissions that the configured bridge needs.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,29 +110,25 @@ func suggestSource(database string) string {
 	return name[:min(len(name), 64)]
 }
 
-var passwordWord = regexp.MustCompile(`\s*\bpassword\s*=\s*('(?:[^'\\]|\\.)*'|\S*)`)
-
 // loginAs returns a URL or keyword string without its password and, if role is not empty, with role as the user.
 func loginAs(conn, role string) (at string, hadPassword bool, err error) {
 	if err := config.CheckPostgresURL(conn); err != nil {
 		return "", false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
 	}
+	at, hadPassword = config.WithoutPasswords(conn)
 	if !strings.HasPrefix(conn, "postgres://") && !strings.HasPrefix(conn, "postgresql://") {
-		at = strings.TrimSpace(passwordWord.ReplaceAllString(conn, ""))
 		if role != "" {
 			at += " user='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(role) + "'" // the last one counts
 		}
-		return at, at != conn && passwordWord.MatchString(conn), nil
+		return at, hadPassword, nil
 	}
-	u, err := url.Parse(conn)
+	u, err := url.Parse(at)
 	if err != nil {
 		return "", false, &exitcode.Error{Code: exitcode.Usage, Err: errors.New("--url cannot be read"), Hint: config.PostgresForm}
 	}
-	_, hadPassword = u.User.Password()
-	if q := u.Query(); q.Has("password") {
-		hadPassword = true
-		q.Del("password")
-		u.RawQuery = q.Encode()
+	if role != "" { // the parameter, as in a JDBC URL, would override it
+		pairs := slices.DeleteFunc(strings.Split(u.RawQuery, "&"), func(pair string) bool { return strings.HasPrefix(pair, "user=") })
+		u.RawQuery = strings.Join(pairs, "&")
 	}
 	if role == "" {
 		role = u.User.Username()

@@ -8,9 +8,12 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strconv"
+	"strings"
 	"syscall"
 	_ "time/tzdata" // container images may lack time zone data, which the server's TimeZone setting needs
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 )
 
@@ -28,8 +31,36 @@ func run(args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
-	report(stderr, err)
+	var message strings.Builder
+	report(&message, err)
+	fmt.Fprint(stderr, maskArguments(message.String(), args))
 	return exitcode.Code(err)
+}
+
+// maskArguments masks the arguments with a secret that a message repeats, such as a URL whose flag was forgotten.
+func maskArguments(message string, args []string) string {
+	for _, arg := range args {
+		if _, value, found := strings.Cut(arg, "="); found && strings.HasPrefix(arg, "-") {
+			arg = value
+		}
+		if masked := config.MaskMisplaced(arg); masked != arg && config.Address(arg) != arg {
+			message = strings.NewReplacer(strconv.Quote(arg), masked, arg, masked).Replace(message)
+		}
+	}
+	return message
+}
+
+// untilSignal waits for work that cannot be cancelled, such as reading a pipe. If ctx ends first, the work is left to end with
+// the process, so it must have nothing to clean up.
+func untilSignal(ctx context.Context, work func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- work() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // errReported marks an error that the command has already printed in the requested format.

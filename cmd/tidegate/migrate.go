@@ -45,6 +45,7 @@ func newMigrateCmd(s *settings) *cobra.Command {
 // target returns the configuration of the database, and whether it needs PostGIS there.
 func (m *migrateCmd) target(cmd *cobra.Command) (cfg *config.Config, spatial bool, err error) {
 	if cmd.Flags().Changed("url") {
+		m.url = config.CleanPostgresURL(m.url)
 		if err := config.CheckPostgresURL(m.url); err != nil {
 			return nil, false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
 		}

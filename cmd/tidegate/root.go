@@ -37,6 +37,7 @@ func newRootCmd() *cobra.Command {
 	addGroup(root, "Monitor", newStatusCmd(s), newMonitorCmd(s), newConsoleCmd(s))
 	addGroup(root, "Find and repair", newExplainCmd(s), newVerifyCmd(s), newParkedCmd(s), newReplayCmd(s), newAcceptCmd(s))
 	root.AddCommand(newAreaCmd(s), newVersionCmd())
+	readLikeConfig(root)
 	return root
 }
 

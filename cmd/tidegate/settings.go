@@ -25,9 +25,29 @@ func (s *settings) addFileFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().StringVarP(&s.file, "config", "c", "", "configuration file (default "+config.DefaultFile+", if it exists)")
 }
 
-// load reads the configuration. The command must have the configuration's flags.
+// load reads the configuration, and logs doubtful values. The command must have the configuration's flags.
 func (s *settings) load(cmd *cobra.Command) (*config.Config, *config.Origins, error) {
-	return config.Load(config.Options{File: s.file, Flags: cmd.Flags()})
+	cfg, origins, err := s.read(cmd)
+	if err == nil {
+		log := newLogger(cmd.ErrOrStderr(), cfg.Log)
+		for _, p := range origins.Doubts() {
+			log.Warn("doubtful configuration value", "key", p.Key, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
+		}
+	}
+	return cfg, origins, err
+}
+
+// read is load without the log.
+func (s *settings) read(cmd *cobra.Command) (*config.Config, *config.Origins, error) {
+	var cfg *config.Config
+	var origins *config.Origins
+	if err := untilSignal(cmd.Context(), func() (err error) {
+		cfg, origins, err = config.Load(config.Options{File: s.file, Flags: cmd.Flags()})
+		return err
+	}); err != nil {
+		return nil, nil, err
+	}
+	return cfg, origins, nil
 }
 
 // newLogger returns a logger that writes to w. The configuration has already validated level and format.

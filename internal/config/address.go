@@ -1,9 +1,11 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"os"
 	"regexp"
 	"strings"
 
@@ -16,109 +18,98 @@ const PostgresForm = "write it like postgres://user@host:5432/database?sslmode=v
 // CheckPostgresURL returns what is wrong with a URL or keyword string, after PG* variables and the service file are applied. If
 // it is not certain which part is the password, details that may contain it are left out.
 func CheckPostgresURL(conn string) error {
+	if err := checkForm(conn); err != nil {
+		return err
+	}
+	if err := checkTLSFiles(conn); err != nil {
+		return err
+	}
 	c, err := pgconn.ParseConfig(conn)
 	if err == nil {
-		return checkTLS(c)
+		return checkTLS(c, maskPostgres(conn) != mask)
 	}
-	text := err.Error()
-	if _, after, found := strings.Cut(text, "`: "); found {
-		text = after
+	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
+		parse.ConnString = ""
 	}
+	text := strings.TrimPrefix(err.Error(), "cannot parse ``: ")
 	if maskPostgres(conn) == mask {
-		text, _, _ = strings.Cut(text, " (")
-	}
-	if u, parseErr := url.Parse(conn); parseErr == nil {
-		if password, _ := u.User.Password(); password != "" {
-			text = strings.ReplaceAll(text, password, mask)
-		}
+		text = text[:strings.IndexAny(text+":", ":(")]
+		return fmt.Errorf("cannot be read: %s; %s", strings.TrimSpace(strings.ReplaceAll(text, "failed to ", "cannot ")), escapeAdvice)
 	}
 	return fmt.Errorf("cannot be read: %s", shorten(strings.ReplaceAll(text, "failed to ", "cannot ")))
 }
 
+const escapeAdvice = "special characters in a password need percent-encoding in a URL (%40 for @, %2F for /), and single quotes after password="
+
+var (
+	semicolons = regexp.MustCompile(`(?i);\s*(host|server|port|database|dbname|user|user ?name|user ?id|uid|password|pwd|ssl ?mode)\s*=`)
+	anyScheme  = regexp.MustCompile(`^\W*[\w:+]+://|^jdbc:`)
+	// foreignName matches settings of other drivers, and libpq's in any case. pgx would send them to the server, which refuses them.
+	foreignName = regexp.MustCompile(`(?i)^(host|server|port|dbname|database|user|username|uid|password|pwd|sslmode|` +
+		`sslaccept|sslidentity|sslfactory|targetServerType)$`)
+)
+
+// checkForm refuses what pgx would misread. Parts of a password would become names, which error messages show.
+func checkForm(conn string) error {
+	parts, complete := splitAddress(conn)
+	isURL := urlParts.MatchString(conn)
+	errSemicolons := errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
+	switch {
+	case !isURL && anyScheme.MatchString(conn):
+		return errors.New("does not begin with postgres:// or postgresql://")
+	case !complete && semicolons.MatchString(conn):
+		return errSemicolons
+	}
+	for _, p := range parts {
+		isName := p.name == "host" || p.name == "user" || p.name == "dbname" || p.name == "database"
+		switch {
+		case p.isPassword():
+		case semicolons.MatchString(p.value) && (isName || foreignName.MatchString(p.name) || len(parts) == 1):
+			return errSemicolons
+		case foreignName.MatchString(p.name) && !commonName.MatchString(p.name):
+			return fmt.Errorf("has the setting %s, which PostgreSQL does not know: its names are host, port, dbname, user, password and sslmode", p.name)
+		case isName && strings.Contains(strings.ToLower(p.value), "password="):
+			return fmt.Errorf("has the password inside its %s: a value or separator before it is missing", p.name)
+		case isURL && isName && strings.ContainsAny(p.value, "\r\n"):
+			return errors.New("has more than one line")
+		case isURL && (p.name == "host" && matches(`^[^/]*@`, p.value) || p.name == "dbname" && matches(`@.*[/:]`, p.value)):
+			return errors.New("has an @ after the login: " + escapeAdvice)
+		}
+	}
+	return nil
+}
+
+// checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it.
+func checkTLSFiles(conn string) error {
+	parts, _ := splitAddress(conn)
+	for _, name := range []string{"sslrootcert", "sslcert", "sslkey"} {
+		file := os.Getenv("PG" + strings.ToUpper(name))
+		for _, p := range parts {
+			if p.name == name {
+				file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
+			}
+		}
+		if err := checkFile(file); errors.Is(err, errTooLarge) {
+			return fmt.Errorf("cannot be used: the file of %s: %s", name, reason(err))
+		}
+	}
+	return nil
+}
+
 // checkTLS refuses a connection to another machine that is tried both with and without TLS. An attacker in between could refuse
 // TLS and ask for the password in clear text.
-func checkTLS(c *pgconn.Config) error {
+func checkTLS(c *pgconn.Config, nameHost bool) error {
 	encrypted := map[string]bool{}
 	for _, try := range append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...) {
 		at := fmt.Sprint(try.Host, ":", try.Port)
 		isLocal := try.Host == "localhost" || net.ParseIP(try.Host).IsLoopback() // a Unix socket is never tried with TLS
 		if before, tried := encrypted[at]; tried && before != (try.TLSConfig != nil) && !isLocal {
+			if !nameHost {
+				try.Host = mask
+			}
 			return fmt.Errorf("allows an unencrypted connection to %s: sslmode is missing, prefer or allow", try.Host)
 		}
 		encrypted[at] = try.TLSConfig != nil
 	}
 	return nil
-}
-
-const mask = "*****"
-
-// Address returns the PostgreSQL URL as it may be printed, without its password.
-func Address(url string) string { return maskPostgres(strings.TrimSpace(url)) }
-
-// maskSecret masks what is secret in the value of a key: nothing, the password in an address, or the whole value.
-func maskSecret(k Key, value string) string {
-	switch {
-	case value != "" && (k.Path == "postgres.password" || k.Path == passwordCommand):
-		return mask
-	case !k.Secret || value == "":
-		return value
-	case strings.HasPrefix(k.Path, "postgres."):
-		return maskPostgres(value)
-	case k.Path == "nats.url":
-		return maskNATS(value)
-	default:
-		return mask
-	}
-}
-
-// maskPostgres masks the passwords in a PostgreSQL URL or keyword string. A URL that it cannot parse is masked completely.
-func maskPostgres(s string) string {
-	if !strings.Contains(s, "://") {
-		return keywordPassword().ReplaceAllString(s, "${1}"+mask)
-	}
-	u, err := url.Parse(s)
-	if err != nil || (u.User == nil && strings.Contains(s, "@")) {
-		return mask
-	}
-	query := u.Query()
-	for _, name := range []string{"password", "sslpassword"} {
-		if query.Has(name) {
-			query.Set(name, mask)
-			u.RawQuery = query.Encode()
-		}
-	}
-	return maskPassword(u)
-}
-
-// keywordPassword matches the passwords in a keyword string, quoted or not.
-func keywordPassword() *regexp.Regexp {
-	return regexp.MustCompile(`((?:ssl)?password\s*=\s*)('(?:[^'\\]|\\.)*'?|(?:[^\s'\\]|\\.)(?:[^\s\\]|\\.)*)`)
-}
-
-// maskNATS masks passwords, and user names without a password, which NATS uses as tokens.
-func maskNATS(s string) string {
-	servers := strings.Split(s, ",")
-	for i, server := range servers {
-		at := strings.LastIndex(server, "@")
-		if at < 0 {
-			continue
-		}
-		u, err := url.Parse(strings.TrimSpace(server))
-		if err != nil || u.User == nil {
-			servers[i] = mask + server[at:]
-			continue
-		}
-		if _, has := u.User.Password(); !has {
-			u.User = url.User(mask)
-		}
-		servers[i] = maskPassword(u)
-	}
-	return strings.Join(servers, ",")
-}
-
-func maskPassword(u *url.URL) string {
-	if _, has := u.User.Password(); has {
-		u.User = url.UserPassword(u.User.Username(), mask)
-	}
-	return strings.ReplaceAll(u.String(), url.QueryEscape(mask), mask)
 }

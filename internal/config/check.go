@@ -161,11 +161,19 @@ func (l *loader) checkServers(servers string) {
 			server = "nats://" + server
 		}
 		u, err := url.Parse(server)
+		if strings.Contains(servers, "@") && (err != nil || strings.Contains(u.Path+u.RawQuery+u.Fragment+u.Opaque, "@")) {
+			l.problem("nats.url", "is not the address of a server: special characters in a password need percent-encoding", hint+"; or use nats.password")
+			return
+		}
 		if err != nil || u.Hostname() == "" {
 			l.problem("nats.url", "is not the address of a server", hint)
 			return
 		}
-		l.require(slices.Contains([]string{"nats", "tls", "ws", "wss"}, u.Scheme), "nats.url", "has the scheme "+shorten(u.Scheme)+", which NATS does not know", hint)
+		scheme := u.Scheme
+		if strings.Contains(servers, "@") && maskNATS(servers) == mask {
+			scheme = mask
+		}
+		l.require(slices.Contains([]string{"nats", "tls", "ws", "wss"}, u.Scheme), "nats.url", "has the scheme "+shorten(scheme)+", which NATS does not know", hint)
 	}
 }
 

@@ -51,8 +51,8 @@ func (l *loader) readSecret(path string, file value) value {
 	text, err := ReadSecret(name)
 	if err != nil {
 		l.problems = append(l.problems, Problem{
-			Key: path + fileSuffix, Value: name, Origin: file.origin,
-			Reason: "read secret: " + reason(err), Hint: "name a file that holds the secret and that this user can read",
+			Key: path + fileSuffix, Value: MaskMisplaced(name), Origin: file.origin,
+			Reason: "read secret: " + reason(err) + l.variableNote(path+fileSuffix), Hint: "name a file that holds the secret and that this user can read",
 		})
 		l.failed[path] = true
 		return value{}
@@ -86,10 +86,7 @@ func alternatives(values []string) string {
 
 // derive sets the defaults that depend on other values.
 func (l *loader) derive(cfg *Config) {
-	if db, err := pgconn.ParseConfig(cfg.Postgres.URL); err == nil && !l.failed["source.name"] {
-		// As with every client, the database is named after the user if none is given.
-		l.setDefault("source.name", &cfg.Source.Name, cmp.Or(db.Database, db.User), "default, the database's name")
-	}
+	l.deriveSourceName(cfg)
 	if cfg.NATS.InboxPrefix == "" && cfg.NATS.Context == "" && isSourceName(cfg.Source.Name) { // a context may have its own
 		cfg.NATS.InboxPrefix = "_INBOX_tidegate." + cfg.Source.Name
 		l.values["nats.inbox_prefix"] = value{raw: cfg.NATS.InboxPrefix, origin: "default, from source.name"}
@@ -111,6 +108,20 @@ func (l *loader) derive(cfg *Config) {
 		l.setDefault(path+"subject", &o.Subject, subject, "default")
 		l.completeColumns(o, path+"columns")
 		l.dropOtherKind(o, path)
+	}
+}
+
+// deriveSourceName names the source after the database. As with every client, that is named after the user if none is given.
+func (l *loader) deriveSourceName(cfg *Config) {
+	if l.failed["source.name"] || checkTLSFiles(cfg.Postgres.URL) != nil {
+		return
+	}
+	if db, err := pgconn.ParseConfig(cfg.Postgres.URL); err == nil {
+		name := cmp.Or(db.Database, db.User)
+		if !isSourceName(name) && maskPostgres(cfg.Postgres.URL) == mask { // it may be a part of the password
+			name = mask
+		}
+		l.setDefault("source.name", &cfg.Source.Name, name, "default, the database's name")
 	}
 }
 

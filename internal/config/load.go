@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -21,11 +22,15 @@ type Options struct {
 	Flags   *pflag.FlagSet // with the flags of AddFlags; may be nil
 }
 
+// keyAnnotation marks the flags of AddFlags. A command may hide one with its own flag of that name, which sets no key.
+const keyAnnotation = "key"
+
 // AddFlags defines the flags of the keys that have one.
 func AddFlags(fs *pflag.FlagSet) {
 	for _, k := range Keys() {
 		if k.Flag != "" {
 			fs.String(k.Flag, "", "sets "+k.Path)
+			fs.Lookup(k.Flag).Annotations = map[string][]string{keyAnnotation: {k.Path}}
 		}
 	}
 }
@@ -42,7 +47,7 @@ func Load(o Options) (*Config, *Origins, error) {
 		environ[name] = text
 	}
 
-	l := &loader{keys: keysByPath(), values: map[string]value{}, items: map[string]int{}, failed: map[string]bool{}}
+	l := newLoader()
 	l.addDefaultLists()
 	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]))
 	l.addEnvironment(environ)
@@ -61,7 +66,29 @@ func Load(o Options) (*Config, *Origins, error) {
 	if len(l.problems) > 0 {
 		return nil, nil, l.sorted()
 	}
-	return cfg, &Origins{l.values, warnings}, nil
+	l.warnOfVariables()
+	return cfg, &Origins{l.values, warnings, l.warnings}, nil
+}
+
+// FlagValues returns the values that the flags of AddFlags set, by the path of their key. Its error is of type Problems.
+func FlagValues(flags *pflag.FlagSet) (map[string]string, error) {
+	l := newLoader()
+	l.addFlags(flags)
+	l.check(l.decode())
+	if l.problems = slices.DeleteFunc(l.problems, func(p Problem) bool { return !l.isGiven(p.Key) }); len(l.problems) > 0 {
+		return nil, l.sorted()
+	}
+	values := map[string]string{}
+	for path, v := range l.values {
+		if text, isText := v.raw.(string); isText && l.isGiven(path) {
+			values[path] = text
+		}
+	}
+	return values, nil
+}
+
+func newLoader() *loader {
+	return &loader{keys: keysByPath(), values: map[string]value{}, items: map[string]int{}, failed: map[string]bool{}}
 }
 
 // loader is the state while a configuration is read.
@@ -72,6 +99,7 @@ type loader struct {
 	source   int              // the number of the source that is being read
 	failed   map[string]bool  // paths that already have a problem
 	problems Problems
+	warnings []Problem // of values that may not mean what was intended
 }
 
 // value is what a source contains for a key.
@@ -88,10 +116,14 @@ func (l *loader) isGiven(path string) bool { return l.values[path].source > 0 }
 type Origins struct {
 	values   map[string]value
 	warnings []Problem
+	doubts   []Problem
 }
 
 // Warnings returns a problem for each deprecated key that was given. They do not make the configuration invalid.
 func (o *Origins) Warnings() []Problem { return o.warnings }
+
+// Doubts returns a warning for each valid value that may not mean what was intended.
+func (o *Origins) Doubts() []Problem { return o.doubts }
 
 // Of returns the origin of a key, such as "slot.name" or "streams[0].name": "default", "tidegate.yaml:12", "environment
 // TIDEGATE_SLOT_NAME" or "flag --slot". It returns "" for a key that does not exist, or does not apply to its outbox.

@@ -85,7 +85,7 @@ func TestDurationMayHaveDays(t *testing.T) {
 			t.Errorf("max_age %s is %s, want %s", text, cfg.Streams[0].MaxAge, want)
 		}
 	}
-	for _, text := range []string{"d", "1.5d", "7dd", "7d-1h", "7days", "200000d", "9999999999d"} {
+	for _, text := range []string{"d", "1.5.5d", "7dd", "7d-1h", "7 months", "200000d", "9999999999d"} {
 		if ps := problems(t, "streams: [{name: OUTBOX, max_age: "+text+"}]"); len(ps) != 1 || ps[0].Key != "streams[0].max_age" {
 			t.Errorf("max_age %s: %v", text, ps)
 		}

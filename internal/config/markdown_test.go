@@ -58,7 +58,11 @@ and ` + "`tidegate config check`" + ` lists all problems.
   variable counts as not set; an unknown one is an error. The variables that Kubernetes sets for a service named ` + "`tidegate`" + ` are ignored.
 - **Secrets.** A key marked *secret* can also be given as a file: ` + "`postgres.url_file`, `TIDEGATE_NATS_PASSWORD_FILE`" + `. Line breaks at
   the end of the file are ignored. Secrets are never printed.
-- **Forms.** Durations: ` + "`500ms`, `10s`, `12h`, `7d`" + `. Sizes: ` + "`512KiB`, `64MiB`, `2GiB`" + `. Percent: ` + "`50%`" + `. Numbers: ` + "`[12, 14]`" + `.
+- **Forms.** Durations: ` + "`500ms`, `10s`, `12h`, `7d`, `1 day`" + `. Sizes: ` + "`512KiB`, `64Mi`, `1.5GiB`" + `. Percent: ` + "`50%`" + `. Numbers: ` + "`[12, 14]`" + `.
+- **Pasted values.** URLs of JDBC, SQLAlchemy and Prisma are converted, without their pool and schema settings. ` + "`Host=…;Password=…`" + ` is
+  refused. ` + "`${NAME}`" + ` is not expanded, and ` + "`0100`" + ` is 100; both get a warning.
+- **Limits.** A configuration, secret, key or certificate file: 1 MiB. YAML: 100,000 keys and values, 10,000 items in a list, 100 keys in a
+  group, 32 levels.
 - **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes`" + ` there is one
   outbox, ` + "`public.outbox`" + ` of kind event.
 - **Columns.** ` + "`outboxes[].columns`" + ` needs only the columns whose names differ from the defaults. ` + "`\"\"`" + ` unmaps a column.

@@ -62,7 +62,7 @@ func (l *loader) problem(path, reason, hint string) {
 func (l *loader) addProblem(path, reason, hint string) {
 	l.failed[path] = true
 	v := l.values[path]
-	p := Problem{Key: path, Origin: v.origin, Reason: reason, Hint: hint}
+	p := Problem{Key: path, Origin: v.origin, Reason: reason + l.variableNote(path), Hint: hint}
 	if v.raw != nil {
 		p.Value = shorten(maskSecret(l.keys[general(path)], fmt.Sprint(v.raw)))
 		if _, isKey := l.keys[general(path)]; !isKey && l.hasSecrets(path) {
@@ -90,6 +90,10 @@ func (l *loader) sourceProblem(origin, reason, hint string) {
 // unknown records a key or variable that does not exist.
 func (l *loader) unknown(name, origin string, known []string) {
 	reason, hint := "is not a configuration key", "remove it; docs/configuration.md lists every key"
+	const most = 100 // a file with more is no configuration
+	if len(l.problems) >= most {
+		return
+	}
 	if near := nearest(general(name), known); near != "" {
 		hint = "did you mean " + near + "?"
 	}

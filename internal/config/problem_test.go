@@ -27,7 +27,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"value in place of keys", "slot: tidegate", nil, []string{"slot = tidegate (tidegate.yaml:1): is a value where keys are expected -> write keys below it, such as create"}},
 		{"keys in place of a value", "log: {level: {a: b}}", nil, []string{"log.level = map[a:b] (tidegate.yaml:1): takes one value -> write the value after the key"}},
 		{"not a list", "streams: {name: A}", nil, []string{"streams = map[name:A] (tidegate.yaml:1): is not a list -> write one item per line, each after a dash"}},
-		{"syntax", "slot:\n\tname: x", nil, []string{"(tidegate.yaml): line 2: found character that cannot start any token -> fix the YAML; docs/configuration.md has an example"}},
+		{"syntax", "slot:\n\tname: x", nil, []string{"(tidegate.yaml): line 2: is indented with a tab or a no-break space, and YAML allows only spaces -> fix the YAML; docs/configuration.md has an example"}},
 		{"duplicate key", "slot: {name: a}\nslot: {name: b}", nil, []string{"already defined at line 1"}},
 		{"two documents", "slot: {name: a}\n---\nslot: {name: b}", nil, []string{"contains more than one YAML document"}},
 		{"list at the top", "- slot", nil, []string{"has no keys at the top level"}},
@@ -37,7 +37,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"size beyond 64 bits", "publish: {max_in_flight_bytes: 9223372036854775807TiB}", nil, []string{"is too large a size"}},
 		{"number", "publish: {max_in_flight: many}", nil, []string{"is not a whole number"}},
 		{"boolean", "slot: {create: maybe}", nil, []string{"slot.create = maybe (tidegate.yaml:1): is neither true nor false -> write true or false"}},
-		{"number for text", "nats: {user: 0123}", nil, []string{"nats.user = 83 (tidegate.yaml:1): is not text -> put it in quotes"}},
+		{"number for text", "nats: {user: 0123}", nil, []string{"nats.user = 123 (tidegate.yaml:1): is not text -> put it in quotes"}},
 		{"choice", "log: {level: wran}", nil, []string{"log.level = wran (tidegate.yaml:1): is not allowed -> write debug, info, warn or error; did you mean warn?"}},
 		{"choice that includes empty", "slot: {snapshot: all}", nil, []string{`slot.snapshot = all (tidegate.yaml:1): is not allowed -> write "", publish or skip`}},
 

@@ -105,7 +105,7 @@ func TestPasswordsInAddressesAreMasked(t *testing.T) {
 	tests := map[string]string{
 		"postgres://u:hunter2@h/db":                 "postgres://u:*****@h/db",
 		"postgres://u@h/db?sslmode=require":         "postgres://u@h/db?sslmode=require",
-		"postgres://u:12#hunter2@h/db":              "*****",
+		"postgres://u:12#hunter2@h/db":              "postgres://u:*****@h/db",
 		"postgres://u:hun/ter2@h/db":                "*****",
 		"postgres://u:12/hunter2@h/db":              "*****",
 		"host=h password=hunter2 user=u":            "host=h password=***** user=u",

@@ -39,15 +39,21 @@ func (l *loader) addFile(named string) bool {
 		return false
 	}
 	if err != nil {
-		l.sourceProblem(name, reason(err), "name a readable file with --config")
+		l.sourceProblem(MaskMisplaced(name), reason(err), "name a readable file with --config")
 		return true
 	}
-	values, lines, err := parseFile(data)
+	o := outline{lines: map[string]int{}}
+	values, err := parseFile(data, &o)
 	if err != nil {
-		l.sourceProblem(name, shorten(strings.TrimPrefix(err.Error(), "yaml: ")), "fix the YAML; docs/configuration.md has an example")
+		l.sourceProblem(name, yamlReason(data, err), "fix the YAML; docs/configuration.md has an example")
 		return true
 	}
-	l.addGroup("", values, func(path string) string { return place(name, lines, path) })
+	l.addGroup("", values, func(path string) string { return place(name, o.lines, path) })
+	for _, path := range o.padded {
+		l.warnings = append(l.warnings, Problem{
+			Key: path, Origin: place(name, o.lines, path), Reason: "has a leading zero, and is read as decimal, not as octal", Hint: "remove the zero",
+		})
+	}
 	return true
 }
 
@@ -94,7 +100,7 @@ func isServiceLink(name string) bool {
 func (l *loader) addFlags(flags *pflag.FlagSet) {
 	l.source++
 	for path, k := range l.keys {
-		if flags != nil && k.Flag != "" && flags.Changed(k.Flag) {
+		if flags != nil && k.Flag != "" && flags.Changed(k.Flag) && flags.Lookup(k.Flag).Annotations[keyAnnotation] != nil {
 			l.values[path] = value{flags.Lookup(k.Flag).Value.String(), "flag --" + k.Flag, l.source}
 		}
 	}
@@ -131,7 +137,11 @@ func (l *loader) addGroup(path string, group map[string]any, origin func(path st
 		child := join(path, name)
 		_, isKey := l.keys[general(child)]
 		if strings.Contains(name, ".") || !isKey && !slices.Contains(known, general(child)) {
-			l.unknown(child, origin(child), known)
+			at := origin(child)
+			if group[name] == nil && l.hasSecrets(path) || MaskMisplaced(name) == mask { // as in {password:a} and {password: a,b}
+				child = join(path, mask)
+			}
+			l.unknown(child, at, known)
 			continue
 		}
 		l.add(child, group[name], origin)
@@ -154,48 +164,27 @@ func (l *loader) exampleBelow(group string) string {
 	return last(keys[i])
 }
 
-// parseFile returns the values of a YAML document, and the line of each key and list item.
-func parseFile(data []byte) (values map[string]any, lines map[string]int, err error) {
+// parseFile returns the values of a YAML document, and fills in its outline.
+func parseFile(data []byte, o *outline) (values map[string]any, err error) {
 	d := yaml.NewDecoder(bytes.NewReader(data))
 	var doc yaml.Node
 	if err := d.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
-		return nil, nil, err
+		return nil, err
 	}
 	if err := d.Decode(new(yaml.Node)); err == nil {
-		return nil, nil, errors.New("contains more than one YAML document")
+		return nil, errors.New("contains more than one YAML document")
 	}
 	if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" {
-		return nil, nil, nil
+		return map[string]any{}, nil
 	}
 	if doc.Content[0].Kind != yaml.MappingNode {
-		return nil, nil, errors.New("has no keys at the top level")
+		return nil, errors.New("has no keys at the top level")
 	}
-	if err := doc.Decode(&values); err != nil {
-		return nil, nil, err
+	if err := o.read("", doc.Content[0], 0); err != nil {
+		return nil, err
 	}
-	lines = map[string]int{}
-	noteLines(lines, "", doc.Content[0]) // terminates, because Decode has refused recursive aliases
-	return values, lines, nil
-}
-
-// noteLines records the line of every key and list item in n.
-func noteLines(lines map[string]int, path string, n *yaml.Node) {
-	switch n.Kind {
-	case yaml.AliasNode:
-		noteLines(lines, path, n.Alias)
-	case yaml.SequenceNode:
-		for i, item := range n.Content {
-			child := fmt.Sprintf("%s[%d]", path, i)
-			lines[child] = item.Line
-			noteLines(lines, child, item)
-		}
-	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			child := join(path, n.Content[i].Value)
-			lines[child] = n.Content[i].Line
-			noteLines(lines, child, n.Content[i+1])
-		}
-	}
+	err = doc.Decode(&values)
+	return values, err
 }
 
 // place returns the file and line of a path, or of the nearest enclosing key that the file contains.

@@ -2,7 +2,7 @@ package config
 
 import (
 	"fmt"
-	"math"
+	"math/big"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -21,6 +21,9 @@ func parseValue(field reflect.Value, raw any) *valueError {
 	if f, ok := raw.(float64); ok {
 		text = strconv.FormatFloat(f, 'f', -1, 64)
 	}
+	if field.Kind() != reflect.String {
+		text = strings.TrimSpace(text)
+	}
 	var err error
 	switch v := field.Addr().Interface().(type) {
 	case *string:
@@ -29,10 +32,9 @@ func parseValue(field reflect.Value, raw any) *valueError {
 		}
 		*v = text
 	case *bool:
-		if text != "true" && text != "false" {
+		if *v = matches(`^(?i:true|yes|on|1)$`, text); !*v && !matches(`^(?i:false|no|off|0)$`, text) {
 			return &valueError{"is neither true nor false", "write true or false"}
 		}
-		*v = text == "true"
 	case *int:
 		if *v, err = strconv.Atoi(text); err != nil {
 			return &valueError{"is not a whole number", "use digits only"}
@@ -77,16 +79,37 @@ func parseItems(field reflect.Value, raw any) bool {
 	return true
 }
 
-// ParseDuration is time.ParseDuration, but also accepts whole days in front: 7d, 1d12h. A day has 24 hours.
+var (
+	durationTerm = regexp.MustCompile(`([\d.]+)\s*(\pL+)\s*`)
+	sizeForm     = regexp.MustCompile(`^\+?(\d{1,30}(?:\.\d{1,30})?)\s*([A-Za-z]*)$`)
+)
+
+// ParseDuration is time.ParseDuration, but also accepts days and weeks, spaces, and units as words: 7d, 1d12h, 1 day, 5 min. A
+// day has 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
-	if days, rest, found := strings.Cut(s, "d"); found {
-		n, err := strconv.ParseUint(days, 10, 32)
+	return time.ParseDuration(durationTerm.ReplaceAllStringFunc(strings.TrimSpace(s), func(term string) string {
+		m := durationTerm.FindStringSubmatch(term)
+		number, unit := m[1], m[2]
+		n, err := strconv.ParseFloat(number, 64)
 		if err != nil {
-			return 0, err
+			return term
 		}
-		s = fmt.Sprintf("%dh%s", 24*n, rest)
-	}
-	return time.ParseDuration(s)
+		switch strings.ToLower(unit) {
+		case "w", "week", "weeks":
+			number, unit = strconv.FormatFloat(7*24*n, 'f', 9, 64), "h"
+		case "d", "day", "days":
+			number, unit = strconv.FormatFloat(24*n, 'f', 9, 64), "h"
+		case "h", "hr", "hrs", "hour", "hours":
+			unit = "h"
+		case "min", "mins", "minute", "minutes": // M may be a month
+			unit = "m"
+		case "s", "sec", "secs", "second", "seconds":
+			unit = "s"
+		case "ms", "msec", "millisecond", "milliseconds":
+			unit = "ms"
+		}
+		return number + unit
+	}))
 }
 
 // sizeUnits returns the bytes of each unit.
@@ -102,16 +125,22 @@ func parseSize(v *int64, text string) *valueError {
 		*v = 0
 		return nil
 	}
-	number := strings.TrimRight(text, "kKMGTiB")
-	unit, known := sizeUnits()[text[len(number):]]
-	n, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-	switch {
-	case !known || err != nil || n < 0:
+	m, unit := sizeForm.FindStringSubmatch(text), int64(0)
+	for name, bytes := range sizeUnits() { // a bare M is decimal in Kubernetes and binary in Docker, so it is refused
+		if m != nil && (strings.EqualFold(m[2], name) || strings.HasSuffix(name, "iB") && strings.EqualFold(m[2]+"B", name)) {
+			unit = bytes
+		}
+	}
+	if unit == 0 || unit == 1 && strings.Contains(text, ".") {
 		return &valueError{"is not a size", "write it like 512KiB, 64MiB or 2GiB"}
-	case n > math.MaxInt64/unit:
+	}
+	size, _ := new(big.Rat).SetString(m[1])
+	size.Mul(size, big.NewRat(unit, 1))
+	n := new(big.Int).Quo(size.Num(), size.Denom())
+	if !n.IsInt64() {
 		return &valueError{"is too large a size", "write a smaller one"}
 	}
-	*v = n * unit
+	*v = n.Int64()
 	return nil
 }
 

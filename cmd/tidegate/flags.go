@@ -1,0 +1,42 @@
+package main
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+)
+
+// readLikeConfig makes the flags of cmd and its subcommands take durations and numbers in the forms of the configuration.
+func readLikeConfig(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if kind := f.Value.Type(); kind == "duration" || kind == "int" {
+			f.Value = configForm{f.Value}
+			if f.DefValue == "0s" {
+				f.DefValue = "0" // which the help leaves out
+			}
+		}
+	})
+	for _, sub := range cmd.Commands() {
+		readLikeConfig(sub)
+	}
+}
+
+// configForm is a duration that may be written as 1 day, or a number that a leading zero does not make octal.
+type configForm struct{ pflag.Value }
+
+func (v configForm) Set(text string) error {
+	if v.Type() == "duration" {
+		d, err := config.ParseDuration(text)
+		if err != nil {
+			return errors.New("want a duration like 500ms, 10s, 5m, 12h or 7d")
+		}
+		text = d.String()
+	} else if n, err := strconv.Atoi(text); err == nil {
+		text = strconv.Itoa(n)
+	}
+	return v.Value.Set(text)
+}

@@ -1,0 +1,77 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const mask = "*****"
+
+var (
+	secretSign = regexp.MustCompile(`(?s)://.*@|(?i:password|pwd|token)\s*[=:]|---BEGIN|^S[UAO][A-Z2-7]{50}|^eyJ[\w-]+\.`)
+	// plainServer matches the address of a NATS server in which the login is certain: scheme, user or token, password, host.
+	plainServer = regexp.MustCompile(`^(\s*(?i:(?:nats|tls|wss?|https?)://)?)(?:([^:/?#]*)(:[^/?#]*)?@)?(` + hostPattern + `(?:/[\w/.-]*)?\s*)$`)
+)
+
+// MaskMisplaced masks text that looks as if it holds a secret, although it was given where none belongs.
+func MaskMisplaced(text string) string {
+	if secretSign.MatchString(text) {
+		return mask
+	}
+	return text
+}
+
+// Address returns the PostgreSQL URL as it may be printed, without its password.
+func Address(url string) string { return maskPostgres(strings.TrimSpace(url)) }
+
+// maskSecret masks what is secret in the value of a key: nothing, the password in an address, or the whole value.
+func maskSecret(k Key, value string) string {
+	switch {
+	case !k.Secret && k.Path != passwordCommand || value == "":
+		return MaskMisplaced(value)
+	case k.isPostgresURL():
+		return maskPostgres(value)
+	case k.Path == "nats.url":
+		return maskNATS(value)
+	default:
+		return mask
+	}
+}
+
+// maskPostgres masks the passwords in a URL or keyword string, or all of it if it is not certain where they begin and end.
+func maskPostgres(conn string) string {
+	parts, complete := splitAddress(conn)
+	if !complete {
+		return mask
+	}
+	first := slices.IndexFunc(parts, part.isPassword)
+	for i, p := range slices.Backward(parts) {
+		switch {
+		case p.isPassword():
+			conn = conn[:p.at] + mask + conn[p.at+len(p.value):]
+		case secretSign.MatchString(p.name + "=" + p.value), strings.Contains(p.name+p.value, ";"),
+			p.name != "user" && strings.Contains(p.name+p.value, "@"),
+			first >= 0 && i > first && !commonName.MatchString(p.name): // it may be the rest of a password
+			return mask
+		}
+	}
+	return conn
+}
+
+// maskNATS masks passwords, and user names without a password, which NATS uses as tokens. If in doubt, it masks everything.
+func maskNATS(s string) string {
+	servers := strings.Split(s, ",")
+	for i, server := range servers {
+		m := plainServer.FindStringSubmatch(server)
+		switch {
+		case m == nil, i > 0 && strings.Contains(server, "@") && !strings.Contains(server, "://"): // a comma in a password?
+			return mask
+		case m[3] != "":
+			servers[i] = m[1] + m[2] + ":" + mask + "@" + m[4]
+		case m[2] != "":
+			servers[i] = m[1] + mask + "@" + m[4]
+		}
+	}
+	return strings.Join(servers, ",")
+}

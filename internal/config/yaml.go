@@ -1,0 +1,97 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Limits of a YAML document. Decoding compares each key of a group with every other one.
+const (
+	maxNodes     = 100_000 // keys and values, with aliases expanded
+	maxDepth     = 32
+	maxGroupKeys = 100
+	maxItems     = 10_000
+)
+
+var (
+	leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([1-9][0-9_]+)$`)
+	tabIndent    = regexp.MustCompile(`(?m)^[ -]*[\t\x{a0}][ \t]*[^\s#]`)
+)
+
+const noBreakSpace = "a no-break space (U+00A0), as copied from a web page, where YAML needs a space"
+
+// outline is what a YAML document says beyond its values.
+type outline struct {
+	lines  map[string]int // of every key and list item
+	padded []string       // the paths of numbers with leading zeros
+	nodes  int
+}
+
+// read notes the lines in n, and checks the limits. It removes leading zeros, with which YAML would read a number as octal.
+func (o *outline) read(path string, n *yaml.Node, depth int) error {
+	switch o.nodes += len(n.Content); {
+	case o.nodes > maxNodes:
+		return fmt.Errorf("has more than the limit of %d keys and values", maxNodes)
+	case depth > maxDepth:
+		return fmt.Errorf("line %d: is nested deeper than the limit of %d levels", n.Line, maxDepth)
+	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxGroupKeys:
+		return fmt.Errorf("line %d: a group has more than the limit of %d keys", n.Line, maxGroupKeys)
+	case len(n.Content) > maxItems:
+		return fmt.Errorf("line %d: a list has more than the limit of %d items", n.Line, maxItems)
+	case n.Kind == yaml.AliasNode:
+		return o.read(path, n.Alias, depth+1)
+	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == yaml.TaggedStyle && !strings.HasPrefix(n.Tag, "!!"):
+		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
+	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):
+		return errors.New("has " + noBreakSpace)
+	case n.Tag == "!!int" && leadingZeros.MatchString(n.Value):
+		n.Value, o.padded = leadingZeros.ReplaceAllString(n.Value, "$1$2"), append(o.padded, path)
+	}
+	for i := 0; i < len(n.Content); i++ {
+		child, first := fmt.Sprintf("%s[%d]", path, i), n.Content[i]
+		if n.Kind == yaml.MappingNode {
+			if len(first.Content) > 0 {
+				return fmt.Errorf("line %d: a value that begins with { needs quotes; templates are not expanded", n.Line)
+			}
+			if strings.HasPrefix(first.Value, "\u00a0") {
+				return errors.New("has " + noBreakSpace)
+			}
+			child = join(path, shorten(first.Value))
+			i++
+		}
+		o.lines[child] = first.Line
+		if err := o.read(child, n.Content[i], depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// yamlReason explains why data is not YAML. It leaves out what the decoder quotes of a value, which may be a secret.
+func yamlReason(data []byte, err error) string {
+	text := strings.TrimPrefix(err.Error(), "yaml: ")
+	switch tab := tabIndent.FindIndex(data); {
+	case strings.HasPrefix(string(data), "```"):
+		return "line 1: begins with a Markdown fence (```)"
+	case strings.Contains(string(data), ":\u00a0"):
+		return "has " + noBreakSpace
+	case strings.Contains(text, "unknown anchor"):
+		return "an alias has no anchor: a value that begins with * needs quotes"
+	case strings.Contains(text, "`") || strings.Contains(text, "invalid map key"):
+		return "a value does not fit its tag or place: one that begins with ! or { needs quotes"
+	case strings.Contains(text, "already defined"):
+		text = regexp.MustCompile(`".*"`).ReplaceAllStringFunc(text, func(name string) string {
+			if nearest(strings.Trim(name, `"`), keysAndGroups()) == "" {
+				return mask
+			}
+			return name
+		})
+	case tab != nil:
+		return fmt.Sprintf("line %d: is indented with a tab or a no-break space, and YAML allows only spaces", 1+strings.Count(string(data[:tab[0]]), "\n"))
+	}
+	return shorten(text)
+}
