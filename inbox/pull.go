@@ -96,6 +96,9 @@ func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single b
 // storedAt returns when a message was stored, in ns since 1970, or jetstream.ErrMsgNotFound.
 func (c *Consumer) storedAt(ctx context.Context, stream jetstream.Stream, seq uint64) (int64, error) {
 	if !stream.CachedInfo().Config.AllowDirect {
+		if behindLeaf(c.js) {
+			return c.consumedAt(ctx, stream, seq)
+		}
 		m, err := stream.GetMsg(ctx, seq)
 		if err != nil {
 			return 0, err

@@ -85,31 +85,12 @@ func (c *Consumer) lastBefore(ctx context.Context, stream jetstream.Stream, t ti
 	if err != nil {
 		return 0, err
 	}
-	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartTimePolicy, OptStartTime: &t, AckPolicy: jetstream.AckNonePolicy,
-		HeadersOnly: true, MemoryStorage: true, Replicas: 1, InactiveThreshold: inactiveThreshold(stream),
-	})
-	if err != nil {
-		return 0, err
-	}
-	defer deleteReader(ctx, stream, consumer)
-	if consumer.CachedInfo().NumPending == 0 {
+	meta, err := c.first(ctx, stream, jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartTimePolicy, OptStartTime: &t})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return info.State.LastSeq, nil
 	}
-	from, err := subscribe(c.js)
 	if err != nil {
 		return 0, err
-	}
-	defer from.close()
-	var meta *nats.MsgMetadata
-	for meta == nil {
-		_, err := from.pull(ctx, consumer.CachedInfo(), true, natsTimeout, func(m *nats.Msg) (err error) {
-			meta, err = m.Metadata()
-			return err
-		})
-		if err != nil {
-			return 0, err
-		}
 	}
 	return meta.Sequence.Stream - 1, nil
 }
@@ -183,15 +164,9 @@ type reader struct {
 func (s *session) read(ctx context.Context) error {
 	last, silence := s.lease.done, s.silence
 	for {
-		r, err := s.newReader(ctx, s.stream, last)
+		r, err := s.resume(ctx, last)
 		if err != nil {
 			return err
-		}
-		// A JetStream consumer does not outlive a restore, so the stream has to be compared after it is there.
-		if same, err := s.unchanged(ctx, last); err != nil {
-			return err
-		} else if !same {
-			return errChanged
 		}
 		behind := r.CachedInfo().NumPending > 0
 		s.reader.Store(r)
@@ -211,21 +186,37 @@ func (s *session) read(ctx context.Context) error {
 	}
 }
 
+// resume returns a reader that continues after last. A JetStream consumer does not outlive a restore, so the stream is compared after
+// it is there, unless the comparison needs the only free consumer.
+func (s *session) resume(ctx context.Context, last mark) (*reader, error) {
+	r, err := s.newReader(ctx, s.stream, last)
+	if err != nil {
+		return nil, err
+	}
+	same, err := s.unchanged(ctx, last)
+	if same {
+		return r, nil
+	}
+	deleteReader(ctx, s.stream, r)
+	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) {
+		if same, err = s.unchanged(ctx, last); same {
+			return s.newReader(ctx, s.stream, last)
+		}
+	}
+	return nil, cmp.Or(err, errChanged)
+}
+
 // newReader creates an ephemeral consumer without acknowledgements: the position is in PostgreSQL.
 func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last mark) (*reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
-	cfg := jetstream.ConsumerConfig{
-		Description:   "tidegate inbox " + c.cfg.Name,
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: last.seq + 1,
-		AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: inactiveThreshold(stream),
-	}
+	cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: last.seq + 1}
 	if len(c.cfg.Subjects) == 1 { // nats-server 2.9 supports only this field
 		cfg.FilterSubject = c.cfg.Subjects[0]
 	} else {
 		cfg.FilterSubjects = c.cfg.Subjects
 	}
-	consumer, err := stream.CreateConsumer(ctx, cfg)
+	consumer, err := c.createConsumer(ctx, stream, cfg)
 	if err != nil {
 		return nil, checkRefusal(fmt.Errorf("read the subjects %q of stream %s: %w", c.cfg.Subjects, c.cfg.Stream, err))
 	}

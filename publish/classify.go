@@ -62,6 +62,7 @@ const (
 	codeNoStorage                   = 10047
 	codeMaxBytesRequired            = 10113
 	codeMaxBytesTooHigh             = 10122
+	codeInactiveThreshold           = 10153
 )
 
 var ErrNotAck = errors.New("read acknowledgement")

@@ -74,7 +74,11 @@ type Conn struct {
 
 	answered atomic.Bool            // JetStream has answered a request
 	domain   atomic.Pointer[string] // of the JetStream that answers
-	listing  sync.Map               // open requests of listFilters: the function that ends one, and its quoted subject
+	asking   sync.Map               // open optional requests: the function that ends one, and its quoted subject
+	avoided  sync.Map               // kinds of requests, and until when they are avoided
+
+	smallFrom sync.Map      // patterns of ParkedBucket, and the revision from which their entries are within MaxEntry
+	consuming chan struct{} // full during getConsumed
 
 	mu     sync.Mutex
 	closed bool
@@ -85,6 +89,7 @@ type Conn struct {
 // Connect connects to one of the servers, without retries. The error is a *ConnectError.
 func Connect(ctx context.Context, c Config, log *slog.Logger, h Hooks) (*Conn, error) {
 	conn := &Conn{log: log, streams: c.Streams, checkpointsBytes: c.CheckpointsMaxBytes, parkedBytes: c.ParkedMaxBytes}
+	conn.consuming = make(chan struct{}, 1)
 	conn.setUp()
 	opts, err := conn.options(ctx, c, h)
 	if err != nil {

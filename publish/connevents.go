@@ -37,7 +37,7 @@ func (c *Conn) onError(h Hooks) nats.ErrHandler {
 		if c.isClosed() && errors.Is(err, net.ErrClosed) { // the last subscriptions end with the connection
 			return
 		}
-		if c.listDenied(err) {
+		if c.optionalDenied(err) {
 			return
 		}
 		c.log.Warn("nats reported an error", "error", err)

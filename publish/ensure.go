@@ -77,6 +77,7 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 		return nil, err
 	}
 	config := s.made(widen(nil, subjects...))
+	config.AllowDirect = c.BehindLeaf() // see getMsg
 	err := c.createSized(ctx, s.Name, config.Replicas, s.MaxBytes, func(size int64) error {
 		config.MaxBytes = size
 		_, err := c.js.CreateStream(ctx, config)

@@ -1,9 +1,13 @@
 package publish_test
 
 import (
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -43,5 +47,93 @@ func TestHostedAccountGetsSizes(t *testing.T) {
 		if got := s.CachedInfo().Config; got.MaxBytes != want || got.Discard != jetstream.DiscardNew {
 			t.Errorf("%s has max_bytes %d and %v, want %d and DiscardNew", name, got.MaxBytes, got.Discard, want)
 		}
+	}
+}
+
+func TestLargeMessagesAreReadBehindALeafNode(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ direct, crowded, denied bool }{
+		"direct get":              {direct: true},
+		"no direct get":           {},
+		"no free consumer":        {direct: true, crowded: true},
+		"no optional permissions": {direct: true, denied: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := testkit.StartHostedNATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$JS.hub.API.DIRECT.>", "$JS.hub.API.CONSUMER.DELETE.>"]}}`))
+			js, ctx, url, others := h.JetStream(t), t.Context(), h.Leaf.URL(), 0
+			if tc.denied {
+				url = h.Leaf.BridgeURL()
+			}
+			stream, err := js.CreateStream(ctx, jetstream.StreamConfig{
+				Name: "S", Subjects: []string{"s.>"}, MaxBytes: 1 << 24, AllowDirect: tc.direct,
+				ConsumerLimits: jetstream.StreamConsumerLimits{InactiveThreshold: map[bool]time.Duration{false: 9 * time.Second}[tc.crowded]},
+			})
+			succeed(t, err)
+			for ; tc.crowded && others < testkit.HostedMaxConsumers; others++ {
+				_, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: fmt.Sprint("c", others)})
+				succeed(t, err)
+			}
+			for seq := 1; seq <= largeSeq+1; seq++ {
+				_, err := js.Publish(ctx, "s.a", make([]byte, seq/largeSeq*largeSize), jetstream.WithMsgID(fmt.Sprint(seq)))
+				succeed(t, err)
+			}
+			succeed(t, stream.DeleteMsg(ctx, largeSeq+1))
+			c := connectHosted(t, publish.Config{URL: url, Domain: testkit.HostedDomain})
+			readLargeEvent(t, c)
+			readLargeEntry(t, c)
+			testkit.Eventually(t, 6*time.Second, func() bool {
+				info, err := stream.Info(ctx)
+				return err == nil && info.State.Consumers == others
+			}, "no consumer is left to expire")
+			if strings.Contains(strings.ToLower(h.Leaf.Log()), "maximum payload") {
+				t.Error("the leaf node has closed its link")
+			}
+		})
+	}
+}
+
+const largeSeq, largeSize = 2*testkit.HostedMaxRequestBatch + 1, 900_000
+
+func readLargeEvent(t *testing.T, c *publish.Conn) {
+	t.Helper()
+	ctx, read := t.Context(), 0
+	s, err := c.OpenStream(ctx, "S", []string{"s.>"})
+	succeed(t, err)
+	for _, err := range s.Read(ctx, 0, largeSeq+1) {
+		succeed(t, err)
+		read++
+	}
+	m, err := c.Message(ctx, "S", largeSeq)
+	succeed(t, err)
+	if read != largeSeq || len(m.Data) != largeSize || m.Subject != "s.a" || len(m.Header) != 1 {
+		t.Errorf("read %d messages, the last with %d bytes at %s and %v", read, len(m.Data), m.Subject, m.Header)
+	}
+	succeed(t, s.NewVerifier(publish.Fingerprint{}).Check(ctx, publish.Mark{Seq: largeSeq, MsgID: m.Header.Get(nats.MsgIdHdr)}))
+	_, err = c.LastEvent(ctx, "S", []string{"s.>"}, "app")
+	succeed(t, err)
+}
+
+// readLargeEntry reads a parked row of the size that earlier releases write.
+func readLargeEntry(t *testing.T, c *publish.Conn) {
+	t.Helper()
+	ctx := t.Context()
+	bucket, err := c.EnsureParkedBucket(ctx, 1, false, "row.app")
+	succeed(t, err)
+	for _, key := range []string{"part.app.b.0", "row.app.a"} {
+		_, err = c.Put(ctx, key, make([]byte, largeSize), 0)
+		succeed(t, err)
+	}
+	keys := ""
+	for e, err := range bucket.ReadKeys(ctx, "row.app.*") {
+		succeed(t, err)
+		keys += e.Key()
+	}
+	e, err := c.Get(ctx, "row.app.a")
+	succeed(t, err)
+	next, err := c.Next(ctx, "row.app.*", 0)
+	succeed(t, err)
+	if keys != "row.app.a" || len(e.Data) != largeSize || next.Seq != 2 {
+		t.Errorf("read keys %s, %d bytes and revision %d", keys, len(e.Data), next.Seq)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -90,14 +89,10 @@ func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown str
 	return []string{">"}, unknown, nil
 }
 
-const listConsumers = "CONSUMER.LIST."
-
 // listFilters returns the filters of all consumers of a stream.
 func (c *Conn) listFilters(ctx context.Context, stream string) (filters []string, err error) {
-	ctx, deny := context.WithCancelCause(ctx)
-	defer deny(nil)
-	c.listing.Store(&deny, strconv.Quote(c.prefix+listConsumers+stream))
-	defer c.listing.Delete(&deny)
+	ctx, done := c.optional(ctx, listConsumers+stream)
+	defer done()
 	for offset := 0; ; {
 		var page struct {
 			Total     int `json:"total"`
@@ -120,19 +115,6 @@ func (c *Conn) listFilters(ctx context.Context, stream string) (filters []string
 			return filters, nil
 		}
 	}
-}
-
-// listDenied reports whether err denies the optional permission to list consumers. If so it ends the request: no answer follows.
-func (c *Conn) listDenied(err error) bool {
-	if !errors.Is(err, nats.ErrPermissionViolation) || !strings.Contains(err.Error(), "."+listConsumers) {
-		return false
-	}
-	for key, subject := range c.listing.Range {
-		if deny, ok := key.(*context.CancelCauseFunc); ok && strings.Contains(err.Error(), fmt.Sprint(subject)) {
-			(*deny)(err)
-		}
-	}
-	return true
 }
 
 func interestOf(c *jetstream.StreamConfig) *interest {

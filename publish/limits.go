@@ -20,11 +20,14 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	}
 	size := head + len(m.Body)
 	longest := maxControlLine - controlLineRest - s.replyLen
+	readable := maxPayload - directHeaders - len(s.Name) - len(m.Subject)
 	switch {
 	case head > maxHeaderBlock:
 		return &LimitError{What: "the header block", Size: head, Limit: maxHeaderBlock}
 	case maxPayload > 0 && size > maxPayload:
 		return &LimitError{What: "headers and body", Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}
+	case maxPayload > 0 && s.behindLeaf && size > readable:
+		return &LimitError{What: "headers and body", Size: size, Limit: readable, Of: "max_payload of the leaf node, less what reading it back adds"}
 	case s.MaxMsgSize > 0 && size > s.MaxMsgSize:
 		return &LimitError{What: "headers and body", Size: size, Limit: s.MaxMsgSize, Of: "max_msg_size of stream " + s.Name}
 	case len(m.Subject) > longest:

@@ -1,13 +1,14 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -60,10 +61,14 @@ func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Messag
 	if err != nil || end <= after {
 		return err
 	}
+	wanted := func(m *Message) bool {
+		return s.bucket && len(s.filter) > 0 && !coveredByAny(s.filter, m.Subject) || each(m)
+	}
 	if s.Retention == jetstream.LimitsPolicy {
-		err = s.consume(ctx, subjects, after, end, each)
-	} else {
-		err = s.conn.walk(ctx, s.Name, after, end, each)
+		err = s.consume(ctx, subjects, after, end, wanted)
+	}
+	if s.Retention != jetstream.LimitsPolicy || hasCode(err, codeMaxConsumers) {
+		err = s.conn.walk(ctx, s.Name, cmp.Or(consumerFilter(subjects), ">"), after, end, wanted)
 	}
 	if err != nil {
 		return fmt.Errorf("read stream %s after sequence %d: %w", s.Name, after, err)
@@ -74,6 +79,20 @@ func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Messag
 // lastOf asks the leader how far to read: up to the last message in (after, last] that still exists under the subjects, or up to
 // last if there are newer ones. If there is nothing to read, the result is not greater than after.
 func (s *Stream) lastOf(ctx context.Context, subjects []string, after, last uint64) (end uint64, err error) {
+	info, err := s.conn.mayOverflow(ctx, s.Name, msgGet{})
+	switch {
+	case err != nil:
+		return 0, err
+	case info != nil && !slices.Equal(subjects, []string{">"}): // the connection has changed since subjectsToRead
+		return 0, errIncomplete
+	case info != nil && (msgGet{Seq: last}).isInside(info.state):
+		return last, nil
+	case info != nil: // a replica's last message may not be the leader's
+		if m, err := s.conn.getMsg(ctx, s.Name, msgGet{Seq: max(last, 1), NextFor: ">"}); err != nil || m != nil {
+			return last, err
+		}
+		return s.searchLast(ctx, ">", after, last)
+	}
 	for _, subject := range subjects {
 		m, err := s.conn.getMsg(ctx, s.Name, msgGet{LastFor: subject})
 		if err != nil {
@@ -117,6 +136,9 @@ func (s *Stream) subjectsToRead(ctx context.Context) ([]string, error) {
 	if len(s.filter) == 0 {
 		return all, nil
 	}
+	if info, err := s.conn.mayOverflow(ctx, s.Name, msgGet{}); err != nil || info != nil { // lastOf cannot ask for a subject then
+		return all, err
+	}
 	if transforms, err := s.transforms(ctx); err != nil || transforms {
 		return all, err
 	}
@@ -124,9 +146,8 @@ func (s *Stream) subjectsToRead(ctx context.Context) ([]string, error) {
 }
 
 const (
-	tailBatch     = 2000
-	tailIdle      = 20 * time.Millisecond // between fetches while a replica lags behind its leader
-	consumerGrace = 10 * time.Second      // after which the server removes an unused consumer
+	tailBatch = 2000
+	tailIdle  = 20 * time.Millisecond // between fetches while a replica lags behind its leader
 )
 
 // consume reads through a temporary consumer up to the message at end. If that message was removed in the meantime, it asks the
@@ -134,31 +155,17 @@ const (
 func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint64, each func(*Message) bool) error {
 	ctx, release := s.conn.connected(ctx)
 	defer release()
-	bounded, cancel := s.conn.bounded(ctx)
-	defer cancel()
-	consumer, err := s.conn.js.CreateConsumer(bounded, s.Name, jetstream.ConsumerConfig{
-		DeliverPolicy:     jetstream.DeliverByStartSequencePolicy,
-		OptStartSeq:       after + 1,
-		AckPolicy:         jetstream.AckNonePolicy,
-		FilterSubject:     consumerFilter(subjects),
-		HeadersOnly:       true,
-		MemoryStorage:     true,
-		Replicas:          1,
-		InactiveThreshold: consumerGrace,
-	})
+	r, err := s.conn.newReader(ctx, s.Name, jetstream.ConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: after + 1, FilterSubject: consumerFilter(subjects), HeadersOnly: true,
+	}, tailBatch)
 	if err != nil {
-		return fmt.Errorf("create consumer: %w", causeOf(bounded, err))
+		return err
 	}
-	inbox, replies := s.conn.nc.NewInbox(), make(chan *nats.Msg, 2*tailBatch)
-	subscription, err := s.conn.nc.ChanSubscribe(inbox, replies)
-	if err != nil {
-		return fmt.Errorf("%w: %w", errIncomplete, err)
-	}
-	defer func() { _ = subscription.Unsubscribe() }()
+	defer r.close(ctx)
 	delivered := uint64(0) // the last consumer sequence: a gap in it shows that a delivery was lost
 	for after < end {
 		before := delivered
-		for m, err := range s.conn.fetch(ctx, s.Name+"."+consumer.CachedInfo().Name, inbox, replies) {
+		for m, err := range r.fetch(ctx) {
 			if err != nil {
 				return fmt.Errorf("%w: %w", errIncomplete, err)
 			}
@@ -187,42 +194,6 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 	return nil
 }
 
-// fetch requests the next messages of a consumer, at most tailBatch, and yields those that are there. Functions of the client that receive
-// messages are not used: they take one without data and with a header "Status" for an answer of the server. An answer has no reply subject.
-func (c *Conn) fetch(ctx context.Context, consumer, inbox string, replies <-chan *nats.Msg) iter.Seq2[*nats.Msg, error] {
-	return func(yield func(*nats.Msg, error) bool) {
-		request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, tailBatch)
-		if err := c.nc.PublishRequest(c.prefix+"CONSUMER.MSG.NEXT."+consumer, inbox, request); err != nil {
-			yield(nil, err)
-			return
-		}
-		silence := time.NewTimer(callTimeout)
-		defer silence.Stop()
-		for range tailBatch {
-			select {
-			case m := <-replies:
-				silence.Reset(callTimeout)
-				if m.Reply != "" {
-					if !yield(m, nil) {
-						return
-					}
-					continue
-				}
-				if status := m.Header.Get("Status"); status != "404" && status != "408" { // these mean that there are no more
-					yield(nil, fmt.Errorf("the server answered %q %s", status, m.Header.Get("Description")))
-				}
-				return
-			case <-silence.C:
-				yield(nil, nats.ErrTimeout)
-				return
-			case <-ctx.Done():
-				yield(nil, context.Cause(ctx))
-				return
-			}
-		}
-	}
-}
-
 // consumerFilter returns the subject that a consumer should filter by, "" for none. With several filters, a server finds a
 // thousand messages a second in a stream of many subjects. Without a filter it is seventy times as fast.
 func consumerFilter(subjects []string) string {
@@ -233,10 +204,10 @@ func consumerFilter(subjects []string) string {
 }
 
 // walk requests one message after the other, with its data. It is for streams that remove consumed messages, which allow no
-// second consumer or would keep messages for it, and for the bucket of checkpoints, where the bridge may create none.
-func (c *Conn) walk(ctx context.Context, stream string, after, end uint64, each func(*Message) bool) error {
+// second consumer or would keep messages for it, for those at max_consumers, and for the bucket of checkpoints.
+func (c *Conn) walk(ctx context.Context, stream, subject string, after, end uint64, each func(*Message) bool) error {
 	for after < end {
-		m, err := c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: ">"})
+		m, err := c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: subject})
 		if err != nil || m == nil || m.Seq > end || !each(m) {
 			return err
 		}

@@ -68,7 +68,7 @@ func (c *Conn) ReadCheckpoint(ctx context.Context, source string) (*Checkpoint, 
 
 // CheckpointOf returns the checkpoint that belongs to a slot, under any source name; nil if there is none.
 func (c *Conn) CheckpointOf(ctx context.Context, slot Identity) (cp *Checkpoint, err error) {
-	err = c.walk(ctx, "KV_"+Bucket, 0, math.MaxUint64, func(m *Message) bool {
+	err = c.walk(ctx, "KV_"+Bucket, ">", 0, math.MaxUint64, func(m *Message) bool {
 		found, _, err := decodeCheckpoint(m.Data)
 		if err == nil && found.Identity.SameSlot(slot) { // skip unreadable entries
 			cp = found

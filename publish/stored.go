@@ -72,8 +72,8 @@ type msgGet struct {
 	NextFor string `json:"next_by_subj,omitempty"`
 }
 
-// getMsg returns nil if there is no such message.
-func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, error) {
+// askLeader returns nil if there is no such message.
+func (c *Conn) askLeader(ctx context.Context, stream string, q msgGet) (*Message, error) {
 	var answer struct {
 		Message struct {
 			Subject string    `json:"subject"`
@@ -84,8 +84,10 @@ func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, e
 		} `json:"message"`
 	}
 	err := c.call(ctx, "STREAM.MSG.GET."+stream, q, &answer)
-	var refusal *jetstream.APIError
-	if errors.As(err, &refusal) && refusal.ErrorCode == codeNoMessage {
+	if errors.Is(err, context.DeadlineExceeded) { // an earlier release may have written a large entry since
+		c.smallFrom.Clear()
+	}
+	if hasCode(err, codeNoMessage) {
 		return nil, nil
 	}
 	if err != nil {

@@ -36,6 +36,7 @@ type Stream struct {
 	interest  *interest // nil unless the retention is interest
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
 	transformed bool
+	behindLeaf  bool
 	bucket      bool // the bucket of parked rows: each message id is used once, and identifies its message alone
 }
 
@@ -142,6 +143,7 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
 	s.AtomicBatches = c.AllowAtomicPublish && !s.removes() && c.RePublish == nil && !s.conn.OlderThan(BatchesSince())
+	s.behindLeaf = s.conn.BehindLeaf()
 	s.transformed = c.SubjectTransform != nil
 	s.settings, s.interest = settingsOf(c), interestOf(c)
 }
@@ -185,6 +187,7 @@ type streamInfo struct {
 	raw       map[string]json.RawMessage
 	state     State
 	consumers int
+	bytes     int
 	// created is when the stream was created, and now is the server's time when it answered: zero before nats-server 2.10.
 	created, now time.Time
 }
@@ -196,6 +199,7 @@ func (c *Conn) streamInfo(ctx context.Context, name string) (*streamInfo, error)
 			First     uint64    `json:"first_seq"`
 			Last      uint64    `json:"last_seq"`
 			Messages  uint64    `json:"messages"`
+			Bytes     int       `json:"bytes"`
 			Deleted   uint64    `json:"num_deleted"`
 			FirstAt   time.Time `json:"first_ts"`
 			LastAt    time.Time `json:"last_ts"`
@@ -212,7 +216,7 @@ func (c *Conn) streamInfo(ctx context.Context, name string) (*streamInfo, error)
 	st := answer.State
 	info := &streamInfo{
 		state:     State{First: st.First, Last: st.Last, Messages: st.Messages, Deleted: st.Deleted, FirstAt: st.FirstAt, LastAt: st.LastAt},
-		consumers: st.Consumers, created: answer.Created, now: answer.Now,
+		consumers: st.Consumers, bytes: st.Bytes, created: answer.Created, now: answer.Now,
 	}
 	if err := json.Unmarshal(answer.Config, &info.config); err != nil {
 		return nil, fmt.Errorf("read configuration of stream %s: %w", name, err)

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -40,11 +41,19 @@ func readStream(ctx context.Context, js jetstream.JetStream, name string, each f
 	if state.Msgs == 0 {
 		return nil
 	}
-	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{HeadersOnly: true})
+	consumer, err := stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{
+		HeadersOnly: true, InactiveThreshold: stream.CachedInfo().Config.ConsumerLimits.InactiveThreshold,
+	})
 	if err != nil {
 		return err
 	}
-	messages, err := consumer.Messages()
+	defer func() {
+		if info := consumer.CachedInfo(); info != nil {
+			_ = stream.DeleteConsumer(ctx, info.Name) // otherwise it expires
+		}
+	}()
+	const batch = 500
+	messages, err := consumer.Messages(jetstream.PullMaxMessages(min(batch, cmp.Or(consumer.CachedInfo().Config.MaxRequestBatch, batch))))
 	if err != nil {
 		return err
 	}

@@ -319,6 +319,18 @@ func natsChecks() []check {
 			checkReplicas,
 		},
 		{
+			"account-limits", "whether the account has room for the streams and buckets, how full they are, and the buckets' replicas", "nothing is published while a stream or a bucket is missing or full",
+			"`streams[].max_bytes`, `park.max_bytes`; `--max-bytes`, `--replicas`",
+			[]need{nats},
+			checkAccount,
+		},
+		{
+			"stream-reads", "the reads that follow a crash, `max_consumers`, and direct gets behind a leaf node", "after a crash, the bridge reads what is stored before it publishes",
+			"a free consumer; `--allow-direct`",
+			[]need{nats},
+			checkRecovery,
+		},
+		{
 			"stream-puback", "how durable an acknowledged message is: replicas, persist mode and, with `--nats-monitor`, `sync_interval`", "once messages are acknowledged, the bridge confirms their LSN, and PostgreSQL removes the WAL",
 			"`sync_interval: always` on a single server; three replicas on machines with independent power",
 			[]need{nats},

@@ -51,6 +51,9 @@ type Facts struct {
 	kindErr       error                 // of CheckKind
 	sourceNameErr error                 // the slot was published under another source name, or this could not be checked
 	bucket        *jetstream.StreamInfo // of the checkpoints; nil if it does not exist or cannot be read
+	stores        []store
+	account       *jetstream.AccountInfo
+	accountErr    error
 	streams       []*stream
 }
 

@@ -79,6 +79,7 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 	for _, s := range f.streams {
 		f.readStream(ctx, s)
 	}
+	f.readAccount(ctx)
 }
 
 func (f *Facts) readCheckpoint(ctx context.Context) {

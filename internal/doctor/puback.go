@@ -49,7 +49,7 @@ func copies(n int) string {
 func checkReplicas(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		have, want := s.info.Config.Replicas, f.config.Streams[f.streamAt(s.name)].Replicas
-		if want > 1 && f.nats.StandsAlone() {
+		if want > 1 && f.nats.StandsAlone() && !f.nats.BehindLeaf() {
 			finding := found(Fail, fmt.Sprintf("the configuration says %d replicas, but this nats-server is in no cluster", want),
 				step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), step(Do, "or make the server part of a cluster"))
 			finding.Why = "a server outside a cluster refuses to create a stream with more than one replica"

@@ -119,7 +119,7 @@ func permissions(need *grants.Permissions) Step { return step(NATSConf, "%s", ne
 func (f *Facts) compareGrants(need *grants.Permissions) Finding {
 	var missing []string
 	for _, s := range need.Publish {
-		if !f.grants.Publish.Allows(s.Name) {
+		if !s.IsOptional() && !f.grants.Publish.Allows(s.Name) {
 			missing = append(missing, fmt.Sprintf("publish %s (%s)", s.Name, s.For))
 		}
 	}

@@ -121,8 +121,12 @@ func (f *Facts) streamAt(name string) int {
 
 func (f *Facts) addStreamCommand(s *stream) string {
 	c := f.config.Streams[f.streamAt(s.name)]
-	return fmt.Sprintf("nats stream add %s --defaults --subjects=%q --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
+	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%q --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
 		s.name, strings.Join(s.subjects, ","), max(c.Replicas, 1), c.MaxAge, c.DuplicateWindow)
+	if c.MaxBytes > 0 {
+		command += fmt.Sprint(" --max-bytes=", c.MaxBytes)
+	}
+	return command
 }
 
 func edit(s *stream, flag string, value any) Step {

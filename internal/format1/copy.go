@@ -53,7 +53,7 @@ func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails 
 	}
 	r.Name, r.Aggregate = parking.NameOf(r.Table, r.Key, r.Run, position), parking.AggregateOf(r.aggregate)
 	var m event.Message
-	parts := r.Fill(&m, func(key string) string { return key }, s.NATS.MaxPayload())
+	parts := r.Fill(&m, func(key string) string { return key }, s.NATS.MaxEntry())
 	for _, m := range append(parts, m) {
 		if err := s.create(ctx, &m); err != nil {
 			return err

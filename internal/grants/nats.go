@@ -49,6 +49,7 @@ func NATS(c *config.Config) (*Permissions, error) {
 		p.checkpoint(c, api)
 	}
 	p.parked(c, api)
+	p.optional(c, api)
 	p.publish(api+"STREAM.NAMES", "tidegate doctor: finds streams with overlapping subjects")
 	p.publish(publish.InfoSubject, "tidegate doctor: reads this user's permissions")
 	p.Subscribe = []Subject{{cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", "acknowledgements and API replies"}}
@@ -80,6 +81,7 @@ func operator(c *config.Config, api string) User {
 		u.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
 	}
 	u.publish(api+"STREAM.MSG.GET.KV_"+publish.Bucket, "tidegate explain: reads the checkpoint")
+	u.optional(c, api)
 	u.Subscribe = []Subject{{cmp.Or(OperatorInbox(c.NATS.InboxPrefix), sharedInbox) + ".>", "API replies"}}
 	return u
 }
@@ -199,6 +201,19 @@ func (p *Permissions) parked(c *config.Config, api string) {
 	p.publish(api+"STREAM.PURGE."+publish.ParkedStream, "removes released rows and old replies")
 	p.publish(api+"CONSUMER.CREATE."+publish.ParkedStream+".>", "reads parked rows at startup")
 	p.publish(api+"CONSUMER.MSG.NEXT."+publish.ParkedStream+".*", "the same")
+}
+
+const optional = "optional: "
+
+// IsOptional reports whether tidegate works without the permission.
+func (s Subject) IsOptional() bool { return strings.HasPrefix(s.For, optional) }
+
+// optional allows the requests that spare consumers.
+func (u *User) optional(c *config.Config, api string) {
+	for _, s := range append(slices.Clone(c.Streams), config.Stream{Name: publish.ParkedStream}) {
+		u.publish(api+"CONSUMER.DELETE."+s.Name+".*", optional+"removes its ephemeral consumer at once")
+		u.publish(api+"DIRECT.GET."+s.Name, optional+"reads large messages behind a leaf node")
+	}
 }
 
 func (u *User) publish(subject, what string) {

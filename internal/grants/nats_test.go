@@ -55,6 +55,9 @@ nats: {user: "b\"ridge", password: x, inbox_prefix: _INBOX_tidegate, jetstream_d
 		"$JS.hub.API.$KV.tidegate_parked.answer.app.>",
 		"$JS.hub.API.STREAM.INFO.KV_tidegate_parked", "$JS.hub.API.STREAM.MSG.GET.KV_tidegate_parked", "$JS.hub.API.STREAM.CREATE.KV_tidegate_parked",
 		"$JS.hub.API.STREAM.PURGE.KV_tidegate_parked", "$JS.hub.API.CONSUMER.CREATE.KV_tidegate_parked.>", "$JS.hub.API.CONSUMER.MSG.NEXT.KV_tidegate_parked.*",
+		"$JS.hub.API.CONSUMER.DELETE.A.*", "$JS.hub.API.DIRECT.GET.A",
+		"$JS.hub.API.CONSUMER.DELETE.B.*", "$JS.hub.API.DIRECT.GET.B",
+		"$JS.hub.API.CONSUMER.DELETE.KV_tidegate_parked.*", "$JS.hub.API.DIRECT.GET.KV_tidegate_parked",
 		"$JS.hub.API.STREAM.NAMES", "$SYS.REQ.USER.INFO",
 	}
 	if got := names(p.Publish); !slices.Equal(got, want) {

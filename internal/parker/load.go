@@ -35,6 +35,7 @@ func (s *Parker) Load(ctx context.Context) error {
 			s.reopen(kept)
 		}
 	}
+	s.room.Refresh(ctx, s.Resources, nil)
 	now := time.Now()
 	for _, kept := range s.rows {
 		if kept.State.Unresolved() && s.isStored(kept.Row) { // published by a session that was killed before it recorded that

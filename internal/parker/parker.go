@@ -34,6 +34,7 @@ type Parker struct {
 	fetching   bool // rows are being read from the bucket
 	fetchAfter time.Time
 	requests
+	space
 }
 
 // parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured.
@@ -77,7 +78,9 @@ func newParker(s *pipeline.Session) *Parker {
 func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil }
 
 // IsFull reports whether there is no room to park another row.
-func (s *Parker) IsFull() bool { return s.count >= s.Resources.Config.Park.MaxRows }
+func (s *Parker) IsFull() bool {
+	return s.count >= s.Resources.Config.Park.MaxRows || s.room.exceeds(3, s.unstored)
+}
 
 // Park parks a reserved row that cannot be published or has to wait.
 func (s *Parker) Park(r *inflight.Row, now time.Time) { s.park(r, s.queueOf(r), now) }
@@ -86,6 +89,7 @@ func (s *Parker) Park(r *inflight.Row, now time.Time) { s.park(r, s.queueOf(r), 
 func (s *Parker) Step(now time.Time) {
 	s.startRelease(now)
 	s.startRequest(now)
+	s.startRefresh(now)
 }
 
 // queueOf returns the queue in which r has to wait; nil if there is none.
@@ -239,14 +243,24 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 // write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
 // bucket has it.
 func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
-	conn := s.Resources.Conn
-	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxPayload()) {
+	conn, size := s.Resources.Conn, int64(0)
+	if s.unstored == 0 {
+		s.storedUpTo = s.Publisher.Highest(s.Resources.Bucket).Seq
+	}
+	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
 		p := s.ReserveBucketWrite(r.Pub.Aggregate)
 		p.Pub.Msg = part
+		size += sizeOf(&part)
 		s.Send(p, now)
 	}
 	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
-	r.Stored = done
+	size += sizeOf(&r.Pub.Msg)
+	s.unstored += size
+	r.Stored = func(seq uint64, now time.Time) {
+		s.unstored -= size
+		s.room.used.Add(size)
+		done(seq, now)
+	}
 	s.Send(r, now)
 }
 

@@ -31,15 +31,17 @@ func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now
 	if err != nil || len(old) == 0 && state.Messages == state.Last { // nothing was ever removed, so nothing can be revived
 		return err
 	}
-	if err := settled.Advance(ctx, b.Conn, source, state.Last, s.open); err != nil {
-		if errors.Is(err, publish.ErrChanged) { // another instance removes them
+	// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
+	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= saved.Parked.Upto })
+	slices.Reverse(old) // a request before its answer: without the answer an older bridge would carry it out again
+	if err := s.settle(ctx, state.Last, old); err != nil {
+		if errors.Is(err, publish.ErrChanged) || isFull(err) { // another instance removes them, or none is left
 			return nil
 		}
 		return err
 	}
-	for _, e := range slices.Backward(old) { // a request before its answer: without the answer an older bridge would carry it out again
-		// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
-		if e.Seq >= saved.Parked.Upto || !settled.Covers(e.Seq) {
+	for _, e := range old {
+		if !settled.Covers(e.Seq) {
 			continue
 		}
 		if err := b.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
@@ -47,6 +49,29 @@ func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now
 		}
 	}
 	return nil
+}
+
+// settle saves the record of what is settled. If the bucket is too full for it, it purges old entries first, and no more than are
+// needed. Rows come last in old: only they do harm if NATS crashes and revives them before the record is saved.
+func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message) error {
+	err := s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
+	for _, e := range old {
+		if !isFull(err) {
+			break
+		}
+		if e.Seq >= last {
+			continue
+		}
+		if err = s.Conn.Purge(ctx, e.Key(), e.Seq); err == nil {
+			err = s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
+		}
+	}
+	return err
+}
+
+func isFull(err error) bool {
+	_, reason := publish.Classify(err)
+	return reason == publish.ReasonStreamFull
 }
 
 // sweep is one pass over the entries of a source.
@@ -78,7 +103,7 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 				return nil, err
 			}
 			if kind.isOld(e) {
-				e.Header = nil // the removal of many entries takes long
+				e.Header, e.Data = nil, nil // the removal of many entries takes long
 				old = append(old, e)
 			}
 		}

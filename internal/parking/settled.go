@@ -60,7 +60,7 @@ const bytesOfRevision = 24
 // rest. The error is publish.ErrChanged if another instance has saved a record since s was read.
 func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, last uint64, open []uint64) (err error) {
 	next := Settled{Upto: last, Open: slices.Sorted(slices.Values(open))}
-	if most := max(0, c.MaxPayload()-perEntry) / bytesOfRevision; len(open) > most {
+	if most := max(0, c.MaxEntry()-perEntry) / bytesOfRevision; len(open) > most {
 		next.Upto, next.Open = min(last, next.Open[most]-1), next.Open[:most]
 	}
 	if next.Upto < s.Upto || last == s.revision && last == s.Upto+1 { // it would cover less, or nothing was written since

@@ -119,7 +119,7 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 }
 
 // ParkingFull explains that there is no room to park more rows.
-const ParkingFull = "park.max_rows is reached: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
+const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
 
 // retryBlocked continues with what waits in s.blocked, and reports the problem while there is no room.
 func (s *Session) retryBlocked(now time.Time) {
@@ -133,7 +133,7 @@ func (s *Session) retryBlocked(now time.Time) {
 		return
 	}
 	if !s.Resources.Health.Reported(problemParking) {
-		s.Log.Error("park.max_rows reached; publishing is paused", "max_rows", s.Resources.Config.Park.MaxRows)
+		s.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", s.Resources.Config.Park.MaxRows)
 	}
 	s.Resources.Health.Report(problemParking, ParkingFull)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -149,6 +150,9 @@ func (p *Poller) park(r *row, now time.Time) {
 	if first >= 0 && p.batch.rows[first] != r {
 		return
 	}
+	if r.parked == nil && p.room.IsFull() && p.isFull() { // the row stays in its table
+		return
+	}
 	log := p.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
 	entry := &parking.Row{
 		Source: p.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), State: parking.Parked, Reason: r.Unpublishable.Error(),
@@ -165,14 +169,10 @@ func (p *Poller) park(r *row, now time.Time) {
 	p.write(entry, now)
 }
 
-// write writes the state of a parked row through the publisher, so send waits until it is stored. Values that do not fit into the
-// message are left out: the row is still in its table.
+// write writes the state of a parked row through the publisher, so send waits until it is stored.
 func (p *Poller) write(entry *parking.Row, now time.Time) {
 	w := p.pool.Get()
-	if entry.Fill(&w.Pub.Msg, p.Conn.PutSubject, p.Conn.MaxPayload()) != nil {
-		entry.Parts, entry.Content = 0, parking.Content{}
-		entry.Fill(&w.Pub.Msg, p.Conn.PutSubject, p.Conn.MaxPayload())
-	}
+	p.fillEntry(entry, &w.Pub.Msg)
 	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.Bucket, true, true
 	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
 	w.Stored = func(seq uint64, _ time.Time) {
@@ -183,6 +183,16 @@ func (p *Poller) write(entry *parking.Row, now time.Time) {
 		p.parked.add(entry)
 	}
 	p.publisher.Add(&w.Pub, now)
+}
+
+// fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
+// row is still in its table.
+func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
+	if entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxEntry()) != nil || entry.Parts == 0 && p.room.IsScarce(m) {
+		entry.Parts, entry.Content = 0, parking.Content{}
+		entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxPayload())
+	}
+	p.room.Add(m)
 }
 
 // recordReleased records that parked rows which were to be published again are stored. It happens before the rows are marked: if the
@@ -208,7 +218,7 @@ func (k *parkedRows) retries() bool {
 	return false
 }
 
-// isFull reports whether park.max_rows is reached. No batch is published then until rows are retried or discarded.
+// isFull reports whether park.max_rows or the bucket's size is reached. No batch is published then until rows are retried or discarded.
 func (p *Poller) isFull() bool {
 	rows := 0
 	for _, r := range p.parked.rows {
@@ -216,7 +226,7 @@ func (p *Poller) isFull() bool {
 			rows++
 		}
 	}
-	return rows >= p.Config.Park.MaxRows
+	return rows >= p.Config.Park.MaxRows || rows > 0 && p.room.IsFull()
 }
 
 // showParked updates metrics and health.
@@ -244,7 +254,7 @@ func (p *Poller) showParked() {
 		return
 	}
 	if !p.Health.Reported(slotmonitor.ProblemParking) {
-		p.Log.Error("park.max_rows reached; publishing is paused", "max_rows", p.Config.Park.MaxRows)
+		p.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", p.Config.Park.MaxRows)
 	}
 	p.Health.Report(slotmonitor.ProblemParking, pipeline.ParkingFull)
 }

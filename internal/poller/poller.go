@@ -48,6 +48,7 @@ type Poller struct {
 
 	streams *Streams
 	full    *fullStreams
+	room    *parker.Room
 	proven  *atomic.Int32 // the pollers of the session that have been through all outboxes
 
 	pool        inflight.Pool
@@ -77,14 +78,16 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 		running sync.WaitGroup
 		counts  sync.Mutex
 		proven  atomic.Int32
+		room    parker.Room
 	)
+	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
 	for _, o := range r.Outboxes {
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
 	for i := range pollers {
 		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
-		p.streams, p.full, p.proven = streams, full, &proven
+		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
 		if err := p.open(ctx); err != nil {
 			p.close()
 			leave(err)
@@ -96,6 +99,11 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 		})
 	}
 	running.Go(func() { leave(r.FollowStreams(ctx)) })
+	running.Go(func() {
+		for retry.Sleep(ctx, time.Second) == nil {
+			room.Refresh(ctx, r, parker.RemoveOld)
+		}
+	})
 	running.Wait()
 	return context.Cause(ctx)
 }

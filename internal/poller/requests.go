@@ -171,7 +171,7 @@ func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) erro
 	}
 	row.State = state
 	var m event.Message
-	row.Fill(&m, p.Conn.PutSubject, p.Conn.MaxPayload())
+	p.fillEntry(row, &m)
 	_, err = p.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
 	if errors.Is(err, publish.ErrChanged) {
 		return nil

@@ -1,0 +1,197 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// store is a stream or a bucket that the bridge needs.
+type store struct {
+	name, key string // key configures size
+	size      int64
+	replicas  int                   // that it has, or should have if it is a bucket
+	info      *jetstream.StreamInfo // nil if it does not exist
+}
+
+// readAccount reads the account's limits, and lists the streams and buckets that can be read or do not exist.
+func (f *Facts) readAccount(ctx context.Context) {
+	f.accountErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
+		f.account, err = f.nats.JetStream().AccountInfo(ctx)
+		return err
+	})
+	replicas := 1
+	for _, s := range f.streams {
+		if s.err != nil || s.info == nil {
+			continue
+		}
+		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", f.streamAt(s.name)), size: s.info.Config.MaxBytes, replicas: s.info.Config.Replicas}
+		if s.review.Exists {
+			st.info = s.info
+		}
+		f.stores, replicas = append(f.stores, st), max(replicas, st.replicas)
+	}
+	if !f.polls() && f.checkpointErr == nil {
+		f.stores = append(f.stores, store{"KV_" + publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, replicas, f.bucket})
+	}
+	parked := store{publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, replicas, nil}
+	err := f.refusals.ask(ctx, func(ctx context.Context) error {
+		handle, err := f.nats.JetStream().Stream(ctx, parked.name)
+		if err == nil {
+			parked.info = handle.CachedInfo()
+		}
+		return err
+	})
+	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
+		f.stores = append(f.stores, parked)
+	}
+}
+
+func byteSize(n int64) string { return slotmonitor.Size(slotmonitor.Number(n)) }
+
+// tierOf returns the name and the limits of the account's tier for a number of replicas. The name is "" if there is none.
+func (f *Facts) tierOf(replicas int) (string, jetstream.Tier) {
+	if f.account == nil {
+		return "", jetstream.Tier{}
+	}
+	name := fmt.Sprint("R", replicas)
+	if tier, has := f.account.Tiers[name]; has {
+		return name, tier
+	}
+	return "", f.account.Tier
+}
+
+// checkAccount checks that the account has room for what run would create, and that what exists has room left.
+func checkAccount(_ context.Context, f *Facts) (all []Finding) {
+	if f.accountErr != nil {
+		return one(unseen("the account's limits", f.accountErr))
+	}
+	streams, reserved := map[string]int{}, map[string]int64{} // to be created, by tier
+	for _, s := range f.stores {
+		if s.info != nil {
+			all = append(all, s.room().of(s.name))
+			continue
+		}
+		name, tier := f.tierOf(s.replicas)
+		streams[name]++
+		if reserved[name] += s.size; name == "" { // only a tier counts each stream once
+			reserved[name] += s.size * int64(s.replicas-1)
+		}
+		finding := s.fits(tier, streams[name], reserved[name])
+		if name == "" && len(f.account.Tiers) > 0 {
+			finding = found(Fail, "the account allows no streams with "+copies(s.replicas), step(Do, "set streams[].replicas to one of the tiers in: nats account info"))
+		}
+		all = append(all, finding.of(s.name))
+	}
+	return all
+}
+
+func (s store) fits(tier jetstream.Tier, streams int, reserved int64) Finding {
+	limits := tier.Limits
+	free := limits.MaxStore - int64(tier.ReservedStore)
+	switch {
+	case limits.MaxStreams > 0 && tier.Streams+streams > limits.MaxStreams:
+		return found(Fail, fmt.Sprintf("it cannot be created: the account's max_streams is %d, and buckets count too", limits.MaxStreams),
+			step(Do, "delete an unused stream, or raise the limit"))
+	case limits.StoreMaxStreamBytes > 0 && s.size > limits.StoreMaxStreamBytes:
+		return found(Fail, "it cannot be created: the account allows "+byteSize(limits.StoreMaxStreamBytes)+" for each stream",
+			step(Config, "%s: %dKiB", s.key, limits.StoreMaxStreamBytes>>10))
+	case limits.MaxStore > 0 && (reserved > free || reserved == free && s.size == 0):
+		return found(Fail, "it cannot be created: the account has "+byteSize(max(free, 0))+" left for all new streams and buckets",
+			step(Do, "lower %s or the max_bytes of other streams, or raise the account's storage", s.key))
+	case limits.MaxBytesRequired && s.size == 0:
+		return ok("the account requires max_bytes: tidegate run chooses a size, unless %s is set", s.key)
+	}
+	return ok("the account has room for it")
+}
+
+func (s store) room() Finding {
+	c, used, named := s.info.Config, int64(s.info.State.Bytes), &stream{name: s.name}
+	switch {
+	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardOld && s.name == publish.ParkedStream:
+		return found(Fail, "it deletes parked rows when it is full", edit(named, "discard", "new"))
+	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardNew && used > c.MaxBytes/4*3:
+		return found(Warn, fmt.Sprintf("%s of %s are used: publishing pauses when there is no room", byteSize(used), byteSize(c.MaxBytes)), edit(named, "max-bytes", 2*c.MaxBytes))
+	case c.Replicas < s.replicas:
+		return found(Warn, fmt.Sprintf("%s beside a stream with %d: publishing stops without the bucket", copies(c.Replicas), s.replicas), edit(named, "replicas", s.replicas))
+	case c.MaxBytes > 0:
+		return ok("%s of %s are used", byteSize(used), byteSize(c.MaxBytes))
+	}
+	return ok("no max_bytes")
+}
+
+// checkRecovery tries the reads that follow a crash.
+func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
+	for _, s := range f.stores {
+		if s.info != nil && s.name != "KV_"+publish.Bucket {
+			all = append(all, f.reads(ctx, s).of(s.name))
+		}
+	}
+	if all == nil {
+		return one(ok("no stream to read"))
+	}
+	return all
+}
+
+func (f *Facts) reads(ctx context.Context, s store) Finding {
+	c := s.info.Config
+	_, tier := f.tierOf(c.Replicas)
+	reached := func(limit int) bool { return limit > 0 && s.info.State.Consumers >= limit }
+	crowded := reached(c.MaxConsumers) || reached(tier.Limits.MaxConsumers)
+	direct := f.directGetFix(s)
+	if direct != nil && (crowded || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
+		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", direct...)
+	}
+	if err := f.refusals.ask(ctx, func(ctx context.Context) error { return readEnd(ctx, f.nats, s.info) }); err != nil {
+		return found(Fail, oneLine(err), step(Do, "check the user's permissions (tidegate init --nats) and the account's limits (nats account info)"))
+	}
+	switch {
+	case direct != nil:
+		return found(Warn, "behind a leaf node, without a direct get: each read of an event needs a free consumer", direct...)
+	case crowded:
+		return found(Warn, fmt.Sprintf("its %d consumers reach max_consumers: after a crash it is read message by message, which is slower", s.info.State.Consumers),
+			step(Do, "delete an unused consumer, or raise max_consumers"))
+	case s.info.State.Msgs == 0:
+		return ok("no messages to read")
+	}
+	return ok("its last messages can be read")
+}
+
+// directGetFix returns what is missing for direct gets, where large events need them.
+func (f *Facts) directGetFix(s store) (fix []Step) {
+	c := s.info.Config
+	if !f.nats.BehindLeaf() || s.name == publish.ParkedStream || c.MaxMsgSize > 0 && int(c.MaxMsgSize) <= f.nats.MaxEntry() {
+		return nil
+	}
+	if !c.AllowDirect {
+		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", s.name))
+	}
+	subject := strings.TrimSuffix("$JS."+f.nats.JetStream().Options().Domain, ".") + ".API.DIRECT.GET." + s.name
+	if f.grants != nil && !f.grants.Publish.Allows(subject) {
+		fix = append(fix, step(Do, "allow the user to publish to %s", subject))
+	}
+	return fix
+}
+
+// readEnd reads the headers of a stream's last messages, and the whole of the last one.
+func readEnd(ctx context.Context, conn *publish.Conn, info *jetstream.StreamInfo) error {
+	const messages = 3
+	last := info.State.LastSeq
+	s, err := conn.OpenStream(ctx, info.Config.Name, nil)
+	if err != nil || last == 0 {
+		return err
+	}
+	for _, err := range s.Read(ctx, last-min(last, messages), last) {
+		if err != nil {
+			return err
+		}
+	}
+	_, err = conn.Message(ctx, s.Name, last)
+	return err
+}

@@ -1,0 +1,33 @@
+package poller_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+)
+
+func TestBucketThatIsFullOfOldEntriesRecovers(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	config := pollConfig + "park: {max_bytes: 64KiB}\n"
+	stop := e.start(config).stop
+	e.insert("a", 1, 100_000) // larger than the bucket
+	e.insert("a", 2, 10)
+	e.wantStates("parked 1")
+	if err := stop(); err != nil {
+		t.Error(err)
+	}
+	for n, size := 0, 8192; size > 0; n++ {
+		if _, err := e.conn.Put(t.Context(), fmt.Sprint("part.app.x.", n), make([]byte, size), 0); err != nil {
+			size /= 2
+		}
+	}
+	e.start(config)
+	e.insert("b", 3, 10)
+	e.wantEvents("b", "3")
+	if why := e.requestAndWait(parking.Discard, "1"); why != "" {
+		t.Errorf("the discard is refused: %s", why)
+	}
+	e.wantEvents("a", "2")
+}

@@ -1,0 +1,102 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// consumerGrace is how long the server keeps the consumer of a killed process.
+const consumerGrace = 10 * time.Second
+
+// reader is a temporary consumer.
+type reader struct {
+	conn         *Conn
+	info         *jetstream.ConsumerInfo
+	batch        int
+	subscription *nats.Subscription
+	replies      chan *nats.Msg
+}
+
+// newReader creates a consumer from which at most batch messages are fetched at once. The caller closes it.
+func (c *Conn) newReader(ctx context.Context, stream string, config jetstream.ConsumerConfig, batch int) (*reader, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	config.AckPolicy, config.MemoryStorage, config.Replicas, config.InactiveThreshold = jetstream.AckNonePolicy, true, 1, consumerGrace
+	consumer, err := c.js.CreateConsumer(ctx, stream, config)
+	if hasCode(err, codeInactiveThreshold) {
+		config.InactiveThreshold = 0 // the stream's limit
+		consumer, err = c.js.CreateConsumer(ctx, stream, config)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create consumer: %w", causeOf(ctx, err))
+	}
+	r := &reader{conn: c, info: consumer.CachedInfo(), replies: make(chan *nats.Msg, 2*batch)}
+	r.batch = min(batch, cmp.Or(r.info.Config.MaxRequestBatch, batch))
+	if r.subscription, err = c.nc.ChanSubscribe(c.nc.NewInbox(), r.replies); err != nil {
+		r.close(ctx)
+		return nil, fmt.Errorf("%w: %w", errIncomplete, err)
+	}
+	return r, nil
+}
+
+// close removes the consumer, because it counts towards max_consumers. A user who may not delete it lets it expire, which takes up
+// to a second. After an error it expires later.
+func (r *reader) close(ctx context.Context) {
+	_ = r.subscription.Unsubscribe()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	c, request := r.conn, deleteConsumer+r.info.Stream
+	if !c.avoids(request) {
+		asking, done := c.optional(ctx, request+"."+r.info.Name)
+		defer done()
+		if err := c.call(asking, request+"."+r.info.Name, nil, &struct{}{}); !errors.Is(err, nats.ErrPermissionViolation) {
+			return
+		}
+		c.avoid(request, avoidDenied)
+	}
+	r.info.Config.InactiveThreshold = time.Millisecond
+	_, _ = c.js.UpdateConsumer(ctx, r.info.Stream, r.info.Config)
+}
+
+// fetch requests the next messages of a consumer, at most r.batch, and yields those that are there. Functions of the client that receive
+// messages are not used: they take one without data and with a header "Status" for an answer of the server. An answer has no reply subject.
+func (r *reader) fetch(ctx context.Context) iter.Seq2[*nats.Msg, error] {
+	return func(yield func(*nats.Msg, error) bool) {
+		request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, r.batch)
+		if err := r.conn.nc.PublishRequest(r.conn.prefix+"CONSUMER.MSG.NEXT."+r.info.Stream+"."+r.info.Name, r.subscription.Subject, request); err != nil {
+			yield(nil, err)
+			return
+		}
+		silence := time.NewTimer(callTimeout)
+		defer silence.Stop()
+		for range r.batch {
+			select {
+			case m := <-r.replies:
+				silence.Reset(callTimeout)
+				if m.Reply != "" {
+					if !yield(m, nil) {
+						return
+					}
+					continue
+				}
+				if status := m.Header.Get("Status"); status != "404" && status != "408" { // these mean that there are no more
+					yield(nil, fmt.Errorf("the server answered %q %s", status, m.Header.Get("Description")))
+				}
+				return
+			case <-silence.C:
+				yield(nil, nats.ErrTimeout)
+				return
+			case <-ctx.Done():
+				yield(nil, context.Cause(ctx))
+				return
+			}
+		}
+	}
+}
