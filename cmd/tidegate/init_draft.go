@@ -36,7 +36,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, err
 	if f.url == "" {
 		at, _, err := loginAs(exampleURL, f.roleOr(grants.DefaultName))
 		d := config.Draft{Values: map[string]string{"postgres.url": at}}
-		if _, slots := grants.Title(f.provider); !slots && f.provider != "" {
+		if _, slots := grants.Title(f.provider); !slots && f.provider != "" || grants.OnRequest(f.provider) {
 			d.Values["source.kind"] = "poll"
 		}
 		return d, err
@@ -78,11 +78,15 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, err
 // withoutSlot reports whether the server's provider allows no slot, so that the tables have to be polled. why is a note about that, or
 // about a setting that a slot needs and an operator may be able to change.
 func (f *initFlags) withoutSlot(s detect.Signs) (polls bool, why string) {
-	title, slots := grants.Title(cmp.Or(f.provider, s.Provider()))
+	provider := cmp.Or(f.provider, s.Provider())
+	title, slots := grants.Title(provider)
 	if !slots {
 		return true, title + " allows no logical replication slots, so the outboxes are polled (source.kind: poll)."
 	}
 	level, version := s.Settings["wal_level"], s.Settings["server_version_num"]
+	if grants.OnRequest(provider) && level != "logical" {
+		return true, title + " has not enabled logical replication here, so the outboxes are polled (source.kind: poll). See docs/providers.md."
+	}
 	if level == "logical" || level == "replica" && version >= "190000" {
 		return false, ""
 	}

@@ -20,7 +20,8 @@ func TestInitChoosesPollingWhereSlotsAreNotAllowed(t *testing.T) {
 		{"a slot is possible", "", server("logical", "150014"), false, ""},
 		{"PostgreSQL 19 creates slots with wal_level replica", "", server("replica", "190000"), false, ""},
 		{"wal_level can be changed", "", server("replica", "150014"), false, "If that is not possible, set source.kind: poll"},
-		{"detected service", "", detect.Signs{Host: "dpg-x.frankfurt-postgres.render.com"}, true, "Render allows no logical replication slots"},
+		{"detected service", "", detect.Signs{Host: "dpg-x.frankfurt-postgres.render.com"}, true, "Render has not enabled logical replication"},
+		{"enabled on request", "render", server("logical", "150014"), false, ""},
 		{"given service", "heroku", server("logical", "150014"), true, "Heroku Postgres allows no logical replication slots"},
 	} {
 		f := initFlags{provider: c.provider}

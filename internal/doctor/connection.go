@@ -141,6 +141,9 @@ func (f *Facts) letReplicate(role string) []Step {
 	if sql := grants.LetReplicate(f.provider, role); sql != "" {
 		return []Step{step(SQL, "%s", sql)}
 	}
+	if grants.OnRequest(f.provider) {
+		return []Step{step(Do, "ask the service's support to let role %s replicate, or set source.kind: poll", role)}
+	}
 	return []Step{step(Do, "create the role in the service's console: only roles created there may replicate")}
 }
 

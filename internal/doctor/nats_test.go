@@ -178,7 +178,10 @@ func TestProblemsWithoutAFixCommandAreExplained(t *testing.T) {
 			s.set("postgres.url", fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=require", s.pg.Port()))
 		}, expected{check: "postgres-connection", level: doctor.Fail, seen: "server refused TLS connection"}},
 		{
-			"provider without slots", plain, func(s *setup) { s.option.Provider = "heroku" },
+			"provider without slots", plain, func(s *setup) {
+				s.option.Provider = "heroku"
+				s.useRole("")
+			},
 			expected{check: "postgres-provider", level: doctor.Fail, seen: "Heroku Postgres allows no logical replication slots"},
 		},
 		{"work queue", plain, func(s *setup) {

@@ -15,7 +15,8 @@ func Providers() []string { return grants.Providers() }
 
 func checkProvider(_ context.Context, f *Facts) []Finding {
 	title, slots := grants.Title(f.provider)
-	if !slots && !f.polls() {
+	replicates := f.walsender != nil && f.server.WALLevel == "logical"
+	if !slots && !replicates && !f.polls() {
 		return one(found(Fail, title+" allows no logical replication slots", step(Config, "source.kind: poll"), step(Do, "see docs/polling.md")))
 	}
 	how := "set by --provider"

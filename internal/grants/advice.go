@@ -11,6 +11,9 @@ func Title(name string) (title string, slots bool) {
 	return "", false
 }
 
+// OnRequest reports whether only the service's support can enable slots. Then only the server can say whether it has them.
+func OnRequest(name string) bool { return of(name).role == bySupport }
+
 // Prepare returns how to enable logical decoding, line by line.
 func Prepare(name string) []string { return of(name).prepare }
 
@@ -22,7 +25,7 @@ func LetReplicate(name, role string) string {
 	switch of(name).role {
 	case byMembership:
 		return "GRANT rds_replication TO " + ident(role)
-	case byConsole:
+	case byConsole, bySupport:
 		return ""
 	case byAttribute:
 	}

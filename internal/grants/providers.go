@@ -25,6 +25,7 @@ const (
 	byAttribute  roleKind = iota // ALTER ROLE … REPLICATION
 	byMembership                 // GRANT rds_replication
 	byConsole                    // not possible with SQL
+	bySupport                    // on request, together with logical decoding
 )
 
 var providers = []provider{
@@ -76,7 +77,7 @@ var providers = []provider{
 		prepare: []string{"Logical decoding is on."},
 		mind: []string{
 			"Use the direct connection, not the pooler.",
-			"max_slot_wal_keep_size is 1 GB and there are 5 slots: a stopped bridge soon loses its slot.",
+			"Check max_slot_wal_keep_size, and raise it with the Supabase CLI: if it is small, a stopped bridge soon loses its slot.",
 		},
 	},
 	{
@@ -84,7 +85,7 @@ var providers = []provider{
 		prepare: []string{"Turn on logical replication in the console (Settings)."},
 		mind: []string{
 			"Use the host without -pooler.",
-			"An inactive slot is removed after about 40 hours.",
+			"An inactive slot is removed after about 40 hours. Restoring a branch removes its slots.",
 		},
 	},
 	{
@@ -108,7 +109,13 @@ var providers = []provider{
 		},
 	},
 	{name: "timescale", title: "Timescale Cloud", noSlots: true},
-	{name: "render", title: "Render", noSlots: true},
+	{
+		name: "render", title: "Render", role: bySupport,
+		prepare: []string{
+			"Ask Render's support to enable logical replication for the database and the bridge's role.",
+			"That needs a Pro workspace and 10 GB of storage. Otherwise set source.kind: poll.",
+		},
+	},
 }
 
 // Providers returns the valid values of SQLOptions.Provider.

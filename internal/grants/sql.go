@@ -116,6 +116,9 @@ func (s *script) login() {
 	case byMembership:
 		s.do("BEGIN\n  %sCREATE ROLE %s LOGIN;\n  END IF;\nEND", missing, role)
 		s.sql("GRANT rds_replication TO %s", role)
+	case bySupport:
+		s.comment("The service's support adds REPLICATION.")
+		s.do("BEGIN\n  %sCREATE ROLE %s LOGIN;\n  END IF;\nEND", missing, role)
 	case byConsole:
 		s.do("BEGIN\n  %sRAISE EXCEPTION 'create role %% in the console first: only roles created there may replicate', %s;\n  END IF;\nEND", missing, name)
 	}

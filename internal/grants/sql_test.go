@@ -175,7 +175,7 @@ func TestScriptNeverBreaksTheApplicationsUpdates(t *testing.T) {
 
 func TestEveryProvidersScriptRuns(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
-	testkit.Exec(t, url, "CREATE TABLE outbox (id int); DO $$ BEGIN CREATE ROLE rds_replication; EXCEPTION WHEN duplicate_object THEN NULL; END $$; CREATE ROLE of_neon LOGIN REPLICATION")
+	testkit.Exec(t, url, "CREATE TABLE outbox (id int); DO $$ BEGIN CREATE ROLE rds_replication; EXCEPTION WHEN duplicate_object THEN NULL; END $$; CREATE ROLE of_neon LOGIN REPLICATION; CREATE ROLE of_render LOGIN REPLICATION")
 	c := load(t, "postgres: {url: '"+url+"'}\nsource: {name: app}\n")
 	for _, provider := range grants.Providers() {
 		if _, slots := grants.Title(provider); !slots {
@@ -198,7 +198,7 @@ func TestEveryProvidersScriptRuns(t *testing.T) {
 
 func TestProvidersWithoutSlotsGetAHintToPoll(t *testing.T) {
 	c := load(t, "postgres: {url: 'postgres://localhost/app'}")
-	for _, name := range []string{"heroku", "timescale", "render", "nowhere"} {
+	for _, name := range []string{"heroku", "timescale", "nowhere"} {
 		_, err := grants.SQL(c, grants.SQLOptions{Provider: name})
 		if exitcode.Code(err) != exitcode.Usage || exitcode.Hint(err) == "" {
 			t.Errorf("%s: %v", name, err)
