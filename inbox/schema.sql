@@ -3,6 +3,13 @@ SELECT pg_advisory_xact_lock(hashtextextended('tidegate_inbox', 0));
 
 CREATE SCHEMA IF NOT EXISTS tidegate_inbox;
 
+DO $private$
+DECLARE
+    existing oid[] := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = 'tidegate_inbox'::regnamespace);
+    visitors oid[] := ARRAY(SELECT oid FROM pg_roles WHERE rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon'));
+    command  text;
+BEGIN
+
 -- One row for each consumer: which instance reads the stream, and up to where every event is finished.
 CREATE TABLE IF NOT EXISTS tidegate_inbox.reader (
     consumer text        PRIMARY KEY,
@@ -55,3 +62,13 @@ CREATE TABLE IF NOT EXISTS tidegate_inbox.version (
     version   bigint NOT NULL,
     PRIMARY KEY (consumer, aggregate)
 );
+
+-- On what was just created, undo default privileges of anonymous roles, and those of PUBLIC if there are such roles.
+FOR command IN SELECT DISTINCT format('REVOKE ALL ON %s FROM %s', oid::regclass, coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'))
+    FROM pg_class, aclexplode(relacl)
+   WHERE relnamespace = 'tidegate_inbox'::regnamespace AND oid <> ALL (existing)
+     AND grantee <> relowner AND (grantee = ANY (visitors) OR grantee = 0 AND visitors <> '{}')
+LOOP
+    EXECUTE command;
+END LOOP;
+END $private$;

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/anonymous"
 )
 
 //go:embed capture.sql
@@ -216,7 +218,7 @@ func (s *captureScript) create() string {
 		"LOCK TABLE " + s.table.ident() + " IN SHARE ROW EXCLUSIVE MODE;\n" +
 		"CREATE OR REPLACE FUNCTION " + function + "() RETURNS trigger\n" +
 		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + " AS " + dollar("capture", body) + ";\n" +
-		"REVOKE ALL ON FUNCTION " + function + "() FROM PUBLIC;\n" +
+		"REVOKE ALL ON FUNCTION " + function + "() FROM PUBLIC;\n" + anonymous.RevokeFunction(function+"()") +
 		"ALTER FUNCTION " + function + "() OWNER TO " + quote(s.table.owner) + "; -- with whose privileges it runs\n" +
 		"COMMENT ON FUNCTION " + function + "() IS " + literal(s.table.name) + "; -- for tidegate doctor, if the table is dropped\n" +
 		s.createRetry() + s.table.createTriggers(function)

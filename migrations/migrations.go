@@ -76,6 +76,14 @@ func (m Migration) path() string {
 	return fmt.Sprintf("sql/%05d_%s%s.sql", m.Version, m.Name, suffix)
 }
 
+func (m Migration) run(ctx context.Context, tx *sql.Tx) error {
+	text, err := m.sql()
+	if err == nil {
+		_, err = tx.ExecContext(ctx, text)
+	}
+	return err
+}
+
 // Options control how Up treats PostGIS and new outboxes. If neither PostGIS option is set, migrations that need the extension are
 // skipped until it is installed.
 type Options struct {
@@ -249,20 +257,18 @@ func searchPath(gis string) string {
 // apply runs goose with the migrations that the database supports. They may run out of order, because those that need PostGIS may
 // be older than applied ones.
 func (r *Result) apply(ctx context.Context, db *sql.DB, hasPostGIS bool) error {
-	steps, err := fs.Sub(files, "sql")
-	if err != nil {
-		return fmt.Errorf("open migrations: %w", err)
-	}
+	var steps []*goose.Migration
 	byVersion := map[int64]Migration{}
-	var exclude []int64
 	for _, m := range All() {
 		byVersion[m.Version] = m
 		if m.PostGIS && !hasPostGIS {
-			exclude, r.Waiting = append(exclude, m.Version), append(r.Waiting, m)
+			r.Waiting = append(r.Waiting, m)
+			continue
 		}
+		steps = append(steps, goose.NewGoMigration(m.Version, &goose.GoFunc{RunTx: m.run}, nil))
 	}
-	provider, err := goose.NewProvider(goose.DialectPostgres, db, steps,
-		goose.WithTableName(versionTable), goose.WithExcludeVersions(exclude), goose.WithAllowOutofOrder(true),
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, nil,
+		goose.WithTableName(versionTable), goose.WithGoMigrations(steps...), goose.WithAllowOutofOrder(true),
 		goose.WithDisableGlobalRegistry(true), goose.WithLogger(goose.NopLogger()))
 	if err != nil {
 		return fmt.Errorf("read migrations: %w", err)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/anonymous"
 )
 
 //go:embed partition.sql
@@ -54,7 +56,8 @@ func (r *Result) partition(ctx context.Context, conn *pgx.Conn, length string, b
 		case old:
 			r.Kept = append(r.Kept, fmt.Sprintf("table %s exists and is not partitioned; docs/maintenance.md says how to replace it", table))
 		default:
-			if _, err := conn.Exec(ctx, fmt.Sprintf(partitionSQL, table, step, name, count), pgx.QueryExecModeSimpleProtocol); err != nil {
+			sql := fmt.Sprintf(partitionSQL, table, step, name, count) + anonymous.RevokeTable("public."+table)
+			if _, err := conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol); err != nil {
 				return fmt.Errorf("partition table %s: %w", table, err)
 			}
 		}

@@ -218,6 +218,12 @@ func tableChecks() []check {
 			checkUncaptured,
 		},
 		{
+			"anonymous", "whether [anonymous roles](security.md#anonymous-roles) or `PUBLIC` have privileges on an outbox, its partitions, or tidegate's own tables", "anybody could read or forge events",
+			"`REVOKE ALL`",
+			[]need{sql},
+			checkAnonymous,
+		},
+		{
 			"capture", "whether [capture triggers](capture.md) were dropped or disabled, write to the outbox of another table, or are outdated", "changes get no events, or wrong ones",
 			"run `tidegate migrate capture` again",
 			[]need{sql},

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -121,8 +122,8 @@ func (m *Maintainer) attach(ctx context.Context, t *table, name, options string,
 	const bound = "2006-01-02 15:04:05.999999Z07:00"
 	return m.briefly(ctx, t, func(tx pgx.Tx) error {
 		sql := fmt.Sprintf(`SET LOCAL statement_timeout = %[6]d; CREATE TABLE %[1]s (LIKE %[2]s INCLUDING ALL EXCLUDING INDEXES EXCLUDING IDENTITY) %[3]s;
-			ALTER TABLE %[2]s ATTACH PARTITION %[1]s FOR VALUES FROM ('%[4]s') TO ('%[5]s')`,
-			quoteTable(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds())
+			%[7]s ALTER TABLE %[2]s ATTACH PARTITION %[1]s FOR VALUES FROM ('%[4]s') TO ('%[5]s')`,
+			quoteTable(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(quoteTable(name)))
 		_, err := tx.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 		return err
 	})
