@@ -129,6 +129,17 @@ func (l *loader) credentials() *credentials {
 	return c
 }
 
+// asArguments turns the numbers and booleans of a list into text, as in [token, --port, 5432].
+func asArguments(raw any) any {
+	items, _ := raw.([]any)
+	for i, item := range items {
+		if kind := reflect.ValueOf(item).Kind(); kind != reflect.Map && kind != reflect.Slice && item != nil {
+			items[i] = fmt.Sprint(item)
+		}
+	}
+	return raw
+}
+
 // checkPassword keeps the password or the command, whichever has the stronger source, and checks the command.
 func (l *loader) checkPassword(p *Postgres) {
 	const form = `write the program and its arguments as a list, like ["gcloud", "sql", "generate-login-token"]; no shell is used`

@@ -36,6 +36,9 @@ func (l *loader) set(path string, field reflect.Value) {
 	if text, isText := given.raw.(string); isText {
 		given.raw = cleanValue(key, text)
 	}
+	if path == passwordCommand {
+		given.raw = asArguments(given.raw)
+	}
 	l.values[path] = given
 	if err := parseValue(field, given.raw); err != nil {
 		l.problem(path, err.reason, err.hint)

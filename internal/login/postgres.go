@@ -83,7 +83,10 @@ func (p *Postgres) try(ctx context.Context, c Credentials, connect func(conn str
 	return err
 }
 
-var passwordParameter = regexp.MustCompile(`([?&])password=[^&]*`)
+var (
+	passwordParameter = regexp.MustCompile(`([?&])password=[^&]*`)
+	emptyAtEnd        = regexp.MustCompile(`(^|\s)\w+\s*=\s*$`) // this keyword would take what follows as its value
+)
 
 // withPassword returns a URL or keyword string with another password, which may contain any character.
 func withPassword(conn, password string) string {
@@ -91,7 +94,7 @@ func withPassword(conn, password string) string {
 		return conn
 	}
 	if !strings.HasPrefix(conn, "postgres://") && !strings.HasPrefix(conn, "postgresql://") {
-		return conn + " password='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password) + "'"
+		return emptyAtEnd.ReplaceAllString(conn, "${0}''") + " password='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password) + "'"
 	}
 	parameter := "password=" + strings.ReplaceAll(url.QueryEscape(password), "+", "%20")
 	switch conn = strings.TrimRight(conn, "?&"); {

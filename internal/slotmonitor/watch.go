@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/login"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -113,6 +114,7 @@ type watcher struct {
 	levels  map[string]Level
 	seen    bool // the slot has been seen
 	failed  bool // the last look failed
+	lapsed  bool // because the login was refused
 	mute    string
 }
 
@@ -137,7 +139,8 @@ func (w *watcher) look(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	if (err != nil) != w.failed {
+	if lapsed := login.IsLapsed(err); (err != nil) != w.failed || lapsed != w.lapsed {
+		w.lapsed = lapsed
 		if w.failed = err != nil; w.failed {
 			w.Log.Warn("slot monitoring failed", "slot", w.Slot, "error", err)
 		} else {
