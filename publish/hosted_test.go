@@ -137,3 +137,20 @@ func readLargeEntry(t *testing.T, c *publish.Conn) {
 		t.Errorf("read keys %s, %d bytes and revision %d", keys, len(e.Data), next.Seq)
 	}
 }
+
+func TestNewBucketGetsTheReplicasOfAnExistingStream(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	cluster := testkit.StartNATSCluster(t)
+	js := cluster.JetStream(t)
+	testkit.Eventually(t, time.Minute, func() bool {
+		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Replicas: 3})
+		return err == nil
+	}, "the stream is created")
+	c := connectHosted(t, publish.Config{URL: cluster.URL(), Streams: []string{"MISSING", "S"}})
+	bucket, err := c.EnsureParkedBucket(t.Context(), 1, false)
+	succeed(t, err)
+	if bucket.Replicas != 3 {
+		t.Errorf("the bucket has %d replicas, want 3", bucket.Replicas)
+	}
+}
