@@ -139,15 +139,17 @@ func (s *session) unchanged(ctx context.Context, m mark) (bool, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
+	// The state comes first: a restored stream may reach the sequence between the two requests.
+	info, err := s.stream.Info(ctx)
+	if err != nil {
+		return false, fmt.Errorf("look up stream %s: %w", s.cfg.Stream, err)
+	}
 	stored, err := s.storedAt(ctx, s.stream, m.seq)
 	if err == nil {
 		return stored == m.stored, nil
 	}
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		var info *jetstream.StreamInfo
-		if info, err = s.stream.Info(ctx); err == nil {
-			return info.State.LastSeq >= m.seq, nil // deleted since
-		}
+		return info.State.LastSeq >= m.seq, nil // deleted since
 	}
 	return false, fmt.Errorf("read message %d of stream %s: %w", m.seq, s.cfg.Stream, err)
 }
