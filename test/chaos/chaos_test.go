@@ -35,20 +35,31 @@ func setting(t *testing.T, name string) uint64 {
 
 // variant is what a run is made of. Four seeds in a row cover every combination.
 type variant struct {
-	kind string // source.kind
-	seed uint64
+	kind   string // source.kind
+	hosted bool
+	seed   uint64
 }
 
-func (v variant) servers() int      { return []int{3, 1}[v.seed%2] }
+func (v variant) name() string {
+	return fmt.Sprintf("%s-%s-%d", map[bool]string{false: "own", true: "hosted"}[v.hosted], v.kind, v.seed)
+}
+
+func (v variant) replicas() int {
+	if v.seed%2 == 0 && !v.hosted {
+		return 3
+	}
+	return 1
+}
+
 func (v variant) published() string { return []string{"mark", "delete"}[v.seed/2%2] }
 func (v variant) keepsRows() bool   { return v.kind == "wal" || v.published() == "mark" }
 
 func TestOverlappingFaultsLoseNothing(t *testing.T) {
 	testkit.Long(t)
 	for n := range setting(t, "SEEDS") {
-		for _, kind := range []string{"wal", "poll"} {
-			v := variant{kind, setting(t, "SEED") + n}
-			t.Run(fmt.Sprintf("%s-%d", kind, v.seed), func(t *testing.T) {
+		for _, v := range []variant{{kind: "wal"}, {kind: "poll"}, {kind: "wal", hosted: true}, {kind: "poll", hosted: true}} {
+			v.seed = setting(t, "SEED") + n
+			t.Run(v.name(), func(t *testing.T) {
 				t.Parallel()
 				run(t, v)
 			})
@@ -66,8 +77,8 @@ func run(t *testing.T, v variant) {
 	s.settle()
 
 	stream, consumer := s.Compare(t), s.compareConsumer()
-	t.Logf("%s seed %d, %d servers, %d faults, %d retries, %d discards; stream: %s; consumer: %s",
-		v.kind, v.seed, v.servers(), faults, operator.retries.Load(), operator.discards.Load(), stream, consumer)
+	t.Logf("%s, %d servers, %d faults, %d retries, %d discards; stream: %s; consumer: %s",
+		v.name(), len(s.servers), faults, operator.retries.Load(), operator.discards.Load(), stream, consumer)
 	if !stream.Clean() || !consumer.Clean() {
 		t.Errorf("rows and events differ; repeat it with make chaos SEED=%d SEEDS=1", v.seed)
 	}

@@ -38,35 +38,42 @@ type system struct {
 	variant
 	t            *testing.T
 	servers      []*testkit.NATSServer
+	entries      []*testkit.NATSServer // those that clients connect to
 	bridges      [2]*bridge
 	maintain     *testkit.Process // nil if polling deletes the rows
 	stopConsumer func()
+
+	domain, pooled, passwordFile string // of the hosted profile
 }
 
 // bridge is an instance with links of its own.
 type bridge struct {
 	*testkit.Process
 	name     string
-	config   string
+	call     testkit.Call
 	pg, nats []*testkit.Proxy
 	killed   bool
 }
 
 func newSystem(t *testing.T, v variant) *system {
 	s := &system{t: t, variant: v}
-	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.servers()), Setup: setup, Table: audit.Outbox(env.Source)}
+	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas()), Setup: setup, Table: audit.Outbox(env.Source)}
 	o.Table.From = "public.ledger"
 	o.Postgres = []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")} // so that a standby takes over within a fault
 	if v.kind == "poll" {
 		o.Config += "poll: {published: " + v.published() + "}\n"
 	}
-	if v.servers() > 1 {
+	then := func() { s.entries = s.servers }
+	if v.hosted {
+		then = s.host(&o)
+	} else if v.replicas() > 1 {
 		c := testkit.StartNATSCluster(t, leastprivilege.NATS(t, o.Config))
 		o.NATSURL, o.AdminURL, o.JS, o.Servers = c.BridgeURL(), c.URL(), c.JetStream(t), c.Servers[:]
 	}
 	if s.System, s.servers = env.New(t, o), o.Servers; s.NATS != nil {
 		s.servers = []*testkit.NATSServer{s.NATS}
 	}
+	then()
 	for i := range s.bridges {
 		s.bridges[i] = s.newBridge(fmt.Sprint("bridge ", i), o.Config)
 		s.launch(s.bridges[i])
@@ -74,7 +81,7 @@ func newSystem(t *testing.T, v variant) *system {
 	}
 	if v.keepsRows() {
 		s.maintain = s.start("maintain", testkit.Call{
-			Args: []string{"maintain", "--every", "2s"}, Config: s.Config + "retention: {keep: 48h}\n", Env: map[string]string{"TIDEGATE_POSTGRES_URL": s.URL},
+			Args: []string{"maintain", "--every", "2s"}, Config: s.Config + "retention: {keep: 48h}\n", Env: map[string]string{"TIDEGATE_POSTGRES_URL": s.Owner},
 		})
 	}
 	s.consume()
@@ -83,18 +90,26 @@ func newSystem(t *testing.T, v variant) *system {
 
 func (s *system) newBridge(name, template string) *bridge {
 	link, pgURL := testkit.ProxyURL(s.t, s.Role.URL)
-	b := &bridge{name: name, pg: []*testkit.Proxy{link}}
+	b := &bridge{name: name, call: testkit.Call{Args: []string{"run"}}, pg: []*testkit.Proxy{link}}
+	if s.hosted {
+		b.call.Env = map[string]string{"TIDEGATE_POSTGRES_PASSWORD_FILE": s.passwordFile}
+		if s.kind == "wal" {
+			b.call.Env["TIDEGATE_POSTGRES_REPLICATION_URL"] = pgURL
+		}
+		link, pgURL = testkit.ProxyURL(s.t, s.pooled)
+		b.pg = append(b.pg, link)
+	}
 	var urls []string
-	for _, server := range s.servers {
+	for _, server := range s.entries {
 		link, url := testkit.ProxyURL(s.t, server.BridgeURL())
 		b.nats, urls = append(b.nats, link), append(urls, url)
 	}
-	b.config = testkit.ConfigText(s.t, template, map[string]string{"PG": pgURL, "NATS": strings.Join(urls, ",")})
+	b.call.Config = testkit.ConfigText(s.t, template, map[string]string{"PG": pgURL, "NATS": strings.Join(urls, ",")})
 	return b
 }
 
 func (s *system) launch(b *bridge) {
-	b.Process, b.killed = s.start(b.name, testkit.Call{Args: []string{"run"}, Config: b.config}), false
+	b.Process, b.killed = s.start(b.name, b.call), false
 }
 
 // start starts tidegate. If the run fails, its whole output is saved in the folder that LOGS names.
@@ -102,7 +117,7 @@ func (s *system) start(name string, call testkit.Call) *testkit.Process {
 	p := s.Program.Start(s.t, call)
 	s.t.Cleanup(func() {
 		if dir := os.Getenv("LOGS"); dir != "" && s.t.Failed() {
-			file := fmt.Sprintf("%s-%d-%s-%d.log", s.kind, s.seed, strings.ReplaceAll(name, " ", ""), p.PID())
+			file := fmt.Sprintf("%s-%s-%d.log", s.variant.name(), strings.ReplaceAll(name, " ", ""), p.PID())
 			s.check(os.MkdirAll(dir, 0o750))
 			s.check(os.WriteFile(filepath.Join(dir, file), []byte(p.Log()), 0o600))
 		}

@@ -19,11 +19,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// The stream's max_msg_size changes between two limits. An event of type large fits the higher one, and is retried until it is
-// published. A hopeless one fits neither, and is discarded.
+// The stream's max_msg_size is set and lifted in turn. An event of type large exceeds it, and is retried until it is published.
+// A hopeless one has an invalid header, and is discarded.
 const (
-	lowLimit, highLimit = 2 << 10, 8 << 10
-	large, hopeless     = "large", "hopeless"
+	lowLimit, noLimit = 2 << 10, -1
+	large, hopeless   = "large", "hopeless"
 )
 
 // every repeats a step, which may fail during a fault, until the returned function is called or the test ends.
@@ -68,15 +68,18 @@ func (s *system) writePoison() (end func()) {
 	testkit.Eventually(s.t, patience, func() bool { return s.limitMessages(s.t.Context(), lowLimit) == nil }, "the stream is limited")
 	pool, random, n := s.pool(), rand.New(rand.NewPCG(s.seed, 1)), 0
 	return s.every(50*time.Millisecond, func(ctx context.Context) {
-		kind, size := "changed", 1
+		kind, size, headers := "changed", 1, "{}"
 		switch n++; n % 30 {
 		case 1:
-			kind, size = hopeless, highLimit
+			kind, headers = hopeless, `{"no name": ""}`
 		case 2, 17:
 			kind, size = large, lowLimit
 		}
-		pool.Exec(ctx, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, $2, to_jsonb(repeat('x', $3)))`,
-			fmt.Sprint("poison", random.IntN(12)), kind, size)
+		if n%300 == 2 {
+			size = 900_000 // in base64, more than a leaf node passes
+		}
+		pool.Exec(ctx, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers) VALUES ('order', $1, $2, to_jsonb(repeat('x', $3)), $4)`,
+			fmt.Sprint("poison", random.IntN(12)), kind, size, headers)
 	})
 }
 
@@ -85,13 +88,13 @@ type operator struct{ retries, discards atomic.Int64 }
 
 // operate retries every parked row, and discards a hopeless one after that.
 func (s *system) operate() *operator {
-	conn, err := publish.Connect(s.t.Context(), publish.Config{Name: "operator", URL: s.Admin}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	conn, err := publish.Connect(s.t.Context(), publish.Config{Name: "operator", URL: s.Admin, Domain: s.domain}, slog.New(slog.DiscardHandler), publish.Hooks{})
 	s.check(err)
 	s.t.Cleanup(conn.Close)
 	o, retried, round := &operator{}, map[string]bool{}, 0
 	s.every(700*time.Millisecond, func(ctx context.Context) {
 		if round++; round%3 == 0 {
-			s.limitMessages(ctx, []int32{lowLimit, highLimit}[round%2])
+			s.limitMessages(ctx, []int32{lowLimit, noLimit}[round%2])
 		}
 		rows, _ := parking.List(ctx, conn, env.Source)
 		var retry, discard []parking.Ref

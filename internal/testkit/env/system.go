@@ -65,6 +65,8 @@ type Options struct {
 	Config string
 	// Mode is set in Config. With Delete, a ledger table keeps the rows, unless Table.From names one.
 	Mode Mode
+	// Owned runs the migrations and Setup as a role that owns the database, and is no superuser.
+	Owned bool
 	// Migrations are the options with which the outbox is created.
 	Migrations migrations.Options
 	// Setup is SQL that changes the outbox before the bridge's role is created. Table then describes how to read its rows.
@@ -81,6 +83,7 @@ type System struct {
 	Mode    Mode
 	PG      *testkit.PG
 	URL     string              // of the source's database
+	Owner   string              // the same, as the owner of its tables
 	NATS    *testkit.NATSServer // nil if Options provided the servers
 	Admin   string              // URL with which the test logs in to NATS
 	JS      jetstream.JetStream
@@ -117,11 +120,14 @@ func New(t testing.TB, o Options) *System {
 		s.Program = testkit.Binary(t)
 	}
 	s.URL = s.PG.PlainDatabase(t)
-	if _, err := migrations.Up(t.Context(), s.URL, o.Migrations); err != nil {
+	if s.Owner = s.URL; o.Owned {
+		s.Owner = s.PG.Owner(t, s.URL)
+	}
+	if _, err := migrations.Up(t.Context(), s.Owner, o.Migrations); err != nil {
 		t.Fatal(err)
 	}
 	if o.Setup != "" {
-		testkit.Exec(t, s.URL, o.Setup)
+		testkit.Exec(t, s.Owner, o.Setup)
 	}
 	if o.Mode == Delete && s.Table.From == "" {
 		s.Table.From = "public.ledger"
