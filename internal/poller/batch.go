@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -42,6 +41,9 @@ type batch struct {
 	readUpTo   uint64
 	quietSince time.Time     // no more of its messages were found after this look-up
 	tail       *publish.Tail // what was found, nil if the stream was not read
+
+	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
+	replacing map[int64]bool                     // by aggregate: see skipStored
 }
 
 // row is an unpublished row of the table.
@@ -55,6 +57,16 @@ type row struct {
 	parked    *parking.Row // its entry in the bucket, nil if there is none
 	finished  bool         // its message is stored, or it was discarded
 	requested bool         // a command has requested it, so it is not parked
+
+	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
+	removed            bool             // its message was stored, and the stream has removed it
+	reused             bool             // another event has its id
+}
+
+type aggregateName struct{ typ, id string }
+
+func (r *row) aggregateName() aggregateName {
+	return aggregateName{string(r.Event.AggregateType), string(r.Event.AggregateID)}
 }
 
 // ownerOf returns the row of the table, or of a request, that a row was made for.
@@ -82,6 +94,9 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if err := p.begin(ctx); err != nil {
 		return 0, false, err
 	}
+	if locked, err := p.lockTable(ctx, t); !locked {
+		return 0, false, err
+	}
 	most := min(batchPartitions, t.limit)
 	parts, err := p.lockPartitions(ctx, t, blocked, most)
 	if err != nil {
@@ -92,7 +107,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if err != nil {
 		return 0, false, err
 	}
-	b := &batch{table: t, read: map[int32]*unpublished{}}
+	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
 	if len(parts) > 0 {
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
@@ -152,27 +167,33 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 	return n, err
 }
 
+// newRow fills an empty row with what the server has sent.
+func (b *batch) newRow(empty *inflight.Row, raw rawRow) *row {
+	r := &row{Row: empty, ctid: raw.ctid}
+	r.place, _ = strconv.ParseInt(raw.place, 10, 64)
+	r.id, _ = strconv.ParseInt(raw.id, 10, 64)
+	r.aggregate, _ = strconv.ParseInt(raw.aggregate, 10, 64)
+	part, _ := strconv.ParseInt(raw.part, 10, 32)
+	r.Outbox, r.Owner, r.part = b.Outbox, r, int32(part)
+	if r.Fill(b.binding, raw.values); r.Event.ID == nil {
+		r.Unnamed = ";" + raw.place // no key begins like this
+	}
+	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = event.Position{}, time.Time{}, 0, "", ""
+	return r
+}
+
 // fill reads the rows of the locked partitions.
 func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) error {
 	perPartition := b.limit / len(parts)
 	err := p.readRows(ctx, b.table, parts, blocked, perPartition, func(raw rawRow) bool {
-		r := &row{Row: p.pool.Get(), ctid: raw.ctid}
-		r.place, _ = strconv.ParseInt(raw.place, 10, 64)
-		r.id, _ = strconv.ParseInt(raw.id, 10, 64)
-		r.aggregate, _ = strconv.ParseInt(raw.aggregate, 10, 64)
-		part, _ := strconv.ParseInt(raw.part, 10, 32)
-		r.Outbox, r.Owner, r.part = b.Outbox, r, int32(part)
-		if r.Fill(b.binding, raw.values); r.Event.ID == nil {
-			r.Unnamed = ";" + raw.place // no key begins like this
-		}
-		r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = event.Position{}, time.Time{}, 0, "", ""
+		r := b.newRow(p.pool.Get(), raw)
 		r.Pub.Size = r.Memory()
 		p.budget.Add(r.Pub.Size)
 		b.rows, b.items = append(b.rows, r), append(b.items, inflight.Item{Row: r.Row})
-		read := b.read[int32(part)]
+		read := b.read[r.part]
 		if read == nil {
 			read = &unpublished{}
-			b.read[int32(part)] = read
+			b.read[r.part] = read
 		}
 		read.add(r)
 		return !p.budget.Full()
@@ -249,43 +270,25 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	var tail *publish.Tail
-	if after != noneSent {
-		if tail, err = p.readTail(ctx, b, after, state); err != nil {
-			return err
-		}
-		p.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
-		if b.Stream.MaxMsgsPerSubject > 0 {
-			// The stream keeps only the last messages of a subject. Resending just the removed ones would replace newer ones, so all
-			// rows are sent again. A row rejected as a duplicate whose message is gone waits for the end of the duplicate window.
-			tail = nil
-		}
-		for _, r := range b.rows {
-			if r.Pub.Missing = tail == nil; tail != nil && !b.isQuiet() { // the server may still store messages of an instance that was killed
-				r.Pub.SetLookedUp(b.lookedUp)
-			}
+	p.transformer.SetTail(b.Stream, nil) // it would believe an id
+	if after == noneSent {
+		return nil
+	}
+	tail, err := p.readTail(ctx, b, after, state)
+	if err != nil {
+		return err
+	}
+	p.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+	if !b.replaces() { // else this batch may remove what was found
+		b.tail = tail
+	}
+	for _, r := range b.rows {
+		// A missing row that is rejected as a duplicate of a removed message waits for the end of the duplicate window.
+		if r.Pub.Missing = b.replaces(); !b.replaces() && !b.isQuiet() { // the server may still store messages of an instance that was killed
+			r.Pub.SetLookedUp(b.lookedUp)
 		}
 	}
-	b.tail = tail
-	p.transformer.SetTail(b.Stream, tail)
-	if tail != nil {
-		b.markOvertaken(p.Config.Source.Name)
-	}
-	return nil
-}
-
-// markOvertaken marks rows as late if the stream has a later row of their aggregate, as after a purge in the middle of a batch.
-func (b *batch) markOvertaken(source string) {
-	overtaken := map[int64]bool{}
-	for _, r := range slices.Backward(b.rows) {
-		id := event.AppendMsgID(nil, source, b.Table.Name, r.Event.Key, "")
-		aggregate := event.AggregateKey(nil, b.Table.Name, r.Event.AggregateType, r.Event.AggregateID)
-		if _, stored := b.tail.Has(id, aggregate, event.Position{}); stored {
-			overtaken[r.aggregate] = true
-		} else if overtaken[r.aggregate] {
-			r.Event.Late = event.LateRepair
-		}
-	}
+	return p.markOvertaken(ctx, b)
 }
 
 // sendRows sends the rows of a batch, as many at a time as the memory allows.
@@ -314,25 +317,43 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 	return state, errorpolicy.FromNATS(err)
 }
 
-// readTail reads which rows of a batch the stream holds after a sequence. It keeps nothing of other messages: there may be very
+// readTail reads which rows of a batch the stream holds after a sequence. It keeps little of other messages: there may be very
 // many, because other pollers publish at the same time. Reading them can take so long that the stream stores more of the interrupted batch,
 // and forgets its ids. So the end of the stream is read again until that is quick, or until nothing more can arrive.
 func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
 	source, ids := p.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // not freed yet
-			ids[string(event.AppendMsgID(nil, source, b.Table.Name, r.Event.Key, ""))] = true
+			ids[p.msgID(r)], b.newest[r.aggregateName()] = true, nil
 		}
 	}
 	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
 	for {
-		known := tail.Count
+		known, found := tail.Count, claims{}
 		for m, err := range b.Stream.Read(ctx, after, b.readUpTo) {
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
 			}
-			if ids[strings.TrimSuffix(event.OwnMsgID(m.MsgID()), event.LeftMark)] {
-				tail.Add(m)
+			if id, own := m.ID(source); !own || id.Table != b.Table.Name {
+				continue
+			}
+			m.Data = nil
+			if id := claimedID(m); ids[id] {
+				found[id] = append(found[id], m)
+			}
+			typ, id, _ := m.Aggregate()
+			if _, wanted := b.newest[aggregateName{typ, id}]; wanted && m.Header.Get(event.HeaderLate) == "" {
+				b.newest[aggregateName{typ, id}] = m
+			}
+		}
+		if err := p.prove(ctx, b.rows, found); err != nil {
+			return nil, err
+		}
+		for _, r := range b.rows {
+			for _, m := range [...]*publish.Message{r.departure, r.message} {
+				if m != nil && m.Seq > after {
+					tail.Add(m)
+				}
 			}
 		}
 		if tail.Count > known || b.quietSince.IsZero() {
@@ -376,6 +397,7 @@ func (p *Poller) lookUpAgain(ctx context.Context) error {
 
 // enqueue passes some rows of a batch to the publisher, and parks those that cannot be published.
 func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
+	p.skipStored(b, b.rows[from:to])
 	if err := p.transformer.Prepare(ctx, b.items[from:to]); err != nil {
 		return err
 	}
@@ -384,7 +406,7 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	}
 	now := time.Now()
 	for _, r := range b.rows[from:to] {
-		r.parked = p.parked.find(r)
+		r.parked, r.Pub.Begun = p.parked.find(r), r.Pub.First != nil && r.departure != nil
 		switch {
 		case r.Pub.Done:
 			r.finished = true
@@ -418,7 +440,7 @@ func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 	if len(ctids) == 0 {
 		return 0, nil
 	}
-	done, err := p.sql.Exec(ctx, b.table.finish, ctids, places)
+	done, err := p.finishRows(ctx, b.table, ctids, places)
 	if err == nil && done.RowsAffected() != int64(len(ctids)) {
 		err = errUpdated
 	}

@@ -31,6 +31,8 @@ type note struct {
 	IDs []byte `json:"ids,omitempty"`
 	// Interrupted holds the rows of interrupted batches until a later batch has passed them. Those may take several batches.
 	Interrupted *span `json:"interrupted,omitempty"`
+	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read.
+	Seen []byte `json:"seen,omitempty"`
 	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
 	// if the database has lost its last commits. The first batch a minute after At replaces Former by Recent.
 	Former uint64    `json:"former"`
@@ -58,7 +60,7 @@ func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.
 	next = *n
 	next.cover(end, rows)
 	if n.Whole && !interrupted {
-		next.Interrupted = nil
+		next.Interrupted, next.Seen = nil, nil
 	}
 	switch {
 	case n.At.IsZero():
@@ -74,13 +76,19 @@ func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.
 		if earlier := n.Interrupted; earlier != nil {
 			all = span{min(all.After, earlier.After), min(all.First, earlier.First), max(all.Last, earlier.Last)}
 		}
-		next.Interrupted = &all
+		next.Interrupted, next.Seen = &all, slices.Clone(n.Seen)
+		seen := ranksOf(n.Seen)
+		for rest := n.IDs; len(rest) >= 4; rest = rest[4:] {
+			if seen[binary.BigEndian.Uint32(rest)] == 0 {
+				next.Seen = append(next.Seen, rest[:4]...)
+			}
+		}
 	}
 	switch i := next.Interrupted; {
 	case i == nil || next.Last < i.First:
 		return next, noneSent
 	case next.First > i.Last:
-		next.Interrupted = nil
+		next.Interrupted, next.Seen = nil, nil
 		return next, noneSent
 	default:
 		return next, i.After
@@ -101,15 +109,24 @@ func (n *note) overlaps(rows *unpublished) bool {
 	if len(n.IDs) == 0 || rows.places[0] > n.Last {
 		return false
 	}
-	had := map[uint32]bool{}
-	for rest := n.IDs; len(rest) >= 4; rest = rest[4:] {
-		had[binary.BigEndian.Uint32(rest)] = true
+	had := ranksOf(n.IDs)
+	return rows.full && rows.places[len(rows.places)-1] < n.Last || slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] > 0 })
+}
+
+// ranksOf numbers the hashes in a list like note.IDs, from 1.
+func ranksOf(ids []byte) map[uint32]int {
+	ranks := map[uint32]int{}
+	for i := range len(ids) / 4 {
+		ranks[binary.BigEndian.Uint32(ids[4*i:])] = i + 1
 	}
-	return rows.full && rows.places[len(rows.places)-1] < n.Last || slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] })
+	return ranks
 }
 
 // putNote writes a note if its key is still at a revision, and returns the new one.
 func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
+	if len(n.IDs)+len(n.Seen) > p.Conn.MaxPayload()/3 {
+		n.Seen = nil
+	}
 	if len(n.IDs) > p.Conn.MaxPayload()/3 {
 		n.IDs = nil
 	}

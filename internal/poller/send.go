@@ -25,6 +25,7 @@ const tick = 20 * time.Millisecond
 func (p *Poller) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
+	checked := time.Now()
 	for !p.publisher.Idle() {
 		if ctx.Err() != nil {
 			return errorpolicy.FromNATS(context.Cause(ctx))
@@ -57,8 +58,14 @@ func (p *Poller) send(ctx context.Context) error {
 		if unknown && reason != publish.ReasonStale || link.Drops != p.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
 		}
-		if why, _, refused := p.publisher.Probing(); refused && why == publish.ReasonStreamFull {
+		switch why, _, refused := p.publisher.Probing(); {
+		case refused && why == publish.ReasonStreamFull:
 			return errStreamFull
+		case refused && time.Since(checked) > checkEvery: // a deleted stream looks like one without a leader
+			if err := p.checkStreams(ctx); publish.IsLoss(err) {
+				return err
+			}
+			checked = time.Now()
 		}
 		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
 			if err := p.lookUpAgain(ctx); err != nil {

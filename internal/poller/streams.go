@@ -168,6 +168,13 @@ func (w *watched) save(ctx context.Context) error {
 	return nil
 }
 
+// lostUpTo returns the stream's last sequence when a loss was last accepted.
+func (w *watched) lostUpTo() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.own.LostUpTo
+}
+
 // acknowledged records that the stream has stored a message.
 func (w *watched) acknowledged(m publish.Mark) {
 	w.mu.Lock()

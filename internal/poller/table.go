@@ -28,6 +28,7 @@ const (
 type table struct {
 	*source.Outbox
 	binding   *event.Binding
+	lock      string // takes the table locks of finish
 	claim     string // locks partitions that have unpublished rows
 	claimFrom string // the same, for rows from the floor on
 	read      string // reads their rows
@@ -74,6 +75,10 @@ func (t *table) prepare(order roworder.Order) {
 	unpublished, finish := "t."+source.PublishedAt+" IS NULL", "UPDATE "+name+" AS t SET "+source.PublishedAt+" = now()"
 	if t.PublishedAt == "" {
 		unpublished, finish = "true", "DELETE FROM "+name+" AS t"
+	}
+	// LOCK TABLE needs more than a privilege on one column. EXPLAIN locks the table, its partitions and their indexes, and fires no trigger.
+	if t.lock = "EXPLAIN " + finish; t.PublishedAt != "" {
+		t.lock = "EXPLAIN UPDATE " + name + " SET " + source.PublishedAt + " = NULL"
 	}
 	null := "(" + strconv.FormatInt(lowest, 10) + ")::bigint"
 	place := "coalesce(" + by + ", " + null + ")"
