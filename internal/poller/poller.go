@@ -95,7 +95,7 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 		}
 		running.Go(func() {
 			defer p.close()
-			leave(p.loop(ctx))
+			leave(retryIfAltered(p.loop(ctx)))
 		})
 	}
 	running.Go(func() { leave(r.FollowStreams(ctx)) })

@@ -3,9 +3,11 @@ package poller
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -15,6 +17,15 @@ const yieldSoon = "SET LOCAL lock_timeout = '250ms'; "
 func isLockTimeout(err error) bool {
 	var refusal *pgconn.PgError
 	return errors.As(err, &refusal) && refusal.Code == "55P03"
+}
+
+// retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
+// one that is needed.
+func retryIfAltered(err error) error {
+	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42703" {
+		return errorpolicy.FromNATS(fmt.Errorf("a table was altered: %s: %w", err.Error(), errUnknownOutcome))
+	}
+	return err
 }
 
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If

@@ -38,3 +38,15 @@ func TestBatchYieldsToTheApplication(t *testing.T) {
 		})
 	}
 }
+
+func TestDroppedUnmappedColumnDoesNotStopPolling(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	testkit.Exec(t, e.url, "ALTER TABLE outbox ADD extra text")
+	e.insert("a", 1, 10)
+	e.start(pollConfig)
+	e.wantUnpublished("")
+	testkit.Exec(t, e.url, "ALTER TABLE outbox DROP extra")
+	e.insert("a", 2, 10)
+	e.wantEvents("a", "1 2")
+}
