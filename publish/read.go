@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 )
 
 // errIncomplete means that a read was interrupted and has to be repeated.
@@ -203,15 +204,34 @@ func consumerFilter(subjects []string) string {
 	return ""
 }
 
-// walk requests one message after the other, with its data. It is for streams that remove consumed messages, which allow no
+// walkAhead is the most messages that walk requests at once. One at a time, it would fall behind the workers of a queue.
+const walkAhead = 16
+
+// walk requests each message, with its data. It is for streams that remove consumed messages, which allow no
 // second consumer or would keep messages for it, for those at max_consumers, and for the bucket of checkpoints.
 func (c *Conn) walk(ctx context.Context, stream, subject string, after, end uint64, each func(*Message) bool) error {
-	for after < end {
-		m, err := c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: subject})
-		if err != nil || m == nil || m.Seq > end || !each(m) {
+	for found := uint64(0); after < end; {
+		var all errgroup.Group
+		next := make([]*Message, min(found+1, walkAhead, end-after)) // few where gaps make the answers the same
+		for i := range next {
+			all.Go(func() (err error) {
+				next[i], err = c.getMsg(ctx, stream, msgGet{Seq: after + 1 + uint64(i), NextFor: subject})
+				return err
+			})
+		}
+		if err := all.Wait(); err != nil {
 			return err
 		}
-		after = m.Seq
+		found = 0
+		for _, m := range next {
+			if m != nil && m.Seq <= after {
+				continue
+			}
+			if m == nil || m.Seq > end || !each(m) {
+				return nil
+			}
+			after, found = m.Seq, found+1
+		}
 	}
 	return nil
 }
