@@ -220,9 +220,13 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 // notPublished describes why the publication does not yield a table under its own name, and the fix.
 func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root bool) (seen, fix string, err error) {
 	const query = `SELECT c.relkind = 'p', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
-		WHERE p.pubname = $1 AND r.prrelid = c.oid) FROM pg_class c WHERE c.oid = $2::text::regclass`
+		WHERE p.pubname = $1 AND r.prrelid = c.oid),
+		ARRAY(SELECT (pg_identify_object('pg_class'::regclass, r.prrelid, 0)).identity FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+			WHERE p.pubname = $1 AND r.prrelid <> c.oid AND r.prrelid IN (SELECT relid FROM pg_partition_ancestors(c.oid)))
+		FROM pg_class c WHERE c.oid = $2::text::regclass`
 	var partitioned, held bool
-	if err := conn.QueryRow(ctx, query, name, quoteTable(table)).Scan(&partitioned, &held); err != nil {
+	var parents []string
+	if err := conn.QueryRow(ctx, query, name, quoteTable(table)).Scan(&partitioned, &held, &parents); err != nil {
 		return "", "", err
 	}
 	seen = "it does not publish " + table
@@ -234,8 +238,12 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 		seen += " under that name"
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = true)", quoteIdent(name)))
 	}
-	if len(fixes) == 0 {
-		return seen + " under that name", fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE <its partitioned parent>", quoteIdent(name)), nil
+	if root && len(parents) > 0 {
+		seen += " under that name"
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", quoteIdent(name), strings.Join(parents, ", ")))
+	}
+	if len(fixes) == 0 { // its parent is published with a whole schema
+		return seen + " under that name", fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", quoteIdent(name)), nil
 	}
 	return seen, strings.Join(fixes, "; "), nil
 }
