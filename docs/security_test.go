@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -21,7 +22,7 @@ var update = flag.Bool("update", false, "write what is generated in security.md"
 func TestPermissionsInSecurityPageAreCurrent(t *testing.T) {
 	const file = "security.md"
 	page := read(t, file)
-	cfg := configOf(t, page)
+	cfg := configOf(t, page[strings.Index(page, "## Rights in PostgreSQL"):])
 	sql, err := grants.SQL(cfg, grants.SQLOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -162,6 +162,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 	p.publish(api+"STREAM.MSG.GET."+s.Name, "checks that acknowledged messages still exist")
 	p.publish(api+"CONSUMER.CREATE."+s.Name+".>", "reads the last messages after a restart or an outage, with an ephemeral consumer")
 	p.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
+	p.publish(api+"CONSUMER.LIST."+s.Name, optional+"with retention interest, checks that a consumer takes each subject")
 	if s.Create {
 		p.publish(api+"STREAM.CREATE."+s.Name, "streams[].create: creates the stream")
 		p.publish(api+"STREAM.UPDATE."+s.Name, "streams[].create: adds missing subjects")

@@ -46,8 +46,10 @@ nats: {user: "b\"ridge", password: x, inbox_prefix: _INBOX_tidegate, jetstream_d
 	want := []string{
 		"a.*",
 		"$JS.hub.API.STREAM.INFO.A", "$JS.hub.API.STREAM.MSG.GET.A", "$JS.hub.API.CONSUMER.CREATE.A.>", "$JS.hub.API.CONSUMER.MSG.NEXT.A.*",
+		"$JS.hub.API.CONSUMER.LIST.A",
 		"b.*.x", "geo.*.*.*",
 		"$JS.hub.API.STREAM.INFO.B", "$JS.hub.API.STREAM.MSG.GET.B", "$JS.hub.API.CONSUMER.CREATE.B.>", "$JS.hub.API.CONSUMER.MSG.NEXT.B.*",
+		"$JS.hub.API.CONSUMER.LIST.B",
 		"$JS.hub.API.STREAM.CREATE.B", "$JS.hub.API.STREAM.UPDATE.B",
 		"$JS.hub.API.$KV.tidegate.app", "$JS.hub.API.STREAM.INFO.KV_tidegate", "$JS.hub.API.STREAM.MSG.GET.KV_tidegate",
 		"$JS.hub.API.STREAM.CREATE.KV_tidegate", "$JS.hub.API.INFO",
