@@ -112,7 +112,7 @@ func (r *Result) completeFormat1(ctx context.Context, conn *pgx.Conn) error {
 			if err := endStep(ctx, conn); err != nil {
 				return err
 			}
-			if _, ok := recorded[m.Version]; ok { // else goose reports it
+			if _, ok := recorded[m.Version]; ok { // else apply reports it
 				r.Applied = append(r.Applied, m)
 			}
 			if t.kept != "" {

@@ -5,19 +5,15 @@ package migrations
 
 import (
 	"context"
-	"database/sql"
 	"embed"
 	"errors"
 	"fmt"
 	"io/fs"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
-	"github.com/pressly/goose/v3"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -76,14 +72,6 @@ func (m Migration) path() string {
 	return fmt.Sprintf("sql/%05d_%s%s.sql", m.Version, m.Name, suffix)
 }
 
-func (m Migration) run(ctx context.Context, tx *sql.Tx) error {
-	text, err := m.sql()
-	if err == nil {
-		_, err = tx.ExecContext(ctx, text)
-	}
-	return err
-}
-
 // Options control how Up treats PostGIS and new outboxes. If neither PostGIS option is set, migrations that need the extension are
 // skipped until it is installed.
 type Options struct {
@@ -111,12 +99,9 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	var notices sync.Mutex
 	applying := false
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		if applying && n.Code == "42P07" { // duplicate_table
-			notices.Lock()
-			defer notices.Unlock()
 			r.Kept = append(r.Kept, n.Message)
 		}
 	}
@@ -139,13 +124,8 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	}
 	err = r.completeFormat1(ctx, guard)
 	applying = true
-	if err == nil && pgsession.Pooled(guard.PgConn()) {
-		err = r.applyPooled(ctx, guard, gis)
-	} else if err == nil {
-		config.RuntimeParams["search_path"] = searchPath(gis)
-		db := stdlib.OpenDB(*config)
-		defer db.Close()
-		err = r.apply(ctx, db, gis != "")
+	if err == nil {
+		err = r.apply(ctx, guard, gis)
 	}
 	if err == nil && o.Partition != "" {
 		err = r.partition(ctx, guard, o.Partition, before)
@@ -252,37 +232,4 @@ func searchPath(gis string) string {
 		return "public"
 	}
 	return "public, " + pgx.Identifier{gis}.Sanitize()
-}
-
-// apply runs goose with the migrations that the database supports. They may run out of order, because those that need PostGIS may
-// be older than applied ones.
-func (r *Result) apply(ctx context.Context, db *sql.DB, hasPostGIS bool) error {
-	var steps []*goose.Migration
-	byVersion := map[int64]Migration{}
-	for _, m := range All() {
-		byVersion[m.Version] = m
-		if m.PostGIS && !hasPostGIS {
-			r.Waiting = append(r.Waiting, m)
-			continue
-		}
-		steps = append(steps, goose.NewGoMigration(m.Version, &goose.GoFunc{RunTx: m.run}, nil))
-	}
-	provider, err := goose.NewProvider(goose.DialectPostgres, db, nil,
-		goose.WithTableName(versionTable), goose.WithGoMigrations(steps...), goose.WithAllowOutofOrder(true),
-		goose.WithDisableGlobalRegistry(true), goose.WithLogger(goose.NopLogger()))
-	if err != nil {
-		return fmt.Errorf("read migrations: %w", err)
-	}
-	done, err := provider.Up(ctx)
-	var partial *goose.PartialError
-	if errors.As(err, &partial) {
-		done = partial.Applied
-		err = fmt.Errorf("apply migration %s: %w", byVersion[partial.Failed.Source.Version].Name, partial.Err)
-	} else if err != nil {
-		err = fmt.Errorf("apply migrations: %w", err)
-	}
-	for _, d := range done {
-		r.Applied = append(r.Applied, byVersion[d.Source.Version])
-	}
-	return err
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
-// applyPooled applies the pending migrations behind a pooler, each in a transaction that holds the lock. goose would need a second
-// connection, which the pool may not have while other migrations wait for the lock.
-func (r *Result) applyPooled(ctx context.Context, conn *pgx.Conn, gis string) error {
+// apply applies the pending migrations that the database supports, each in one transaction. They may run out of order, because those
+// that need PostGIS may be older than applied ones.
+func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 	for _, m := range All() {
 		if m.PostGIS && gis == "" {
 			r.Waiting = append(r.Waiting, m)
