@@ -639,7 +639,7 @@ func (f *orderedinFlightTable) find(subject string) *orderedattempt {
 	index, token, _ := strings.Cut(rest, ".")
 	i, err1 := strconv.ParseUint(index, 10, 31)
 	t, err2 := strconv.ParseUint(token, 10, 64)
-	if err1 != nil || err2 != nil || i >= uint64(len(f.attempts)) || f.attempts[i].token != t {
+	if err1 != nil || err2 != nil || i >= uint64(len(f.attempts)) || f.attempts[i].token != t || f.attempts[i].stream == nil {
 		return nil
 	}
 	return &f.attempts[i]
