@@ -85,6 +85,7 @@ type sweep struct {
 	open       []uint64             // revisions of unresolved rows and unfinished requests
 	unresolved map[string]bool      // by the name of the row
 	answered   map[uint64]time.Time // when a request was finished, by its revision
+	newer      error                // set if a row is of a newer format: then nothing is changed
 }
 
 // findOld returns the entries that are not needed any more, with only their keys and sequences.
@@ -108,7 +109,7 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 			}
 		}
 	}
-	return old, nil
+	return old, s.newer
 }
 
 func (s *sweep) visitRow(e *publish.Message) (old bool) {
@@ -118,7 +119,9 @@ func (s *sweep) visitRow(e *publish.Message) (old bool) {
 		return false
 	case s.settled.IsRevived(r):
 		return true
-	case r.State.Unresolved() || r.CheckState() != nil:
+	case r.CheckState() != nil:
+		s.newer = r.CheckState()
+	case r.State.Unresolved():
 		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
 	}
 	return r.State == parking.Released && isOld(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -51,10 +52,10 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 	row := func(name string, p event.Position, s parking.State, parts int) {
 		t.Helper()
 		r := parking.Row{Source: "app", Table: "public.outbox", Name: name, Position: p, State: parking.Parked}
-		r.Content.CommittedAt = time.Now()
+		r.Content = parking.Content{Columns: []event.Column{{Name: "payload"}}, Values: decoder.Tuple{{Kind: decoder.ValueText, Data: []byte(strings.Repeat("x", 1500))}}}
 		var m event.Message
-		if parts > 0 { // the body has about fifty bytes
-			for _, part := range r.Fill(&m, conn.PutSubject, 1<<10+30) {
+		if parts > 0 { // of 1 KiB each
+			for _, part := range r.Fill(&m, conn.PutSubject, 2<<10) {
 				put(&part)
 			}
 		}

@@ -152,6 +152,9 @@ func TestEveryGrantedNATSPermissionIsUsed(t *testing.T) {
 		seen = append(seen, (<-used).Subject)
 	}
 	for _, allowed := range leastprivilege.Permissions(t, s.config, wider).Publish {
+		if strings.Contains(allowed.Name, ".DIRECT.GET.") || strings.Contains(allowed.Name, ".CONSUMER.LIST.") {
+			continue // used only behind a leaf node, and with retention interest
+		}
 		if !slices.ContainsFunc(seen, func(subject string) bool { return matches(allowed.Name, subject) }) {
 			t.Errorf("%s (%s) is granted but not used", allowed.Name, allowed.For)
 		}
