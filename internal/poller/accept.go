@@ -19,7 +19,7 @@ import (
 // LostNotes holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
 type LostNotes struct {
 	Streams  []*publish.LostError
-	keys     map[string]savedNote // the empty notes that replace them
+	keys     map[string]savedNote // all notes, as they are to be if their stream has lost messages
 	receipts []lostReceipt
 }
 
@@ -56,10 +56,11 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 				}
 				ends[n.Stream] = end
 			}
+			recent := uint64(2 * partitions * src.Config.Poll.Batch) // messages of all batches that can run at once, with departures
+			found.keys[m.Key()] = savedNote{note: n.rewound(end - min(end, recent)), revision: m.Seq}
 			if n.After <= end {
 				continue
 			}
-			found.keys[m.Key()] = savedNote{note: note{Stream: n.Stream}, revision: m.Seq}
 			if lost[n.Stream] == nil {
 				lost[n.Stream] = lostAfter(n.Stream, end, n.After)
 				found.Streams = append(found.Streams, lost[n.Stream])
@@ -74,6 +75,17 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 		}
 	}
 	return found, nil
+}
+
+// rewound returns the note with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
+// at lower sequences than the note has.
+func (n *note) rewound(to uint64) note {
+	next := *n
+	next.After, next.Former, next.Recent = min(n.After, to), min(n.Former, to), min(n.Recent, to)
+	if i := n.Interrupted; i != nil {
+		next.Interrupted = &span{min(i.After, to), i.First, i.Last}
+	}
+	return next
 }
 
 // checkReceipt adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
@@ -120,15 +132,18 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove empties the notes and receipts, so that the source resumes. The messages that they protect from being stored twice are lost.
+// Remove rewinds the notes and empties the receipts of the streams that have lost messages, so that the source resumes.
 // The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
 func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
-	for key, empty := range l.keys {
-		body, err := json.Marshal(empty.note)
+	for key, next := range l.keys {
+		if !slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == next.Stream }) {
+			continue
+		}
+		body, err := json.Marshal(next.note)
 		if err != nil {
 			return err
 		}
-		if _, err := conn.Put(ctx, key, body, empty.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
+		if _, err := conn.Put(ctx, key, body, next.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
 			return err
 		}
 	}

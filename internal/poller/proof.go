@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -51,7 +52,7 @@ func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 		for _, it := range items[:n] {
 			p.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
-			all.Go(func() error { return r.compare(ctx, &it.Row.Pub.Row, found[p.msgID(r)]) })
+			all.Go(func() error { return r.compare(ctx, p.Conn, &it.Row.Pub.Row, found[p.msgID(r)]) })
 		}
 		if err := all.Wait(); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -63,7 +64,7 @@ func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 }
 
 // compare records which of some messages are the row's. own holds what it would publish.
-func (r *row) compare(ctx context.Context, own *publish.Row, messages []*publish.Message) error {
+func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
 	for _, m := range messages {
 		left := strings.HasSuffix(m.MsgID(), event.LeftMark)
 		if own.Begun = !left; left && own.First == nil || len(own.Outgoing().Headers) == 0 {
@@ -71,6 +72,9 @@ func (r *row) compare(ctx context.Context, own *publish.Row, messages []*publish
 		}
 		own.Outgoing().SetID(m.MsgID()) // it may have been renamed
 		same, err := own.Stream.VerifyDuplicate(ctx, m.Seq, own)
+		if err == nil && !same {
+			same, err = isRemapped(ctx, conn, own, m)
+		}
 		switch {
 		case err != nil && !errors.Is(err, publish.ErrForgotten):
 			return err
@@ -83,6 +87,21 @@ func (r *row) compare(ctx context.Context, own *publish.Row, messages []*publish
 		}
 	}
 	return nil
+}
+
+// isRemapped reports whether m differs from a row's message only in its subject and in optional headers. The interrupted batch may
+// have had another configuration.
+func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *publish.Message) (bool, error) {
+	for _, h := range own.Outgoing().Headers {
+		switch h.Name {
+		case event.HeaderID, event.HeaderEventType, event.HeaderAggregateType, event.HeaderAggregateID, event.HeaderVersion:
+			if m.Header.Get(h.Name) != h.Value {
+				return false, nil
+			}
+		}
+	}
+	stored, err := conn.Message(ctx, own.Stream.Name, m.Seq)
+	return stored != nil && (own.Varies || bytes.Equal(stored.Data, own.Outgoing().Body)), err
 }
 
 // readLater returns the unpublished rows beyond a batch that have the newest message of one of its aggregates. There can be some if

@@ -2,12 +2,16 @@ package poller_test
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accept"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -60,5 +64,51 @@ func TestRemovedMessagesOfAnInterruptedBatch(t *testing.T) {
 				t.Errorf("the last message is %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestInterruptedBatchIsRecognizedUnderAnotherMapping(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.insert("a", 1, 10)
+	testkit.Exec(t, e.url, `UPDATE outbox SET headers = '{"Tenant": "x"}'`)
+	e.interruptCommit(testkit.CommitLost)
+	e.waitForDuplicateWindow()
+	e.start(strings.Replace(pollConfig, "kind: event", `subject: "outbox.{aggregate_type}.{partition:4}", columns: {headers: ""}`, 1))
+	e.wantUnpublished("")
+	if n := e.count(); n != 1 {
+		t.Errorf("%d messages, want 1", n)
+	}
+}
+
+// The stream is recreated during a batch, which stores its row there, at a lower sequence than its note has.
+func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.insert("a", 1, 10)
+	e.insert("a", 2, 10)
+	first := e.start(pollConfig)
+	e.wantUnpublished("")
+	noError(t, first.stop())
+	e.insert("a", 3, 10)
+	e.interruptCommit(testkit.CommitLost)
+	stream, err := e.js.Stream(t.Context(), "OUTBOX")
+	noError(t, err)
+	m, err := stream.GetMsg(t.Context(), 3)
+	noError(t, err)
+	noError(t, e.js.DeleteStream(t.Context(), "OUTBOX"))
+	e.nats.Stream(t, stream.CachedInfo().Config)
+	_, err = e.js.PublishMsg(t.Context(), &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
+	noError(t, err)
+
+	loss, err := accept.Survey(t.Context(), e.load(pollConfig), slog.New(slog.DiscardHandler))
+	noError(t, err)
+	defer loss.Close()
+	noError(t, loss.Apply(t.Context()))
+	e.waitForDuplicateWindow()
+	e.start(pollConfig)
+	e.wantUnpublished("")
+	if got := fmt.Sprint(e.messages()); got != "map[a:[3]]" {
+		t.Errorf("the stream has %s", got)
 	}
 }
