@@ -23,7 +23,7 @@ func (s *system) faults(random *rand.Rand) []fault {
 	t, n := s.t, random.IntN(len(s.servers))
 	all := []fault{
 		{"PostgreSQL", "killed", func() { s.PG.Stop(t, pgcluster.Immediate) }, func() { s.PG.Start(t) }},
-		{"NATS", fmt.Sprintf("server %d killed", n), func() { s.servers[n].Kill9(t) }, func() { s.servers[n].Start(t) }},
+		{"NATS", fmt.Sprintf("server %d killed", n), func() { s.killNATS(n) }, func() { s.servers[n].Start(t) }},
 		{"inbox", "stopped", func() { s.stopConsumer() }, s.consume},
 	}
 	b := s.bridges[random.IntN(len(s.bridges))]
@@ -32,6 +32,12 @@ func (s *system) faults(random *rand.Rand) []fault {
 		fault{b.name, "frozen", func() { b.Signal(t, syscall.SIGSTOP) }, func() { b.Signal(t, syscall.SIGCONT) }},
 	)
 	return slices.Concat(all, linkFaults(b.name+" to PostgreSQL", b.pg), linkFaults(b.name+" to NATS", b.nats))
+}
+
+func (s *system) killNATS(n int) {
+	s.editing.Lock()
+	defer s.editing.Unlock()
+	s.servers[n].Kill9(s.t)
 }
 
 func linkFaults(target string, links []*testkit.Proxy) []fault {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -42,6 +43,9 @@ type system struct {
 	bridges      [2]*bridge
 	maintain     *testkit.Process // nil if polling deletes the rows
 	stopConsumer func()
+	// editing keeps a kill from interrupting a change of the stream's settings. nats-server writes them and their checksum to two
+	// files, and does not load a stream if they disagree.
+	editing sync.Mutex
 
 	domain, pooled, passwordFile string // of the hosted profile
 }

@@ -58,6 +58,8 @@ func (s *system) limitMessages(ctx context.Context, size int32) error {
 	if err == nil {
 		c := stream.CachedInfo().Config
 		c.MaxMsgSize = size
+		s.editing.Lock()
+		defer s.editing.Unlock()
 		_, err = s.JS.UpdateStream(ctx, c)
 	}
 	return err

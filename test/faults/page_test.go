@@ -106,7 +106,8 @@ Made by ´make faults ROUNDS=%d SEED=%d´ on %s, in %s, with PostgreSQL %s, nats
 
 ´make chaos´ runs 20 seeds with a slot and 20 with polling, on one nats-server and on three. For 25 s, two bridges are killed and frozen, their
 connections are cut or silent, and PostgreSQL and NATS are killed. Meanwhile, parked rows are retried and discarded, and ´tidegate maintain´ and an
-inbox run. Every committed row that was not discarded must then be in the stream and in the consumer's table, once and in order.
+inbox run. Every committed row that was not discarded must then be in the stream and in the consumer's table, once and in order. NATS is
+not killed during a change of the stream's settings: nats-server can lose the stream then, which ends the bridge with exit code 6.
 
 The same seeds run in a hosted profile: no superuser, TLS, a password that changes every 3 s, PgBouncer in transaction mode, and a NATS account with
 [limits](providers.md#hosted-nats) behind a leaf node. An application that shares the pool must never see its settings change.
