@@ -46,8 +46,11 @@ type Comparison struct {
 	DeletedBefore time.Time
 	// Parked reports whether the row with a key (event.AppendKey) is in the bucket of parked rows.
 	Parked func(table, key string) bool
-	Dir    string         // for temporary files; "": the system's directory
-	Each   func(*Finding) // receives every finding except missing rows, which Found.MissingOf yields in order
+	// Discarded, if set, replaces Parked for rows that polling has marked. No retry publishes such a row, although a restored bucket
+	// may list it as parked.
+	Discarded func(table, key string) bool
+	Dir       string         // for temporary files; "": the system's directory
+	Each      func(*Finding) // receives every finding except missing rows, which Found.MissingOf yields in order
 	// Progress is called now and then.
 	Progress func(Progress)
 }

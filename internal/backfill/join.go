@@ -118,13 +118,17 @@ func (b *joined) pair(index, key []byte) *pair {
 
 // settle counts the findings of a bucket.
 func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint64]int64) error {
+	excused := r.Parked
+	if r.Discarded != nil {
+		excused = r.Discarded
+	}
 	for i, p := range b.pairs {
 		if p.ordinal == 0 || p.seq != 0 {
 			continue
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
 		switch {
-		case r.Parked != nil && r.Parked(s.Table.Name, b.keys[i]):
+		case excused != nil && excused(s.Table.Name, b.keys[i]):
 			counts.Parked++
 		case s.limited && p.place <= newest[p.aggregate]:
 			counts.Superseded++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -21,6 +22,7 @@ type LostNotes struct {
 	Streams  []*publish.LostError
 	keys     map[string]savedNote // all notes, as they are to be if their stream has lost messages
 	receipts []lostReceipt
+	parked   []*parking.Row // the unresolved rows of these streams
 }
 
 // lostReceipt is a stored receipt, and the last sequence that its stream has now.
@@ -74,7 +76,31 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 			return nil, err
 		}
 	}
-	return found, nil
+	rows, err := parking.List(ctx, conn, src.Config.Source.Name)
+	found.parked = slices.DeleteFunc(rows, func(r *parking.Row) bool {
+		o := src.Outbox(r.Table)
+		return !r.State.Unresolved() || o == nil || !found.has(o.StreamName)
+	})
+	return found, err
+}
+
+func (l *LostNotes) has(stream string) bool {
+	return slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == stream })
+}
+
+// forgetParked releases the entries of parked rows. A restored bucket may list rows that were published and marked since, and a
+// retry would take those for discarded. The others are still unpublished in their tables, and are parked again.
+func (l *LostNotes) forgetParked(ctx context.Context, conn *publish.Conn) error {
+	for _, r := range l.parked {
+		var m event.Message
+		r.State = parking.Released
+		r.Fill(&m, conn.PutSubject, conn.MaxEntry())
+		_, err := conn.Put(ctx, parking.BucketKey(r.Source, r.Name), m.Body, r.Revision, m.Headers...)
+		if err != nil && !errors.Is(err, publish.ErrChanged) {
+			return err
+		}
+	}
+	return nil
 }
 
 // rewound returns the note with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
@@ -135,8 +161,11 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 // Remove rewinds the notes and empties the receipts of the streams that have lost messages, so that the source resumes.
 // The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
 func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
+	if err := l.forgetParked(ctx, conn); err != nil {
+		return err
+	}
 	for key, next := range l.keys {
-		if !slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == next.Stream }) {
+		if !l.has(next.Stream) {
 			continue
 		}
 		body, err := json.Marshal(next.note)

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,10 +66,19 @@ func (o *Outbox) Side(st *publish.Stream, cp *publish.Checkpoint) backfill.Side 
 // ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows
 // count too: they are not missing. Deliberate redeliveries do not count.
 func (s *Source) ParkedRows(ctx context.Context, conn *publish.Conn) (func(table, key string) bool, error) {
+	return s.rowsIn(ctx, conn, parking.Parked, parking.Waiting, parking.Discarded)
+}
+
+// DiscardedRows is ParkedRows for discarded rows alone.
+func (s *Source) DiscardedRows(ctx context.Context, conn *publish.Conn) (func(table, key string) bool, error) {
+	return s.rowsIn(ctx, conn, parking.Discarded)
+}
+
+func (s *Source) rowsIn(ctx context.Context, conn *publish.Conn, states ...parking.State) (func(table, key string) bool, error) {
 	rows, err := parking.List(ctx, conn, s.Config.Source.Name)
 	parked := map[string]bool{}
 	for _, r := range rows {
-		if r.Run == "" && r.State != parking.Released {
+		if r.Run == "" && slices.Contains(states, r.State) {
 			parked[r.Table+"\x00"+r.Key] = true
 		}
 	}

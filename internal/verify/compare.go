@@ -193,6 +193,11 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		Begun:         v.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
 		DeletedBefore: v.DeletedBefore(time.Now()),
 	}
+	if v.Polls() {
+		if c.Discarded, err = v.DiscardedRows(ctx, v.conn); err != nil {
+			return nil, err
+		}
+	}
 	if v.o.gap {
 		c.NotBefore = source.GapStart(cp)
 		for _, s := range sides {

@@ -292,7 +292,13 @@ func restoreNATS(tr *testRun) {
 	if code, out := tr.Program.Run(tr, 5*time.Minute, repair); code != 0 && code != 3 { // 3: rows of the second storm are parked again
 		tr.Fatalf("verify --repair ended with %d: %s", code, out)
 	}
-	tr.fixAndRetry(tr.killWhenLeft(), slices.Concat(fixLimits, fixHeaders)...)
+	tr.fixAndRetry(func() {
+		if repair.Config = tr.Config; tr.Mode.Polls() { // a repair parks nothing, so it is repeated after the fix
+			if code, out := tr.Program.Run(tr, 5*time.Minute, repair); code != 0 {
+				tr.Fatalf("the second verify --repair ended with %d: %s", code, out)
+			}
+		}
+	}, slices.Concat(fixLimits, fixHeaders)...)
 }
 
 func releaseUnderLoad(tr *testRun) {
