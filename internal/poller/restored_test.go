@@ -2,12 +2,14 @@ package poller_test
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/verify"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // After a restore of NATS, the bucket lists a row as parked that was published and marked since, and the stream lacks it.
@@ -28,5 +30,21 @@ func TestMarkedRowIsMissingAlthoughItIsListedAsParked(t *testing.T) {
 		}
 		noError(t, found.Close())
 		testkit.Exec(t, e.url, "UPDATE outbox SET published_at = now()")
+	}
+}
+
+func TestBucketDeletedBetweenSessionsIsReported(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	link, url := testkit.ProxyURL(t, e.nats.BridgeURL())
+	e.insert("a", 1, 10)
+	b := e.start(strings.Replace(pollConfig, "{{.NATS}}", url, 1))
+	e.wantUnpublished("")
+	link.Refuse()
+	testkit.Eventually(t, time.Minute, func() bool { return b.Health.Reported("session") }, "the session has ended")
+	noError(t, e.js.DeleteKeyValue(t.Context(), publish.ParkedBucket))
+	link.Heal()
+	if err := b.wait(); !publish.IsLoss(err) || !strings.Contains(err.Error(), publish.ParkedStream) {
+		t.Errorf("the bridge ends with %v, want the loss of the bucket", err)
 	}
 }

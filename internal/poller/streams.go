@@ -111,6 +111,9 @@ func (s *Streams) Load(ctx context.Context, r *pipeline.Resources) (*publish.Che
 			w.own = w.stored
 		}
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
+		if w.own.Mark.Seq > 0 { // a batch has written its notes, so a missing bucket was lost
+			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
+		}
 	}
 	return cp, nil
 }
