@@ -73,10 +73,22 @@ func (r *Role) Grant(t testing.TB, text string, env map[string]string) {
 	}
 }
 
-// RunScript runs the SQL of init --sql, in one transaction.
+// RunScript runs the SQL of init --sql. CREATE INDEX CONCURRENTLY runs by itself, as in psql, because it cannot run in a transaction. All
+// other statements are one transaction.
 func RunScript(t testing.TB, url, script string) {
 	t.Helper()
-	testkit.Exec(t, url, script)
+	var rest strings.Builder
+	var indexes []string
+	for line := range strings.Lines(script) {
+		if strings.HasPrefix(line, "CREATE INDEX CONCURRENTLY") {
+			indexes = append(indexes, line)
+		} else {
+			rest.WriteString(line)
+		}
+	}
+	for _, sql := range append([]string{rest.String()}, indexes...) {
+		testkit.Exec(t, url, sql)
+	}
 }
 
 // NATS adds the user of init --nats to a server, for a configuration template.
