@@ -177,7 +177,7 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	case q.busy > 0: // the last busy row calls this again
 		return
 	case len(q.rows) > 0 && q.rows[0].mayLeave(): // release the first row
-		q.releasing, s.ready[q] = true, true
+		q.releasing, q.blocked, s.ready[q] = true, false, true
 		return
 	case q.writing > 0 || len(q.rows) > 0 && !q.releasing: // wait for the writes, or nothing waits in memory
 		return

@@ -279,3 +279,17 @@ func TestBridgeKilledDuringAReleaseKeepsTheNewestEvent(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A failed row ends the release that it is part of, but not the next one, which begins at once.
+func TestFailedRetryDoesNotStarveTheNextRelease(t *testing.T) {
+	t.Parallel()
+	e := newFullParkingEnv(t, baseConfig+"publish: {max_row: 1MiB}\n", func(*parkingEnv) {})
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, e.url, "active") == 1 }, "it is streaming")
+	e.insert(t, "a", 1, 2000)
+	e.insert(t, "a", 2, 2<<20)
+	e.wantStates(t, "parked 1, parked 2")
+	e.setMaxMsgSize(t, 10_000)
+	e.request(t, parking.Retry, func(*parking.Row) bool { return true })
+	e.wantEvents(t, "a", " 1*")
+	e.wantStates(t, "parked 2")
+}
