@@ -126,8 +126,9 @@ func withoutURL(err error) error {
 	return unavailable(why, "check the files that postgres.url names")
 }
 
-// poolerRefusal matches the messages with which poolers refuse a login. They have no SQLSTATE of their own.
-var poolerRefusal = regexp.MustCompile(`(?i)authentication|password|login`)
+// poolerRefusal matches the messages with which poolers refuse a login. They have no SQLSTATE of their own. PgBouncer also reports
+// a "config error" if it loses the server while it looks the password up.
+var poolerRefusal = regexp.MustCompile(`(?i)authentication|password|login|bouncer config error`)
 
 // isRefusal reports whether another password or certificate may help.
 func isRefusal(err error) bool {
