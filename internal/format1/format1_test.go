@@ -167,3 +167,19 @@ func TestCheckpointAndMessagesOfFormat1AreRecognized(t *testing.T) {
 		}
 	}
 }
+
+// With park.order: skip, a later row has passed a2. In a stream that removes messages, that must not prove that a2 was stored.
+func TestParkedRowThatWasPassedStaysParked(t *testing.T) {
+	t.Parallel()
+	s := install(t)
+	must(s.JS.UpdateStream(t.Context(), jetstream.StreamConfig{Name: env.Stream, Subjects: []string{"outbox.>"}, MaxMsgsPerSubject: 100}))
+	later := s.messages(t, 2)[1] // a1
+	later.Header.Set(event.HeaderMsgID, "app/public.numbers/99")
+	later.Header.Set(event.HeaderPosition, "app/"+s.checkpoint["w"].(string))
+	must(s.JS.PublishMsg(t.Context(), &nats.Msg{Subject: later.Subject, Header: later.Header}))
+	s.Start(t)
+	s.AwaitConfirmed(t, patience)
+	if !slices.ContainsFunc(env.Parked(t, s.Admin, env.Source), func(r *parking.Row) bool { return r.ID == "2" && r.State == parking.Parked }) {
+		t.Error("a2 is not parked any more")
+	}
+}
