@@ -32,7 +32,7 @@ func newInitCmd(s *settings) *cobra.Command {
 		Long: "Writes a configuration file that explains every key. With --url it searches a database for outbox tables (tidegate's own, Debezium's,\n" +
 			"and tables that refer to a PostGIS table by id and version) and adds them to the file. It changes nothing in the database. A table\n" +
 			"that is named like an outbox, but whose columns are not all recognized, is added as a comment for you to complete. For services\n" +
-			"without logical slots (heroku, timescale, render) it sets source.kind: poll.\n" +
+			"without logical slots (heroku, timescale; render until they are enabled) it sets source.kind: poll.\n" +
 			"\n" +
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
 			"that the commands need. It connects to no server.",
