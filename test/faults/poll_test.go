@@ -24,14 +24,14 @@ type pollers struct{ running [4]*testkit.Process }
 
 func (p *pollers) setUp(*testing.T, *env.Options) func(*testRun) {
 	return func(tr *testRun) {
+		tr.Env = map[string]string{"TIDEGATE_POLL_MAX_DELAY": "50ms"} // in a second, the others could publish the whole backlog
 		for i := range p.running {
 			p.running[i] = tr.Start(tr)
 		}
 		rows := tr.scale(20_000, 100_000)
 		backlog := fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 			SELECT 'order', 'b' || i %% 5000, 'imported', jsonb_build_object('n', i) FROM generate_series(1, %d) i;`, rows)
-		// After poll.max_delay all bridges wait for the lock, so they begin together.
-		tr.commit("BEGIN; LOCK outbox;", backlog, "SELECT pg_sleep_until(now() + '1 s'); COMMIT")
+		tr.commit(backlog)
 		p.wantShares(tr, rows)
 		tr.commit(backlog)
 		tr.bridge = p.running[0]
