@@ -122,7 +122,7 @@ func (s *system) start(name string, call testkit.Call) *testkit.Process {
 	s.t.Cleanup(func() {
 		if dir := os.Getenv("LOGS"); dir != "" && s.t.Failed() {
 			file := fmt.Sprintf("%s-%s-%d.log", s.variant.name(), strings.ReplaceAll(name, " ", ""), p.PID())
-			s.check(os.MkdirAll(dir, 0o750))
+			s.check(os.MkdirAll(dir, 0o755)) // it may create bin, which the user postgres has to enter
 			s.check(os.WriteFile(filepath.Join(dir, file), []byte(p.Log()), 0o600))
 		}
 	})

@@ -98,6 +98,9 @@ func (s *system) follow(p page) {
 		if want := s.exitCode(c); code != want {
 			s.Fatalf("%s: %q ended with %d, and not %d", p.name, c.text, code, want)
 		}
+		if s.Mode.Polls() && strings.Contains(c.text, "# waits until") { // verify waits only for a slot
+			s.AwaitConfirmed(s.T, timeout)
+		}
 	}
 }
 
