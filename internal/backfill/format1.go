@@ -17,9 +17,6 @@ import (
 // zoneSlack is how far a created_at may be ahead of the clock of NATS, because a time without a zone counts as UTC in a key.
 const zoneSlack = 15 * time.Hour
 
-// HadNoRow reports whether p is the position of a feature's change that format 1 has published without an outbox row.
-func HadNoRow(p event.Position) bool { return p.Index >= 1<<31 }
-
 // undated returns a key without its created_at.
 func undated(key string) string {
 	id, _, _ := strings.Cut(key, "@")

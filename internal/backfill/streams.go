@@ -97,7 +97,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
 	if late != "" {
 		counts.Late++
 	}
-	if p.Commit >= r.Upto || HadNoRow(p) {
+	if p.Commit >= r.Upto || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
 	if made := earlier(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {

@@ -87,7 +87,7 @@ func (s *State) readContent(ctx context.Context, r *row) error {
 // restoreColumns gives the content the types of its table. Format 1 parked most columns as text, but the type of the id decides
 // the message id.
 func (r *row) restoreColumns(o *source.Outbox, table []event.Column) {
-	if backfill.HadNoRow(r.Position) {
+	if r.Position.IsUnannounced() { //nolint:staticcheck // only format 1 has such rows
 		r.shapeLike(o, table)
 	}
 	for _, c := range table {
