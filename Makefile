@@ -2,7 +2,7 @@
 
 LINT := bin/tools/golangci-lint
 PROMTOOL := bin/tools/promtool
-PAGE := internal/console/page
+PAGE := internal/operate/console/page
 
 .DEFAULT_GOAL := help
 .PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth clean
@@ -39,15 +39,15 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 
 # The race detector watches the packages whose goroutines share memory. Several packages run at once, and tests of each: they mostly
 # wait. Those that take longest come first. `make lint` vets.
-CONCURRENT := (internal/(pipeline|parker|inflight|liveness|slotmonitor|lookup|reaper|health)|inbox|slot|publish|publish/ordered)
+CONCURRENT := (internal/(bridge/(pipeline|parker|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)|inbox|slot|publish|publish/ordered)
 
 test: ## run the quick tests: each promise once (FLAGS='-run Name -v')
 test: FORM := -short
-test-long: RACE := ./internal/relay
+test-long: RACE := ./internal/bridge/relay
 test-long: ## run every test in its long form, also those that make test leaves out
 test test-long: setup $(PROMTOOL)
 	go test $(FORM) -vet=off -race -p 3 -parallel 3 -timeout 15m $(FLAGS) ./slot $(RACE) $$(go list ./... | grep -E '/$(CONCURRENT)$$')
-	go test $(FORM) -vet=off -p 4 -parallel 3 -timeout 15m $(FLAGS) ./test/acceptance ./internal/relay ./internal/doctor ./test/... $$(go list ./... | grep -vE '/($(CONCURRENT)|examples)$$')
+	go test $(FORM) -vet=off -p 4 -parallel 3 -timeout 15m $(FLAGS) ./test/acceptance ./internal/bridge/relay ./internal/operate/doctor ./test/... $$(go list ./... | grep -vE '/($(CONCURRENT)|examples)$$')
 
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
 	go -C test/chart mod tidy -diff

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/grants"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/capture"
-	"github.com/tidegate-cdc/tidegate/internal/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 

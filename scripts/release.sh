@@ -99,7 +99,7 @@ pack "$image" >"dist/tidegate_${version}_image.tar"
 
 say "SBOM and checksums"
 cyclonedx_gomod app -json -licenses -main cmd/tidegate -output "$work/program.json"
-jq --slurpfile page internal/console/page/package-lock.json '.components += [$page[0].packages | to_entries[]
+jq --slurpfile page internal/operate/console/page/package-lock.json '.components += [$page[0].packages | to_entries[]
 	| select(.key | test("node_modules/(?!.*esbuild)")) | (.key | sub(".*node_modules/"; "")) as $name | "pkg:npm/\($name)@\(.value.version)" as $purl
 	| {type: "library", "bom-ref": $purl, name: $name, version: .value.version, purl: $purl, licenses: [{license: {id: .value.license}}]}]' \
 	"$work/program.json" >"dist/tidegate_${version}_sbom.cdx.json"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
 // pass is one run of one contender in one round.

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
-	"github.com/tidegate-cdc/tidegate/internal/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 )
 
 // stopTimeout is how long a process may take to shut down.

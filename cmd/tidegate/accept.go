@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/accept"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // acceptFlags holds the flags of accept.

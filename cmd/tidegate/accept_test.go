@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/accept"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 )
 
 func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/console"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/operate/console"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 func newConsoleCmd(s *settings) *cobra.Command {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/render"
 )
 
 func warnDeprecated(cmd *cobra.Command, what, instead string) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/doctor"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 func newDoctorCmd(s *settings) *cobra.Command {

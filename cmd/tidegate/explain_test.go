@@ -10,9 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/render"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

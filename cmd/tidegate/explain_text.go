@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/explain"
-	"github.com/tidegate-cdc/tidegate/internal/render"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 )
 
 func TestInitChoosesPollingWhereSlotsAreNotAllowed(t *testing.T) {

@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/health"
-	"github.com/tidegate-cdc/tidegate/internal/relay"
+	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/status"
 )
 
 func newMonitorCmd(s *settings) *cobra.Command {

@@ -13,13 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/format1"
-	"github.com/tidegate-cdc/tidegate/internal/grants"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/relay"
-	"github.com/tidegate-cdc/tidegate/internal/render"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/render"
 )
 
 // shownValue is how many characters of a value show prints without --full.

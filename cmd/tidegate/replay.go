@@ -9,11 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/relay"
-	"github.com/tidegate-cdc/tidegate/internal/snapshot"
-	"github.com/tidegate-cdc/tidegate/internal/verify"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // replayFlags holds the flags of replay.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/relay"
-	"github.com/tidegate-cdc/tidegate/internal/verify"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 )
 
 // settings holds the path of the configuration file, from which commands load their configuration.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/verify"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // verifyFlags holds the flags of verify.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // windowFlags are the flags that select outbox rows.

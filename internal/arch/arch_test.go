@@ -82,24 +82,24 @@ var banned = map[string][]ban{
 		{module + "/router", "the caller routes the rows"},
 		{module + "/internal", "the import must go the other way"},
 	},
-	"internal/features": {
+	"internal/bridge/features": {
 		{"github.com/nats-io", "it handles only decoded messages"},
 		{"github.com/jackc", "it handles only decoded messages"},
 		{module + "/slot", "it handles only decoded messages"},
 		{module + "/publish", "it handles only decoded messages"},
 	},
-	"internal/pipeline": {
-		{module + "/internal/parker", "the pipeline declares the interface that it needs"},
-		{module + "/internal/snapshot", "the pipeline declares the interface that it needs"},
-		{module + "/internal/relay", "the import must go the other way"},
-		{module + "/internal/verify", "commands use the pipeline"},
-		{module + "/internal/doctor", "commands use the pipeline"},
+	"internal/bridge/pipeline": {
+		{module + "/internal/bridge/parker", "the pipeline declares the interface that it needs"},
+		{module + "/internal/bridge/snapshot", "the pipeline declares the interface that it needs"},
+		{module + "/internal/bridge/relay", "the import must go the other way"},
+		{module + "/internal/operate/verify", "commands use the pipeline"},
+		{module + "/internal/operate/doctor", "commands use the pipeline"},
 	},
-	"internal/audit": {
+	"internal/sandbox/audit": {
 		{module + "/slot", "it must not share an error with the bridge"},
 		{module + "/publish", "it must not share an error with the bridge"},
 		{module + "/router", "it must not share an error with the bridge"},
-		{module + "/internal/relay", "it must not share an error with the bridge"},
+		{module + "/internal/bridge/relay", "it must not share an error with the bridge"},
 	},
 }
 

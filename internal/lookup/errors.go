@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/sethvargo/go-retry"
 
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/login"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // errStandby is transient: the server may be promoted, or the URL may lead to the primary again.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/audit"
-	"github.com/tidegate-cdc/tidegate/internal/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

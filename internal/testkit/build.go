@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 )
 
 const module = "github.com/tidegate-cdc/tidegate"

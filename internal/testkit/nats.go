@@ -19,8 +19,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 )
 
 // NATSServer is a nats-server with JetStream in its own process. It keeps its port and its store across restarts. Its

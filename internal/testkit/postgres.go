@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
 // The ways to stop a PG.

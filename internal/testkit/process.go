@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 )
 
 // Process is a program that runs in its own process. Its output is logged, and shown if the test fails.

@@ -13,7 +13,7 @@ import (
 	"text/template"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
 // Program is a compiled tidegate.

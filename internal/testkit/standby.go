@@ -3,7 +3,7 @@ package testkit
 import (
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
 // standbySlot is the name of a standby's physical slot.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/reaper"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/reaper"
 )
 
 const (

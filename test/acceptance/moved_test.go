@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/area"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/audit"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

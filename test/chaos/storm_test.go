@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

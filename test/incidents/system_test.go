@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/audit"
-	"github.com/tidegate-cdc/tidegate/internal/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"

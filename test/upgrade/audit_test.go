@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/audit"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

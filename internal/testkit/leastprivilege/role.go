@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/grants"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 

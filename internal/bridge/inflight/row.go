@@ -1,0 +1,232 @@
+// Package inflight holds the rows on their way from PostgreSQL to a stream, with the memory that they use.
+package inflight
+
+import (
+	"sync"
+	"time"
+	"unsafe"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// Row is one outbox row on its way to a stream, with its buffers. It is used again once it is finished.
+type Row struct {
+	Pub    ordered.Row
+	Event  event.Event
+	geo    *geo           // for a looked-up geometry; nil until first needed
+	left   *event.Message // see Departure; nil until first needed
+	Outbox *source.Outbox
+	Number uint64 // in the session's tracker; unused in late rows
+	// Unpublishable is the reason why the row cannot be published; nil if it can.
+	Unpublishable error
+	whole         *wholeRow // all columns, if the row could not be read as configured
+	// Unnamed replaces the key of a row that was read from its table and has no id.
+	Unnamed string
+
+	// Owner, Parked and Stored are for late rows, which do not come from the slot. Stored is called when a write to the bucket of
+	// parked rows is acknowledged.
+	Owner    any  // the parker's record of the row
+	Parked   bool // it comes from the bucket of parked rows
+	Stored   func(seq uint64, now time.Time)
+	Geometry *features.Version // the geometry of its feature at its version, if the transaction has written it
+	Previous *features.Version // the feature's previous geometry, if it is known and was different
+	Awaits   string            // the feature and version whose change it waits for; "" if none
+}
+
+// Fill reads the row's event from its values. If that fails the row keeps all columns, because a corrected mapping may need
+// others.
+func (r *Row) Fill(b *event.Binding, values decoder.Tuple) {
+	if r.Unpublishable = b.Fill(&r.Event, values); r.Unpublishable != nil {
+		r.whole = wholeOf(b.Columns(), values)
+	}
+}
+
+// SetUnreadable marks the row as one whose table cannot be read as configured. It is parked with all columns that are there.
+func (r *Row) SetUnreadable(why error, b *event.Binding, columns []event.Column, values decoder.Tuple) {
+	_ = b.Fill(&r.Event, values) // the columns that can be read identify the row
+	r.Unpublishable, r.whole = why, wholeOf(columns, values)
+}
+
+// Departure returns the buffer for the message to subscribers of the place that the feature has left.
+func (r *Row) Departure() *event.Message {
+	if r.left == nil {
+		r.left = new(event.Message)
+	}
+	return r.left
+}
+
+// FollowsFeature reports whether the changes of the row's feature come with the stream.
+func (r *Row) FollowsFeature() bool {
+	return r.Unpublishable == nil && r.Outbox != nil && r.Outbox.FeatureTable != nil
+}
+
+// wholeRow holds all columns of a row that could not be read as configured, so that it can be read with a corrected mapping.
+type wholeRow struct {
+	columns []event.Column
+	values  decoder.Tuple
+}
+
+func wholeOf(columns []event.Column, values decoder.Tuple) *wholeRow {
+	w := &wholeRow{columns: columns, values: make(decoder.Tuple, len(values))}
+	for i, v := range values {
+		w.values[i] = v
+		if v.Data != nil {
+			w.values[i].Data = append([]byte{}, v.Data...)
+		}
+	}
+	return w
+}
+
+func (w *wholeRow) size() int {
+	n := 0
+	for i := range w.values {
+		n += len(w.values[i].Data) + int(unsafe.Sizeof(w.values[i]))
+	}
+	return n
+}
+
+// Item is a row or a mark, as the goroutines pass them on. A mark is an LSN that may be confirmed once every row before it is
+// finished.
+type Item struct {
+	Row        *Row
+	Mark       decoder.LSN
+	LastCommit decoder.LSN // end LSN of the last transaction that the mark covers; 0 if it covers only the WAL of an idle server
+}
+
+// AppendMark appends a mark. Marks without a row between them are merged, so that transactions without outbox rows take no
+// memory.
+func AppendMark(items []Item, mark, end decoder.LSN) []Item {
+	if n := len(items); n > 0 && items[n-1].Row == nil {
+		last := &items[n-1]
+		last.Mark, last.LastCommit = max(last.Mark, mark), max(last.LastCommit, end)
+		return items
+	}
+	return append(items, Item{Mark: mark, LastCommit: end})
+}
+
+// maxKeptBody is the memory of a row, in bytes, above which a finished row is not kept for reuse.
+const maxKeptBody = 64 << 10
+
+// maxFree is how many finished rows are kept for reuse: somewhat more than a busy stream needs at once.
+const maxFree = 16384
+
+// maxFreeBytes bounds the memory of the rows that are kept for reuse, which the budget does not count.
+const maxFreeBytes = 32 << 20
+
+// Pool keeps finished rows for reuse, because their buffers have grown to the size that the traffic needs. A sync.Pool would
+// drop them at every garbage collection, and a busy bridge would allocate them again each time.
+type Pool struct {
+	mu   sync.Mutex
+	free []*Row
+	held int64 // bytes held by free
+}
+
+// Get returns an empty row.
+func (p *Pool) Get() *Row {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := len(p.free) - 1; n >= 0 {
+		r := p.free[n]
+		p.free[n] = nil
+		p.free = p.free[:n]
+		p.held -= r.Memory()
+		return r
+	}
+	r := &Row{}
+	r.Pub.Owner = r
+	return r
+}
+
+// Put takes a finished row back.
+func (p *Pool) Put(r *Row) {
+	if r.Pub.Size > maxKeptBody {
+		return
+	}
+	r.Pub.Reset()
+	for g := r.geo; g != nil; g = g.before {
+		g.lookup, g.feature.Previous = lookup.Row{}, nil
+	}
+	r.Geometry, r.Previous = nil, nil
+	if r.left != nil {
+		r.left.Reset()
+	}
+	r.Outbox, r.Unpublishable, r.whole, r.Unnamed = nil, nil, nil, ""
+	r.Owner, r.Parked, r.Stored = nil, false, nil
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if held := p.held + r.Memory(); len(p.free) < maxFree && held <= maxFreeBytes {
+		p.free, p.held = append(p.free, r), held
+	}
+}
+
+// slimBody is the largest body buffer that a row keeps while it waits for a change of its transaction.
+const slimBody = 4 << 10
+
+// Slim drops the buffers that an earlier large message has left in the row, because many rows may wait at once.
+func (r *Row) Slim() {
+	if cap(r.Pub.Msg.Body) > slimBody {
+		r.Pub.Msg.Body, r.geo, r.left = nil, nil, nil
+	}
+}
+
+// messageMemory returns the bytes that a message holds, without the values of its headers.
+func messageMemory(m *event.Message) int {
+	return cap(m.Body) + cap(m.Headers)*int(unsafe.Sizeof(event.Header{})) + len(m.Subject)
+}
+
+// rowOverhead is the memory of a row without its buffers: the struct itself, and its entries in the tracker and in the publisher.
+const rowOverhead = int64(unsafe.Sizeof(Row{})) + 256
+
+// Memory returns the bytes that the row holds. Buffers count with their capacity and not with their content, because a row keeps
+// them when it is used again.
+func (r *Row) Memory() int64 {
+	m := &r.Pub.Msg
+	held := r.Event.Size() + messageMemory(m) + cap(r.Pub.Aggregate)
+	if r.left != nil { // its header values are shared with m
+		held += messageMemory(r.left) + len(r.left.ID)
+	}
+	for g := r.geo; g != nil; g = g.before {
+		held += cap(g.feature.JSON) + int(unsafe.Sizeof(geo{}))
+	}
+	for _, s := range [...]*features.Version{r.Geometry, r.Previous} {
+		if s != nil {
+			held += len(s.Geometry)
+		}
+	}
+	if r.whole != nil {
+		held += r.whole.size()
+	}
+	for i := range m.Headers { // values and subject are parts of one string
+		held += len(m.Headers[i].Value)
+	}
+	return rowOverhead + int64(held)
+}
+
+// Of returns the Row that p belongs to.
+func Of(p *ordered.Row) *Row {
+	r, ok := p.Owner.(*Row)
+	if !ok {
+		panic("inflight: row was not created by this package") // all published rows come from Pool.Get
+	}
+	return r
+}
+
+// HasAggregate reports whether the aggregate of a row is known.
+func HasAggregate(r *Row) bool { return r.Event.AggregateID != nil && r.Event.AggregateType != nil }
+
+// Content returns the columns and values from which a parked row is published later.
+func (r *Row) Content() ([]event.Column, decoder.Tuple) {
+	if r.whole != nil {
+		return r.whole.columns, r.whole.values
+	}
+	ev := r.Event
+	if r.Pub.First != nil && r.Pub.Begun { // the message for the previous place is stored already
+		ev.PreviousKey, ev.PreviousPlace = nil, nil
+	}
+	return ev.Row()
+}

@@ -1,0 +1,96 @@
+package liveness
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+)
+
+const (
+	// StalledAfter is the longest pause of the process after which it may still send. It is far below any duplicate window that
+	// doctor accepts, so messages that a shorter pause has delayed are detected as duplicates.
+	StalledAfter = time.Second
+	pulseEvery   = 100 * time.Millisecond
+)
+
+// StallDetector detects that the process did not run for a while: it was stopped by a signal, or its machine was suspended. By
+// then another instance may have taken the slot and published the same rows. So after a stall nothing is written to NATS until
+// the session is over and the messages in the client's buffer are dropped.
+type StallDetector struct {
+	started time.Time
+	beats   atomic.Bool  // set by Watch; without it nothing counts as a stall
+	last    atomic.Int64 // time of the last beat, since started
+	date    atomic.Int64 // wall clock at the last beat, in Unix nanoseconds
+	frozen  atomic.Bool
+
+	mu    sync.Mutex
+	leave func(error) // ends the current session; nil if there is none
+	drop  func()      // drops the messages in the client's buffer
+}
+
+func NewStallDetector() *StallDetector {
+	p := &StallDetector{started: time.Now()}
+	p.date.Store(p.started.UnixNano())
+	return p
+}
+
+// WriteFence returns an error if the process has stalled. The NATS client calls it before each write.
+func (p *StallDetector) WriteFence() error {
+	if p.frozen.Load() || p.beats.Load() && p.since() > StalledAfter {
+		return errorpolicy.ErrStalled
+	}
+	return nil
+}
+
+// since returns the time since the last beat, by the clock that shows more. The monotonic clock stops while a machine is
+// suspended, and the wall clock may be set back. If the wall clock is set forward, that counts as a stall and costs a session.
+func (p *StallDetector) since() time.Duration {
+	now := time.Now()
+	return max(now.Sub(p.started)-time.Duration(p.last.Load()), time.Duration(now.UnixNano()-p.date.Load()))
+}
+
+// Watch records a beat every pulseEvery until ctx ends.
+func (p *StallDetector) Watch(ctx context.Context) {
+	p.beat()
+	p.beats.Store(true)
+	ticker := time.NewTicker(pulseEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		p.beat()
+	}
+}
+
+func (p *StallDetector) beat() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leave != nil && p.since() > StalledAfter {
+		p.frozen.Store(true)
+		p.drop()
+		p.leave(errorpolicy.ErrStalled)
+	}
+	now := time.Now()
+	p.last.Store(int64(now.Sub(p.started)))
+	p.date.Store(now.UnixNano())
+}
+
+// During registers a session: leave ends it, and drop drops its buffered messages. The caller calls over when the session has
+// ended.
+func (p *StallDetector) During(leave func(error), drop func()) (over func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.leave, p.drop = leave, drop
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.leave = nil
+		p.frozen.Store(false)
+	}
+}

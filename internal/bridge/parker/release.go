@@ -1,0 +1,389 @@
+package parker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+const (
+	// releaseRows, releaseBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
+	// Without releaseTime, slow reads would reach fetchTimeout in every attempt, and no row would be released.
+	releaseRows  = 256
+	releaseBytes = 8 << 20
+	releaseTime  = time.Second
+	fetchTimeout = 30 * time.Second
+)
+
+// fetched is a parked row that is read to be published.
+type fetched struct {
+	kept *parkedRow
+	row  *inflight.Row
+	err  error // why it cannot be published
+}
+
+// startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
+func (s *Parker) startRelease(now time.Time) {
+	if len(s.ready) == 0 || s.fetching || now.Before(s.fetchAfter) || !s.Resources.Link.State().Up {
+		return
+	}
+	var batch []*fetched
+	for q := range s.ready {
+		if len(batch) >= releaseRows {
+			break
+		}
+		if q.table && s.hasWaitingRows() { // rows from before the table became unreadable are published first
+			continue
+		}
+		delete(s.ready, q)
+		if q.busy+q.writing > 0 {
+			continue
+		}
+		for _, kept := range q.rows {
+			if !kept.mayLeave() || len(batch) >= releaseRows {
+				break
+			}
+			s.setBusy(kept)
+			batch = append(batch, &fetched{kept: kept})
+		}
+	}
+	if len(batch) == 0 {
+		return
+	}
+	s.fetching = true
+	s.Spawn(func(ctx context.Context) {
+		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		err := resources{s.Resources}.fetch(bounded, batch)
+		s.Post(ctx, func(now time.Time) error {
+			s.fetching = false
+			return s.release(batch, err, now)
+		})
+	})
+}
+
+// hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.
+func (s *Parker) hasWaitingRows() bool {
+	for _, q := range s.queues {
+		if !q.table && len(q.waiting) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// setBusy marks a row as being released or discarded. clearBusy ends that.
+func (s *Parker) setBusy(kept *parkedRow) {
+	kept.busy = true
+	kept.queue.busy++
+}
+
+func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
+	kept.busy = false
+	kept.queue.busy--
+	s.advanceQueue(kept.queue, now)
+}
+
+// fetch reads the content of parked rows, up to releaseBytes and releaseTime. It leaves out the rest of the batch.
+func (b resources) fetch(ctx context.Context, batch []*fetched) error {
+	table := lazySQL{res: b.Resources}
+	defer table.close()
+	size, began := 0, time.Now()
+	for _, f := range batch {
+		if size > releaseBytes || time.Since(began) > releaseTime {
+			return nil
+		}
+		loaded, err := parking.Load(ctx, b.Conn, f.kept.Source, f.kept.Name)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		if loaded == nil {
+			return errorpolicy.FromNATS(&publish.LostError{
+				Stream: b.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
+			})
+		}
+		f.kept.Content = loaded.Content
+		f.row, f.err = b.fromBucket(ctx, &table, f.kept.Row)
+		if f.err != nil && !isUnpublishable(f.err) {
+			return f.err
+		}
+		if f.row != nil {
+			size += f.row.Event.Size()
+		}
+	}
+	return nil
+}
+
+// release redrives parked rows: it publishes those that were read. Rows that cannot be published stay parked. Rows that were
+// not read are tried again.
+func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
+	if err != nil {
+		if errorpolicy.Fatal(err) != nil {
+			return err
+		}
+		s.Log.Warn("cannot read parked rows; retrying", "error", err)
+		s.fetchAfter = now.Add(time.Second)
+	}
+	sent := 0
+	for _, f := range batch {
+		if err != nil || f.row == nil && f.err == nil {
+			s.clearBusy(f.kept, now)
+			continue
+		}
+		f.kept.stateWrite = s.ReserveBucketWrite([]byte(f.kept.Name))
+		if f.err != nil {
+			s.cancelRelease(f.kept, f.err, now)
+			continue
+		}
+		sent++
+		r := f.row
+		r.Owner, r.Parked = f.kept, true
+		s.PublishOutOfOrder(r)
+	}
+	if sent > 0 {
+		s.Log.Info("publishing parked rows", "rows", sent)
+	}
+	return nil
+}
+
+// TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested.
+func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
+	if r.Parked && !r.Pub.Done && s.parkAgain(r, now) {
+		return
+	}
+	switch {
+	case r.Pub.Done:
+		s.Stored(r, now)
+	case !r.Parked && (r.Unpublishable != nil || s.MustWait(r)):
+		s.Publisher.Reserve(&r.Pub)
+		s.Park(r, now)
+	default:
+		s.Publisher.Add(&r.Pub, now)
+	}
+}
+
+// Stored records that the stream of a late row has stored it.
+func (s *Parker) Stored(r *inflight.Row, now time.Time) {
+	owner := r.Owner
+	s.FinishRow(r)
+	switch owner := owner.(type) {
+	case *parkedRow:
+		s.resolve(owner, parking.Released, now)
+	case *requestedRow:
+		s.publishedOne(owner.activeRequest, now)
+	}
+}
+
+// resolve writes to the bucket that a row is released or discarded, and removes it from its queue.
+func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
+	if kept.stateWrite == nil {
+		s.setBusy(kept)
+		kept.stateWrite = s.ReserveBucketWrite([]byte(kept.Name))
+	}
+	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
+	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
+		s.remove(kept)
+		s.count--
+		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
+			delete(s.rows, kept.Name)
+		}
+		s.retried(kept, "")
+		s.clearBusy(kept, now)
+	})
+}
+
+// remove removes a row from its queue.
+func (s *Parker) remove(kept *parkedRow) {
+	q := kept.queue
+	at := slices.Index(q.rows, kept)
+	q.rows = slices.Delete(q.rows, at, at+1)
+}
+
+// parkAgain keeps a row parked if it still cannot be published, or if a row before it cannot. Otherwise it returns false.
+func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
+	kept, _ := r.Owner.(*parkedRow)
+	why, own := r.Unpublishable, s.ownQueue(r)
+	switch q := kept.queue; {
+	case !q.blocked && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
+		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
+		if own == nil {
+			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
+		}
+		s.regroup(kept, own, why, now)
+	case q.table && q.blocked:
+		s.cancelRelease(kept, nil, now)
+	case q.blocked || why != nil:
+		s.cancelRelease(kept, why, now)
+	default:
+		return false
+	}
+	s.FinishRow(r)
+	return true
+}
+
+// cancelRelease leaves a row in its queue. why is nil if the row can be published but waits behind one that cannot.
+func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
+	if why == nil {
+		s.finishReserved(kept.stateWrite)
+		kept.stateWrite, kept.Content = nil, parking.Content{CommittedAt: kept.Content.CommittedAt}
+		s.clearBusy(kept, now)
+		return
+	}
+	kept.queue.blocked = true
+	s.rewrite(kept, why, now, func(now time.Time) { s.clearBusy(kept, now) })
+}
+
+// regroup moves a row to another queue, to its place in the order in which rows were parked.
+func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
+	to.writing++
+	if kept.Aggregate != "" { // writes for one aggregate are stored in order
+		kept.stateWrite.Pub.Aggregate = append(kept.stateWrite.Pub.Aggregate[:0], kept.Aggregate...)
+	}
+	s.rewrite(kept, why, now, func(now time.Time) {
+		s.remove(kept)
+		s.clearBusy(kept, now)
+		kept.queue, to.rows = to, append(to.rows, kept)
+		slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
+		to.writing--
+		s.advanceQueue(to, now)
+	})
+}
+
+// rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot.
+func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
+	kept.State, kept.Reason = parking.Waiting, ""
+	refused := "it waits behind a parked row of its aggregate"
+	if why != nil {
+		s.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
+		kept.State, kept.Reason, refused = parking.Parked, why.Error(), why.Error()
+	}
+	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+		kept.Revision, kept.stateWrite = seq, nil
+		s.retried(kept, refused)
+		done(now)
+	})
+}
+
+// UnpublishableError is the reason why a row cannot be read from the bucket or from its table.
+type UnpublishableError struct{ why string }
+
+func (e *UnpublishableError) Error() string { return e.why }
+
+func isUnpublishable(err error) bool {
+	var own *UnpublishableError
+	return errors.As(err, &own)
+}
+
+// lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
+type lazySQL struct {
+	res  *pipeline.Resources
+	conn *pgx.Conn
+}
+
+func (l *lazySQL) connect(ctx context.Context) (*pgx.Conn, error) {
+	var err error
+	if l.conn == nil {
+		l.conn, err = slot.ConnectSQL(ctx, l.res.Slot, "parked")
+	}
+	return l.conn, err
+}
+
+func (l *lazySQL) close() {
+	if l.conn != nil {
+		source.CloseSQL(context.Background(), l.conn)
+	}
+}
+
+// fromBucket turns a parked row into one that can be published, with the current configuration.
+func (b resources) fromBucket(ctx context.Context, table *lazySQL, p *parking.Row) (*inflight.Row, error) {
+	o := b.Outbox(p.Table)
+	if o == nil {
+		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
+	}
+	binding, values, err := b.contentOf(ctx, table, o, p)
+	if err != nil {
+		return nil, err
+	}
+	r := b.NewRow()
+	r.Outbox = o
+	r.Pub.Position, r.Pub.OutOfOrder, r.Pub.Missing = p.Position, true, p.Late != event.LateParked && p.Run == ""
+	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = p.Position, p.Content.CommittedAt, 0, p.Late, p.Run
+	run := r.Event.Run
+	r.Unpublishable = binding.Fill(&r.Event, values)
+	r.Event.Run = run
+	return r, nil
+}
+
+// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
+// column is mapped now that was not parked.
+func (b resources) contentOf(ctx context.Context, table *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
+	why := "was larger than publish.max_row when it was parked"
+	if p.Content.Columns != nil {
+		binding, err := o.Table.BindColumns(p.Content.Columns)
+		if err == nil {
+			return binding, p.Content.Values, nil
+		}
+		why = "was parked without a column that is mapped now (" + err.Error() + ")"
+	}
+	conn, err := table.connect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	return b.fromTable(ctx, conn, o, p, why)
+}
+
+// fromTable reads the row of p from its table, by the id in its key. why is the reason for that, for error messages.
+func (b resources) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+	if p.Key == "" {
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
+	}
+	columns, values, err := backfill.One(ctx, conn, o.Rows(), []byte(event.KeyID(p.Key)), p.Key)
+	if err != nil && slot.Transient(err) {
+		return nil, nil, err
+	}
+	var binding *event.Binding
+	if err == nil && values != nil {
+		binding, err = o.Table.BindColumns(columns)
+	}
+	if err != nil {
+		return nil, nil, &UnpublishableError{err.Error()}
+	}
+	var found event.Event
+	size := 0
+	if values != nil {
+		_ = binding.Fill(&found, values) // errors are found again when it is published
+		for _, v := range values {
+			size += len(v.Data)
+		}
+	}
+	switch {
+	case !isOf(&found, p):
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
+	case size > int(b.Config.Publish.MaxRow):
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Config.Publish.MaxRow)}
+	}
+	return binding, values, nil
+}
+
+// isOf reports whether an event that was read from its table is that of a parked row. If the row was larger than publish.max_row,
+// its created_at may be unknown. Another row that uses the id again is then recognized by a created_at after the commit.
+func isOf(found *event.Event, p *parking.Row) bool {
+	undated := string(event.AppendKey(nil, found.ID, event.Undated))
+	return string(found.Key) == p.Key || undated == p.Key && !found.CreatedAt.After(p.Content.CommittedAt)
+}

@@ -1,0 +1,171 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// ackBatch bounds the acknowledgements that are processed at once, so that the loop gets to its other work.
+const ackBatch = 1024
+
+// handleAcks processes m and the acknowledgements that have arrived after it, up to ackBatch of them.
+func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
+	for more := ackBatch; ; more-- {
+		rows, err := s.Publisher.Ack(m, now)
+		if err != nil {
+			if len(rows) == 0 {
+				return errorpolicy.FromNATS(err)
+			}
+			if err := s.refused(rows[0], errorpolicy.FromNATS(err), now); err != nil {
+				return err
+			}
+			rows = nil
+		}
+		for _, r := range rows {
+			s.stored(r, now)
+		}
+		if more == 0 {
+			return nil
+		}
+		select {
+		case m = <-s.acks.C:
+		default:
+			return nil
+		}
+	}
+}
+
+// stored handles a row that a stream, or the bucket of parked rows, has stored.
+func (s *Session) stored(p *ordered.Row, now time.Time) {
+	r := inflight.Of(p)
+	if p.Stream == s.bucket {
+		if r.Stored != nil {
+			r.Stored(p.Seq, now)
+		}
+		s.FinishRow(r)
+		return
+	}
+	m := s.Resources.Metrics
+	m.Publish.Observe(now.Sub(p.Sent).Seconds())
+	if !r.Event.CommittedAt.IsZero() && !p.OutOfOrder {
+		m.CommitToAck.Observe(max(0, now.Sub(r.Event.CommittedAt).Seconds()))
+	}
+	m.EventType(r.Event.EventType).Inc()
+	if p.Duplicate {
+		m.Duplicates.Inc()
+	}
+	if p.OutOfOrder {
+		s.parker.Stored(r, now)
+	} else {
+		s.FinishRow(r)
+	}
+}
+
+// refused handles an answer other than "stored". If the stream reports a duplicate, the message that it holds is compared with
+// the row. A row that the stream can never take is parked. Any other refusal ends the session.
+func (s *Session) refused(r *ordered.Row, err error, now time.Time) error {
+	var duplicate *ordered.DuplicateError
+	if errors.As(err, &duplicate) {
+		s.verifyDuplicate(duplicate)
+		return nil
+	}
+	if class, _ := publish.Classify(err); class != publish.Poison {
+		return fmt.Errorf("publish to %s: %w", r.Msg.Subject, err)
+	}
+	return s.cannotStore(inflight.Of(r), err, now)
+}
+
+// notSent handles a message that the NATS client refused to send. A row that no server would take is parked. Any other error ends
+// the session.
+func (s *Session) notSent(err error, now time.Time) error {
+	var send *ordered.SendError
+	if class, _ := publish.Classify(err); class != publish.Poison || !errors.As(err, &send) {
+		return errorpolicy.FromNATS(err)
+	}
+	return s.cannotStore(inflight.Of(send.Row), err, now)
+}
+
+// cannotStore parks a row that the stream or the client has refused permanently.
+func (s *Session) cannotStore(r *inflight.Row, err error, now time.Time) error {
+	if r.Pub.Stream == s.bucket {
+		return errorpolicy.FromNATS(fmt.Errorf("write a parked row: %w", err))
+	}
+	r.Unpublishable = err
+	s.parker.Refused(r, now)
+	return nil
+}
+
+// verifyDuplicate reads the message that the stream already holds under the row's id. The row is stored only if that message is
+// its own: another event may have used the same id.
+func (s *Session) verifyDuplicate(d *ordered.DuplicateError) {
+	s.Spawn(func(ctx context.Context) {
+		same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
+		for isTransient(err) && retry.Sleep(ctx, reconcileRetry) == nil {
+			same, err = d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
+		}
+		s.Post(ctx, func(now time.Time) error { return s.duplicateVerified(d, same, err, now) })
+	})
+}
+
+func (s *Session) duplicateVerified(d *ordered.DuplicateError, same bool, err error, now time.Time) error {
+	switch {
+	case errors.Is(err, publish.ErrForgotten):
+		s.sendLater(d.Row)
+	case err != nil:
+		return errorpolicy.FromNATS(err)
+	case same:
+		if s.Publisher.Confirm(d.Row, d.Seq, now) {
+			s.stored(d.Row, now)
+		}
+	case s.Publisher.Rename(d.Row, now):
+		s.Log.Info("message id already used by another event; publishing the row under a new id",
+			"stream", d.Row.Stream.Name, "sequence", d.Seq, "position", d.Row.Position.String())
+	default:
+		s.sendLater(d.Row)
+	}
+	return nil
+}
+
+// A stream may refuse a row as a duplicate although it does not hold it: it has lost the message, or another event has used the
+// id. The row is sent again after a quarter of the time since the first such refusal, within these bounds.
+const (
+	minDuplicateRetry = time.Second
+	maxDuplicateRetry = 30 * time.Second
+)
+
+// sendLater sends such a row again after a delay. The stream forgets the id when its duplicate window has passed. Other
+// aggregates continue.
+func (s *Session) sendLater(r *ordered.Row) {
+	now := time.Now()
+	if s.duplicateSince.IsZero() {
+		s.duplicateSince = now
+		s.Log.Warn("republishing lost messages after the duplicate window",
+			"stream", r.Stream.Name, "window", r.Stream.DuplicateWindow)
+	}
+	wait := min(max(now.Sub(s.duplicateSince)/4, minDuplicateRetry), maxDuplicateRetry)
+	s.duplicateUntil = later(s.duplicateUntil, now.Add(wait+minDuplicateRetry))
+	s.Spawn(func(ctx context.Context) {
+		if retry.Sleep(ctx, wait) != nil {
+			return
+		}
+		s.Post(ctx, func(now time.Time) error {
+			s.Publisher.Again(r, now)
+			return nil
+		})
+	})
+}
+
+func isTransient(err error) bool {
+	class, _ := publish.Classify(err)
+	return err != nil && class == publish.Transient
+}

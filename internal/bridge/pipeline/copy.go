@@ -1,0 +1,54 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Copy publishes rows that are older than the slot. It reads them in the snapshot that the slot has exported, and releases that
+// as soon as possible. left is the checkpoint with which the session began.
+type Copy func(ctx context.Context, s *Session, from *slot.Created, left publish.Checkpoint) error
+
+// ErrReplayed ends a session with ReplayOnly after a successful replay.
+var ErrReplayed = errors.New("replay complete")
+
+// copySnapshot publishes older rows first. No row is taken from the replication stream until all of them are stored and the
+// checkpoint records that.
+func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) error {
+	defer s.snapshot.Release()
+	if err := s.o.Copy(ctx, s, s.snapshot, left); err != nil {
+		return err
+	}
+
+	s.in.Put(inflight.Item{Mark: s.snapshot.ConsistentPoint, LastCommit: s.snapshot.ConsistentPoint})
+	return nil
+}
+
+// NewOldRow returns an empty row, to be filled with one that is older than the slot. It blocks while the rows in memory reach
+// their limit, or while many wait for the transformer.
+func (s *Session) NewOldRow(ctx context.Context) (*inflight.Row, error) {
+	if err := s.budget.Wait(ctx, s.in); err != nil {
+		return nil, err
+	}
+	r := s.Resources.pool.Get()
+	r.Event.Position, r.Event.CommittedAt, r.Event.XID = event.Position{}, time.Time{}, 0
+	return r, nil
+}
+
+// PublishOld passes a row from NewOldRow to the transformer.
+func (s *Session) PublishOld(r *inflight.Row) {
+	r.Pub.Size = r.Memory()
+	s.budget.Add(r.Pub.Size)
+	s.in.Put(inflight.Item{Row: r})
+}
+
+// copied reports whether everything older than the slot is stored.
+func (s *Session) copied() bool {
+	return s.snapshot == nil || s.tracker.confirmable >= s.snapshot.ConsistentPoint
+}

@@ -1,0 +1,60 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+)
+
+// lastDriftCheck bounds the last drift check of a session that is stopped.
+const lastDriftCheck = time.Second
+
+// explainDrift adds the rows at risk to a drift error from the replication stream.
+func (s *Session) explainDrift(err error) error {
+	var received decoder.LSN
+	if s.replication != nil {
+		received = s.replication.Progress().Received
+	}
+	return s.Resources.Drift.Explain(err, received, s.o.PreviousEnd)
+}
+
+// watchDrift checks for drift during the session, and ends the session if there is any. It checks while WAL arrives, and while
+// reading is paused, when WAL may grow unnoticed. An idle server is not queried. The session also ends once the next one can read
+// the features' publication.
+func (s *Session) watchDrift(work context.Context) error {
+	due := func() (bool, error) {
+		if s.canReadFeatures() {
+			return false, errorpolicy.ErrSlotPassed
+		}
+		return s.unverified(), nil
+	}
+	return s.Resources.Drift.Watch(work, due, func(err error) {
+		if err == nil {
+			s.Resources.Health.Clear(problemDrift)
+			return
+		}
+		s.Resources.Health.Report(problemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
+	})
+}
+
+// unverified reports whether there may be WAL after the last successful drift check.
+func (s *Session) unverified() bool {
+	return s.replication.Progress().Received > s.Resources.Drift.SafeLSN() || s.receiver.Full()
+}
+
+// checkDriftLast checks for drift once more, so that a session that is stopped can confirm everything that it has finished. After
+// other errors it does nothing: a PostgreSQL that shuts down accepts no queries.
+func (s *Session) checkDriftLast(why error) error {
+	if !errors.Is(why, context.Canceled) || s.replication.Progress().Received <= s.Resources.Drift.SafeLSN() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lastDriftCheck)
+	defer cancel()
+	if err := s.Resources.Drift.Check(ctx); errorpolicy.IsDrift(err) {
+		return err
+	}
+	return nil
+}

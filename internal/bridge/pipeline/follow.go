@@ -1,0 +1,74 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
+var ErrStreamChanged = errors.New("settings of a stream changed")
+
+const problemConsumers = slotmonitor.ProblemConsumers
+
+// FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
+// error when ctx ends.
+func (r *Resources) FollowStreams(ctx context.Context) (err error) {
+	for err == nil {
+		if err = retry.Sleep(ctx, watchEvery); err == nil {
+			err = r.followStreams(ctx)
+		}
+	}
+	return err
+}
+
+// followStreams returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer.
+func (r *Resources) followStreams(ctx context.Context) error {
+	var (
+		seen    []*publish.Stream
+		problem string
+	)
+	for _, o := range r.Outboxes {
+		st := o.Stream
+		if slices.Contains(seen, st) {
+			continue
+		}
+		seen = append(seen, st)
+		if outdated, err := st.Outdated(ctx); err == nil && outdated { // without an answer, the next call decides
+			r.Log.Info("stream settings changed; restarting the session", "stream", st.Name)
+			return ErrStreamChanged
+		}
+		if in, err := st.ReadInterest(ctx); err != nil {
+			problem = err.Error()
+		} else if in.Missed != "" {
+			problem = fmt.Sprintf("stream %s has retention interest and no consumer for %q, so it would drop these events: add a consumer", st.Name, in.Missed)
+		}
+	}
+	if problem == "" {
+		r.Health.Clear(problemConsumers)
+	} else if ctx.Err() == nil {
+		if !r.Health.Reported(problemConsumers) {
+			r.Log.Warn("rows wait for a consumer", "reason", problem)
+		}
+		r.Health.Report(problemConsumers, problem)
+	}
+	return nil
+}
+
+// readInterest reads the consumers of the rows' streams. It is called after the rows were read from PostgreSQL, so a row is never
+// sent for a consumer that was deleted before its commit.
+func readInterest(ctx context.Context, items []inflight.Item) {
+	seen := make([]*publish.Stream, 0, 4)
+	for _, it := range items {
+		if r := it.Row; r != nil && r.Outbox != nil && r.Outbox.Stream != nil && !slices.Contains(seen, r.Outbox.Stream) {
+			seen = append(seen, r.Outbox.Stream)
+			_, _ = r.Outbox.Stream.ReadInterest(ctx) // after an error the rows wait, and followStreams tries again and reports it
+		}
+	}
+}

@@ -1,0 +1,164 @@
+// Package pipeline carries rows from the replication slot to JetStream. Each row passes through three goroutines of a Session,
+// which queues connect:
+//
+//   - receiver turns messages of the replication stream into rows;
+//   - transformer looks geometries up, and fills subject, headers and body;
+//   - publishLoop publishes rows, saves the checkpoint, and confirms an LSN to PostgreSQL.
+//
+// docs/architecture.md lists the files in reading order. The main loop is publishLoop, in this file.
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+)
+
+// publishLoop is the main loop of a session. Only its goroutine uses the publisher, the tracker and the checkpoint, so they need
+// no locks. It returns the error that ends the session, or the cause of ctx.
+func (s *Session) publishLoop(ctx context.Context) error {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for {
+		// 1. Wait for work: acknowledgements, transformed rows, a finished background job, a NATS connection change, or a tick.
+		var err error
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case m := <-s.acks.C:
+			err = s.handleAcks(m, time.Now())
+		case <-s.routed.Ready:
+			s.dispatchRows(time.Now())
+		case apply := <-s.results:
+			err = apply(time.Now())
+		case <-s.Resources.Link.Changed:
+			err = s.linkChanged(time.Now())
+		case <-ticker.C:
+			s.observe(time.Now())
+		}
+		if err != nil {
+			return err
+		}
+		now := time.Now()
+		// 2. Send as many messages as the window allows, one at a time for each aggregate, and detect overdue acknowledgements.
+		if err := s.Publisher.Tick(now); err != nil {
+			if err := s.notSent(err, now); err != nil {
+				return err
+			}
+		}
+		// 3. Advance the tracker past finished rows, in WAL order, and pause or resume the receiver.
+		s.tracker.advance()
+		s.applyBackpressure()
+		// 4. Confirm an LSN to PostgreSQL, which may then discard the WAL before it.
+		s.confirm()
+		// 5. Start the background jobs that are due: save the checkpoint, find out whether messages with an unknown outcome were
+		// stored, park and release rows.
+		s.startCheckpoint(now)
+		s.startReconcile(now)
+		s.retryBlocked(now)
+		s.parker.Step(now)
+	}
+}
+
+// confirm decides the confirmed LSN: up to it, PostgreSQL may discard WAL. No other code does. An LSN is confirmed when
+//   - every transaction up to it is stored or parked (tracker.confirmable),
+//   - the checkpoint in NATS covers it (saved.Confirmable), and
+//   - a drift check has shown that publication and tables have yielded every row up to it (SafeLSN).
+//
+// Nothing is confirmed while NATS may have lost messages (Suspected).
+func (s *Session) confirm() {
+	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.Resources.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
+		s.replication.Confirm(lsn)
+	}
+}
+
+// dispatchRows takes rows and marks from the transformer, in order. If a row has to be parked and there is no room (park.max_rows),
+// it waits in s.blocked, and everything behind it waits too. Late rows do not wait: they do not come from the slot, and some of them
+// are parked rows whose release makes room.
+func (s *Session) dispatchRows(now time.Time) {
+	items := s.routed.Take(s.spare)
+	s.spare = items
+	for _, it := range items {
+		switch {
+		case it.Row != nil && it.Row.Pub.OutOfOrder:
+			s.parker.TakeOutOfOrder(it.Row, now)
+		case len(s.blocked) > 0 || !s.dispatch(it, now):
+			s.blocked = append(s.blocked, it)
+		}
+	}
+}
+
+// dispatch adds a row or a mark to the tracker, and publishes, skips or parks the row. It returns false if the row has to be parked
+// and there is no room.
+func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
+	r := it.Row
+	switch {
+	case r == nil:
+		s.tracker.addMark(it.Mark, it.LastCommit)
+	case r.Pub.Done || s.parker.IsParked(r):
+		stream := r.Pub.Stream
+		if !r.Pub.Done {
+			stream, r.Pub.Done = s.bucket, true
+		}
+		r.Number = s.tracker.addRow(r.Event.CommittedAt)
+		s.Publisher.Skip(stream, r.Pub.Position)
+		s.FinishRow(r)
+	case r.Unpublishable != nil || s.parker.MustWait(r):
+		if s.parker.IsFull() {
+			return false
+		}
+		r.Number = s.tracker.addRow(r.Event.CommittedAt)
+		s.Publisher.Reserve(&r.Pub)
+		s.parker.Park(r, now)
+	default:
+		r.Number = s.tracker.addRow(r.Event.CommittedAt)
+		s.Publisher.Add(&r.Pub, now)
+	}
+	return true
+}
+
+// ParkingFull explains that there is no room to park more rows.
+const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
+
+// retryBlocked continues with what waits in s.blocked, and reports the problem while there is no room.
+func (s *Session) retryBlocked(now time.Time) {
+	for len(s.blocked) > 0 && s.dispatch(s.blocked[0], now) {
+		if s.blocked = s.blocked[1:]; len(s.blocked) == 0 {
+			s.blocked = nil
+			s.Resources.Health.Clear(problemParking)
+		}
+	}
+	if len(s.blocked) == 0 {
+		return
+	}
+	if !s.Resources.Health.Reported(problemParking) {
+		s.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", s.Resources.Config.Park.MaxRows)
+	}
+	s.Resources.Health.Report(problemParking, ParkingFull)
+}
+
+// FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not.
+func (s *Session) FinishRow(r *inflight.Row) {
+	if !r.Pub.OutOfOrder { // late rows are not in the tracker
+		s.tracker.finishRow(r.Number)
+	}
+	s.budget.Finish(r.Pub.Size)
+	s.Resources.pool.Put(r)
+}
+
+// enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.
+const enoughReady = 512
+
+// applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
+// as many are left. Rows that wait behind an earlier row of their aggregate do not count, so one busy aggregate never stops the
+// others.
+func (s *Session) applyBackpressure() {
+	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
+	switch ready := s.Publisher.Ready(); {
+	case ready >= window:
+		s.receiver.saturated.Store(true)
+	case ready <= window/2 && s.receiver.saturated.Swap(false):
+		s.replication.Wake()
+	}
+}

@@ -1,0 +1,90 @@
+package pipeline
+
+import (
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// observe updates metrics and health.
+func (s *Session) observe(now time.Time) {
+	m, h := s.Resources.Metrics, s.Resources.Health
+	h.Beat()
+	p := s.replication.Progress()
+	s.Resources.Stats.Add(metrics.Sample{
+		Confirmed: p.Confirmed, Received: p.Received, Rows: s.tracker.rows, Bytes: s.budget.Used(), Full: s.budget.Full(),
+		Stored: s.Publisher.Stats().Stored, Stage: s.stage(), Hottest: s.Publisher.Hottest,
+	}, now)
+	s.parker.Show()
+	m.Confirmed.Set(float64(p.Confirmed))
+	m.Received.Set(float64(p.Received))
+	m.Statuses.Set(p.Statuses)
+	m.RowsInFlight.Set(float64(s.tracker.rows))
+	m.BytesInFlight.Set(float64(s.budget.Used()))
+	m.SetRetries(s.Publisher.Stats().Retries)
+	reason, _, probing := s.Publisher.Probing()
+	doubt, uncertain := s.Publisher.Uncertain()
+	switch {
+	case uncertain:
+		h.Report(problemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
+	case probing:
+		h.Report(problemPublish, "the stream does not accept messages: "+reason+" in "+strings.Join(s.Publisher.Refusing(), ", "))
+	case now.Before(s.duplicateUntil):
+		h.Report(problemPublish, "republishing lost messages after the stream's duplicate window")
+	default:
+		s.duplicateSince = time.Time{}
+		h.Clear(problemPublish)
+	}
+	if s.Resources.lookup != nil {
+		if why, waiting := s.Resources.lookup.Waiting(); waiting {
+			h.Report(problemLookup, why)
+		} else {
+			h.Clear(problemLookup)
+		}
+	}
+}
+
+// stage returns where the rows in memory are. The busy stage that is furthest along is the one that those before it wait for.
+func (s *Session) stage() string {
+	sent, _ := s.Publisher.InFlight()
+	switch {
+	case s.Publisher.Waiting() > 0 && sent == 0 && s.saving:
+		return slotmonitor.StageCheckpoint
+	case sent > 0:
+		return slotmonitor.StagePublish
+	case s.transformer.lookingUp.Load():
+		return slotmonitor.StageLookup
+	case s.tracker.rows == 0:
+		return slotmonitor.StageDecode
+	}
+	return ""
+}
+
+// linkChanged handles a lost or restored NATS connection. After a loss, the outcome of messages in flight is unknown.
+func (s *Session) linkChanged(now time.Time) error {
+	l := s.Resources.Link.State()
+	if l.Fatal != nil {
+		return errorpolicy.FromNATS(l.Fatal)
+	}
+	if l.Drops != s.drops {
+		s.drops = l.Drops
+		s.Publisher.Disconnected(now)
+		s.Resources.Metrics.Reconnects.WithLabelValues(string(errorpolicy.SideNATS), "disconnected").Inc()
+	}
+	if l.Up {
+		s.Resources.Health.Clear(problemNATS)
+	} else {
+		s.Resources.Health.Report(problemNATS, "NATS is not connected: "+l.Why)
+	}
+	return nil
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

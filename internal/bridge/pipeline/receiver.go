@@ -1,0 +1,281 @@
+package pipeline
+
+import (
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// receiver turns messages of the replication stream into rows and marks. It runs on the goroutine of the replication connection,
+// so it only copies data and never waits: otherwise a slow NATS server would keep the connection from sending its status updates.
+type receiver struct {
+	outboxes      map[string]*source.Outbox
+	oids          map[uint32]*source.Outbox // by table OID when the session began: a renamed table keeps its OID
+	timeline      func(decoder.LSN) uint32
+	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
+	out           *inflight.Queue
+	routed        *inflight.Queue // from the transformer to the loop
+	budget        *inflight.Budget
+	geometry      inflight.TxGeometry
+	featureTables []*features.Table
+	published     source.PublishedTables
+	directChanges map[string]*features.DirectChanges // by the name of the features table
+	pool          *inflight.Pool
+	metrics       *metrics.Metrics
+	log           *slog.Logger
+	started       atomic.Bool // true while rows may be taken
+	saturated     atomic.Bool // true while enough rows are ready to send: reading more would only fill memory
+
+	pending  []inflight.Item // passed on by Flush, when the connection has processed all that it had read
+	bindings map[uint32]*tableBinding
+	warned   map[string]bool // tables and kinds of change that are not published; each is logged once
+
+	begin decoder.Begin
+	at    event.Position // the outbox position of the next insert
+}
+
+// tableBinding is a table as its last Relation message describes it.
+type tableBinding struct {
+	relation *decoder.Relation
+	outbox   *source.Outbox // nil: not configured
+	binding  *event.Binding
+	drift    error // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
+
+	features     []features.Columns
+	direct       *features.DirectChanges // of this features table
+	announces    *features.DirectChanges // of the features table that the outbox's rows are about
+	featuresOnly bool                    // its inserts do not count in outbox positions
+	unknown      bool                    // it was in neither publication when the session began, so that is not known
+}
+
+// Handle processes one message of the replication stream.
+func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
+	switch m.Kind {
+	case decoder.KindBegin:
+		s.begin = m.Begin
+		s.at = event.Position{Timeline: s.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
+	case decoder.KindInsert:
+		return s.insert(m)
+	case decoder.KindCommit:
+		s.commit(m.Commit.EndLSN)
+	case decoder.KindUpdate, decoder.KindDelete:
+		if b := s.bind(m.Relation); b.features != nil {
+			s.featureChanged(b, m)
+		} else {
+			s.ignore(m)
+		}
+	case decoder.KindTruncate:
+		s.ignore(m)
+	case decoder.KindLogical:
+		s.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
+	case decoder.KindOrigin, decoder.KindType, decoder.KindRelation: // each row refers to its relation
+	}
+	return nil
+}
+
+// commit ends the open transaction and adds its mark.
+func (s *receiver) commit(end decoder.LSN) {
+	s.pending = s.geometry.End(s.pending)
+	for _, d := range s.directChanges {
+		d.End(s.metrics.DirectChanges)
+	}
+	s.pending = inflight.AppendMark(s.pending, end, end)
+}
+
+// Oversize handles a row larger than publish.max_row, of which only the beginning was read. If it belongs to an outbox, it
+// becomes a row that cannot be published.
+func (s *receiver) Oversize(e *slot.TooLargeError) error {
+	b := s.bind(e.Relation)
+	if b.features != nil {
+		s.oversizedFeatureChange(b, e)
+	}
+	if e.Update {
+		return nil
+	}
+	at, isEvent, err := s.position(b)
+	if err != nil || !isEvent || at.Compare(s.storedUpTo) <= 0 {
+		return err
+	}
+	r := s.newRow(b.outbox, at)
+	_ = b.binding.Fill(&r.Event, partOf(e)) // the columns that were read identify the row
+	if r.Unpublishable = e; b.drift != nil {
+		r.Unpublishable = fmt.Errorf("%w; %w", b.drift, e)
+	}
+	s.add(r)
+	return nil
+}
+
+// partOf returns the columns of an oversized row that were read, and NULL for the others.
+func partOf(e *slot.TooLargeError) decoder.Tuple {
+	all := make(decoder.Tuple, len(e.Relation.Columns))
+	for i := copy(all, e.Prefix); i < len(all); i++ {
+		all[i].Kind = decoder.ValueNull
+	}
+	return all
+}
+
+// Idle adds a mark at the end of the server's WAL. It is called while no transaction is open in the stream.
+func (s *receiver) Idle(walEnd decoder.LSN) {
+	s.pending = inflight.AppendMark(s.pending, walEnd, 0)
+}
+
+// Flush passes on the rows and marks that were added since the last Flush.
+func (s *receiver) Flush() {
+	s.out.Put(s.pending...)
+	clear(s.pending)
+	s.pending = s.pending[:0]
+}
+
+// Full is the back-pressure: reading pauses until the session opens the gate, until messages are sent, until memory is free, or until
+// transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
+// then look nothing up until all earlier rows are stored.
+func (s *receiver) Full() bool {
+	return !s.started.Load() || s.saturated.Load() || s.budget.Full() || s.out.Long() || s.routed.Long()
+}
+
+// featureChanged processes a change in a features table whose geometries are taken from the WAL.
+func (s *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
+	features.FillUnchanged(m)
+	for _, p := range b.features {
+		s.pending = s.geometry.Change(s.pending, p, m)
+	}
+	b.direct.Add(b.features[0], m)
+}
+
+// oversizedFeatureChange processes a change in such a table that was too large to be read. It may concern any feature. So
+// geometries that the transaction has written before are not used any more, and rows that wait for one are looked up.
+func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError) {
+	s.pending = s.geometry.Missed(s.pending)
+	m := decoder.Message{Kind: decoder.KindInsert, New: partOf(e)}
+	if e.Update {
+		m.Kind = decoder.KindUpdate
+	}
+	b.direct.Add(b.features[0], &m)
+}
+
+// position returns the outbox position of an insert. Inserts into every table of the outboxes' publication have one, but only
+// those into an outbox are events.
+func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
+	switch {
+	case b.unknown && s.begin.FinalLSN > s.published.UpTo: // the table may have been added to either publication
+		return at, false, errorpolicy.ErrPublicationGrew
+	case b.featuresOnly:
+		return at, false, nil
+	}
+	at = s.at
+	s.at.Index++
+	if b.announces != nil {
+		b.announces.Announce()
+	}
+	return at, b.outbox != nil, nil
+}
+
+func (s *receiver) insert(m *decoder.Message) error {
+	b := s.bind(m.Relation)
+	if b.features != nil {
+		s.featureChanged(b, m)
+	}
+	at, isEvent, err := s.position(b)
+	if err != nil || !isEvent {
+		return err
+	}
+	stored := at.Compare(s.storedUpTo) <= 0
+	if stored {
+		s.metrics.Skipped.Inc()
+		// Within a transaction, the geometry of a stored event is the previous one for the feature's next event. TxGeometry drops
+		// the row after it has noted that.
+		if b.outbox.FeatureTable == nil || at.Commit != s.storedUpTo.Commit {
+			return nil
+		}
+	}
+	r := s.newRow(b.outbox, at)
+	r.Pub.Done = stored
+	if b.drift != nil {
+		r.SetUnreadable(b.drift, b.binding, event.ColumnsOf(b.relation), m.New)
+	} else {
+		r.Fill(b.binding, m.New)
+	}
+	s.add(r)
+	return nil
+}
+
+// newRow returns a row of the open transaction.
+func (s *receiver) newRow(o *source.Outbox, at event.Position) *inflight.Row {
+	r := s.pool.Get()
+	r.Outbox, r.Pub.Position = o, at
+	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late = at, s.begin.CommitTime, s.begin.XID, ""
+	return r
+}
+
+func (s *receiver) add(r *inflight.Row) { s.pending = s.geometry.Add(s.pending, r) }
+
+// bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
+func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
+	if b := s.bindings[rel.OID]; b != nil && b.relation == rel {
+		return b
+	}
+	name := rel.Namespace + "." + rel.Name
+	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
+	for _, f := range s.featureTables {
+		if p, ok := f.Columns(rel); ok && f.Name == name {
+			b.features = append(b.features, p)
+		}
+	}
+	if b.outbox == nil && s.published.Counted != nil {
+		counted, known := s.published.Counted[name]
+		b.featuresOnly, b.unknown = known && !counted, !known
+	}
+	switch {
+	case b.outbox != nil:
+		b.binding, b.drift = b.outbox.Table.Bind(rel)
+	case s.oids[rel.OID] != nil:
+		b.outbox = s.oids[rel.OID]
+		b.binding, _ = b.outbox.Table.Bind(rel)
+		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
+	case b.featuresOnly || b.features != nil:
+	case !s.warned[name]:
+		s.warned[name] = true
+		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
+	}
+	if b.outbox != nil && b.outbox.FeatureTable != nil {
+		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
+	}
+	if b.features != nil {
+		b.direct = s.directChangesOf(name)
+	}
+	s.bindings[rel.OID] = b
+	return b
+}
+
+// directChangesOf returns the counts of a features table.
+func (s *receiver) directChangesOf(table string) *features.DirectChanges {
+	d := s.directChanges[table]
+	if d == nil {
+		d = &features.DirectChanges{}
+		s.directChanges[table] = d
+	}
+	return d
+}
+
+// ignore logs a change that is not published, once for each table and kind. Only inserts into an outbox are events.
+func (s *receiver) ignore(m *decoder.Message) {
+	name := "(several)"
+	if m.Relation != nil {
+		name = m.Relation.Namespace + "." + m.Relation.Name
+	}
+	key := name + "/" + string(rune(m.Kind))
+	if !s.warned[key] {
+		s.warned[key] = true
+		s.log.Warn("publication sends changes that are not inserts; they are not published", "table", name, "message", string(rune(m.Kind)))
+	}
+}

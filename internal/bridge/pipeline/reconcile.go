@@ -1,0 +1,83 @@
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// reconciling is the loop's state for messages with an unknown outcome, after a lost connection or a missing acknowledgement. The
+// streams are read before anything is sent again: an outage may last longer than the duplicate window, and then the server does
+// not detect duplicates any more.
+type reconciling struct {
+	reading   bool
+	readAfter time.Time // when to try again after a failed read
+}
+
+const (
+	reconcileRetry   = 250 * time.Millisecond
+	reconcileTimeout = 30 * time.Second
+)
+
+// startReconcile finds out in the background which messages with an unknown outcome the streams hold, if there are any and NATS
+// is connected.
+func (s *Session) startReconcile(now time.Time) {
+	reason, uncertain := s.Publisher.Uncertain()
+	if !uncertain || s.reading || now.Before(s.readAfter) || !s.Resources.Link.State().Up {
+		return
+	}
+	type question struct {
+		stream         *publish.Stream
+		highest, after publish.Mark
+	}
+	var questions []question
+	for _, st := range s.o.Streams {
+		after, _ := s.Publisher.Unresolved(st)
+		questions = append(questions, question{st, s.Publisher.Highest(st), after})
+	}
+	s.reading = true
+	drops := s.drops
+	s.Spawn(func(ctx context.Context) {
+		bounded, cancel := context.WithTimeout(ctx, reconcileTimeout)
+		defer cancel()
+		var tails []*publish.Tail
+		var err error
+		for _, q := range questions {
+			// A stream that was created again or purged must not be mistaken for one that stored nothing.
+			err = s.streamChecker.ConfirmTwice(bounded, func(ctx context.Context) error { return q.stream.VerifyMark(ctx, q.highest) })
+			if err != nil {
+				break
+			}
+			var tail *publish.Tail
+			if tail, err = q.stream.ReadTail(bounded, q.after.Seq, s.Resources.Config.Source.Name); err != nil {
+				break
+			}
+			tails = append(tails, tail)
+		}
+		s.Post(ctx, func(now time.Time) error { return s.reconciled(reason, drops, tails, errorpolicy.FromNATS(err), now) })
+	})
+}
+
+// reconciled completes the rows whose messages were found. The publisher sends the others again.
+func (s *Session) reconciled(reason string, drops uint64, tails []*publish.Tail, err error, now time.Time) error {
+	s.reading = false
+	if err != nil {
+		if fatal := errorpolicy.Fatal(err); fatal != nil {
+			return err
+		}
+		s.readAfter = now.Add(reconcileRetry)
+		s.Log.Warn("reconciling in-flight messages failed; retrying", "error", err, "retry_in", reconcileRetry.String())
+		return nil
+	}
+	if drops != s.Resources.Link.State().Drops {
+		return nil // disconnected again since then: what was read may be outdated
+	}
+	rows := s.Publisher.Resolve(tails, now)
+	for _, r := range rows {
+		s.stored(r, now)
+	}
+	s.Log.Info("reconciled in-flight messages", "reason", reason, "found", len(rows))
+	return nil
+}

@@ -1,0 +1,24 @@
+package pipeline
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
+)
+
+func newRow() *inflight.Row { return new(inflight.Pool).Get() }
+
+// Nothing clears what a session has reported after it has ended, and an instance that is now a standby must be ready.
+func TestEndedSessionClearsItsProblems(t *testing.T) {
+	b := &Resources{Metrics: metrics.New("s"), Health: health.NewHealth(0), Stats: metrics.NewStats()}
+	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint} {
+		b.Health.Report(what, "why")
+	}
+	(&Session{Resources: b}).clearStatus()
+	b.Health.SetRole(health.RoleStandby, "pid 7")
+	if r := b.Health.Readiness(); !r.Ready {
+		t.Fatalf("%+v", r)
+	}
+}

@@ -1,0 +1,191 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+)
+
+const (
+	drainAfterStop     = 10 * time.Second // how long drain waits after a requested stop
+	drainAfterError    = 3 * time.Second  // the same after an error, such as a lost connection to PostgreSQL: no new rows arrive anyway
+	drainAtShutdown    = time.Second      // the same while PostgreSQL shuts down, which waits for the replication connection
+	maxAckSilence      = 2 * time.Second  // drain ends after this time without an acknowledgement
+	finalStatusTimeout = 2 * time.Second
+	leaveWithin        = 2 * time.Second       // the replication connection is closed this long after PostgreSQL began to shut down
+	dropAfter          = liveness.StalledAfter // the NATS connection is closed this long after the slot is no longer held: see dropLate
+)
+
+// drain is the graceful part of a shutdown: it sends the rows that the publisher has, and waits for their acknowledgements, so
+// that the next session has less to reconcile. That session publishes the rows that are still in the transformer. If the slot is
+// no longer held, its next holder publishes everything else: then nothing more is sent, and drain only waits for acknowledgements
+// of what was sent. It stops early if none can be expected any more.
+func (s *Session) drain(why error) {
+	deadline := time.After(drainTime(why))
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	heard := time.Now()
+	for !s.Publisher.Idle() {
+		s.unanswered = time.Since(heard) > maxAckSilence
+		if s.noAcksExpected() || s.unanswered || s.haltIfSlotLost() {
+			return
+		}
+		var err error
+		select {
+		case <-deadline:
+			return
+		case m := <-s.acks.C:
+			heard = time.Now()
+			err = s.handleAcks(m, heard)
+		case apply := <-s.results:
+			err = apply(time.Now())
+		case <-ticker.C:
+		}
+		now := time.Now()
+		if err == nil {
+			if err = s.Publisher.Tick(now); err != nil {
+				err = s.notSent(err, now)
+			}
+		}
+		if err != nil {
+			s.Log.Warn("shutdown: in-flight messages not acknowledged", "error", err)
+			return
+		}
+		s.tracker.advance()
+		if s.holdsSlot() {
+			s.startCheckpoint(now)
+		}
+	}
+}
+
+// dropUnanswered closes the NATS connection if messages are in flight on it. The next holder of the slot publishes them again. If
+// the network delivered the old copy after the stream's duplicate window, it would be stored too.
+func (s *Session) dropUnanswered() {
+	if sent, _ := s.Publisher.InFlight(); sent > 0 && s.connected() {
+		s.Log.Warn("closing the nats connection: messages are not acknowledged", "messages", sent)
+		s.Resources.Conn.Drop()
+	}
+}
+
+// dropLate closes the NATS connection dropAfter this process no longer holds the slot, unless the loop has finished by then:
+// messages that are delivered later may be stored twice. The loop cannot do that itself, because a write to a server that does
+// not respond blocks it.
+func (s *Session) dropLate(settled <-chan struct{}) {
+	select {
+	case <-settled:
+		return
+	case <-s.disconnected:
+	}
+	select {
+	case <-settled:
+	case <-time.After(dropAfter):
+		s.Log.Warn("closing the nats connection: the slot is no longer held and messages are not acknowledged")
+		s.Resources.Conn.Drop()
+	}
+}
+
+// connected reports whether the NATS connection is still the one on which the messages in flight were sent.
+func (s *Session) connected() bool {
+	link := s.Resources.Link.State()
+	return link.Up && link.Drops == s.drops
+}
+
+func (s *Session) holdsSlot() bool {
+	select {
+	case <-s.disconnected:
+		return false
+	default:
+		return true
+	}
+}
+
+// haltIfSlotLost stops all sending once the slot is no longer held, and reports whether every message that was sent is answered.
+// While the slot is held it returns false.
+func (s *Session) haltIfSlotLost() bool {
+	if s.holdsSlot() {
+		return false
+	}
+	s.Publisher.Halt()
+	sent, _ := s.Publisher.InFlight()
+	return sent == 0
+}
+
+// noAcksExpected reports whether no acknowledgement can be expected: NATS is disconnected, has refused the client or rejects
+// messages, or the outcome of messages is unknown.
+func (s *Session) noAcksExpected() bool {
+	_, uncertain := s.Publisher.Uncertain()
+	_, _, probing := s.Publisher.Probing()
+	return uncertain || probing || !s.connected() || s.Resources.Link.State().Fatal != nil
+}
+
+func drainTime(why error) time.Duration {
+	switch {
+	case errors.Is(why, errorpolicy.ErrShutdown):
+		return drainAtShutdown
+	case errors.Is(why, context.Canceled):
+		return drainAfterStop
+	case errorpolicy.IsNotCovered(why), errorpolicy.IsLost(why):
+		return 0
+	}
+	return drainAfterError
+}
+
+// finalCheckpoint saves and confirms what is finished. It does nothing if another instance has taken over, if NATS has lost
+// messages, or if it is disconnected.
+func (s *Session) finalCheckpoint(why error) error {
+	if link := s.Resources.Link.State(); errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) || !link.Up || link.Fatal != nil {
+		return nil
+	}
+	patience := checkpointTimeout
+	if errors.Is(why, errorpolicy.ErrShutdown) || s.unanswered {
+		patience = drainAtShutdown / 2
+	}
+	deadline := time.After(patience)
+	for s.saving {
+		select {
+		case <-deadline:
+			return nil
+		case r := <-s.results:
+			if err := r(time.Now()); err != nil && !errors.Is(err, errorpolicy.ErrShutdown) {
+				return err
+			}
+		}
+	}
+	drifted := s.checkDriftLast(why)
+	now := time.Now()
+	c := s.nextCheckpoint(now)
+	kept := !c.catalog.Changed(s.catalog) || errors.Is(why, errorpolicy.ErrShutdown) // a new catalog must not delay PostgreSQL's shutdown
+	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept {
+		s.confirm()
+		return drifted
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	return errors.Join(drifted, s.checkpointWritten(c, s.save(ctx, &c), now))
+}
+
+// leavePostgres closes the replication connection. After a stop, or when PostgreSQL shuts down, it sends a last status update
+// first.
+func (s *Session) leavePostgres(why error) {
+	if errors.Is(why, context.Canceled) || errors.Is(why, errorpolicy.ErrShutdown) {
+		ctx, cancel := context.WithTimeout(context.Background(), finalStatusTimeout)
+		defer cancel()
+		if err := s.replication.Finish(ctx); err != nil {
+			s.Log.Warn("the final status update may not have reached PostgreSQL", "error", err)
+		}
+	}
+	if err := s.closeStream(); err != nil {
+		s.Log.Debug("replication connection closed with an error", "error", err)
+	}
+	s.Log.Info("stopped streaming", "confirmed", lsn(s.replication.Progress().Confirmed), "position", s.saved.Position.String())
+}
+
+func (s *Session) closeStream() error {
+	if s.replication == nil {
+		return nil
+	}
+	return s.replication.Close()
+}

@@ -1,0 +1,186 @@
+package poller
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// LostNotes holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
+type LostNotes struct {
+	Streams  []*publish.LostError
+	keys     map[string]savedNote // all notes, as they are to be if their stream has lost messages
+	receipts []lostReceipt
+	parked   []*parking.Row // the unresolved rows of these streams
+}
+
+// lostReceipt is a stored receipt, and the last sequence that its stream has now.
+type lostReceipt struct {
+	key           string
+	revision, end uint64
+}
+
+// FindLostNotes compares the notes of a source with its streams. It changes nothing.
+func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostNotes, error) {
+	found := &LostNotes{keys: map[string]savedNote{}}
+	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
+	for _, o := range src.Outboxes {
+		for part := range partitions {
+			m, err := conn.Get(ctx, parking.PollKey(src.Config.Source.Name, o.Table.Name, part))
+			if errors.Is(err, jetstream.ErrStreamNotFound) { // the source has never run
+				return found, nil
+			}
+			if err != nil {
+				return nil, err
+			}
+			if m == nil {
+				continue
+			}
+			var n note
+			if err := json.Unmarshal(m.Data, &n); err != nil {
+				return nil, fmt.Errorf("read key %s of bucket %s: %w", m.Key(), publish.ParkedBucket, err)
+			}
+			end, known := ends[n.Stream]
+			if !known {
+				if end, err = endOf(ctx, conn, n.Stream, src.Subjects(n.Stream)); err != nil {
+					return nil, err
+				}
+				ends[n.Stream] = end
+			}
+			recent := uint64(2 * partitions * src.Config.Poll.Batch) // messages of all batches that can run at once, with departures
+			found.keys[m.Key()] = savedNote{note: n.rewound(end - min(end, recent)), revision: m.Seq}
+			if n.After <= end {
+				continue
+			}
+			if lost[n.Stream] == nil {
+				lost[n.Stream] = lostAfter(n.Stream, end, n.After)
+				found.Streams = append(found.Streams, lost[n.Stream])
+			} else if n.After > lost[n.Stream].To {
+				*lost[n.Stream] = *lostAfter(n.Stream, end, n.After)
+			}
+		}
+	}
+	for _, s := range src.Config.Streams {
+		if err := found.checkReceipt(ctx, src, conn, s.Name); err != nil {
+			return nil, err
+		}
+	}
+	rows, err := parking.List(ctx, conn, src.Config.Source.Name)
+	found.parked = slices.DeleteFunc(rows, func(r *parking.Row) bool {
+		o := src.Outbox(r.Table)
+		return !r.State.Unresolved() || o == nil || !found.has(o.StreamName)
+	})
+	return found, err
+}
+
+func (l *LostNotes) has(stream string) bool {
+	return slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == stream })
+}
+
+// forgetParked releases the entries of parked rows. A restored bucket may list rows that were published and marked since, and a
+// retry would take those for discarded. The others are still unpublished in their tables, and are parked again.
+func (l *LostNotes) forgetParked(ctx context.Context, conn *publish.Conn) error {
+	for _, r := range l.parked {
+		var m event.Message
+		r.State = parking.Released
+		r.Fill(&m, conn.PutSubject, conn.MaxEntry())
+		_, err := conn.Put(ctx, parking.BucketKey(r.Source, r.Name), m.Body, r.Revision, m.Headers...)
+		if err != nil && !errors.Is(err, publish.ErrChanged) {
+			return err
+		}
+	}
+	return nil
+}
+
+// rewound returns the note with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
+// at lower sequences than the note has.
+func (n *note) rewound(to uint64) note {
+	next := *n
+	next.After, next.Former, next.Recent = min(n.After, to), min(n.Former, to), min(n.Recent, to)
+	if i := n.Interrupted; i != nil {
+		next.Interrupted = &span{min(i.After, to), i.First, i.Last}
+	}
+	return next
+}
+
+// checkReceipt adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
+func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
+	key, subjects := parking.ReceiptKey(src.Config.Source.Name, name), src.Subjects(name)
+	r, revision, err := readReceipt(ctx, conn, key)
+	if err != nil || r.Mark.Seq == 0 || len(subjects) == 0 {
+		return err
+	}
+	s, err := conn.OpenStream(ctx, name, subjects)
+	if err == nil {
+		err = r.verify(ctx, s, fully)
+	}
+	var lost *publish.LostError
+	switch {
+	case errorpolicy.IsNotCovered(err): // run adds the subjects, or reports them
+		return nil
+	case !errors.As(err, &lost):
+		return err
+	case s == nil:
+		lost.From, lost.To = max(1, r.Fingerprint.First), r.Mark.Seq
+	}
+	end, err := endOf(ctx, conn, name, subjects)
+	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
+	l.receipts = append(l.receipts, lostReceipt{key, revision, end})
+	return err
+}
+
+// endOf returns the last sequence of a stream, 0 if it does not exist.
+func endOf(ctx context.Context, conn *publish.Conn, stream string, subjects []string) (uint64, error) {
+	s, err := conn.OpenStream(ctx, stream, subjects)
+	if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	state, err := s.Info(ctx)
+	return state.Last, err
+}
+
+func lostAfter(stream string, end, before uint64) *publish.LostError {
+	return &publish.LostError{Stream: stream, From: end + 1, To: before, Reason: fmt.Sprintf(
+		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
+}
+
+// Remove rewinds the notes and empties the receipts of the streams that have lost messages, so that the source resumes.
+// The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
+func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
+	if err := l.forgetParked(ctx, conn); err != nil {
+		return err
+	}
+	for key, next := range l.keys {
+		if !l.has(next.Stream) {
+			continue
+		}
+		body, err := json.Marshal(next.note)
+		if err != nil {
+			return err
+		}
+		if _, err := conn.Put(ctx, key, body, next.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
+			return err
+		}
+	}
+	for _, lost := range l.receipts {
+		next := receipt{AcceptedAt: time.Now(), LostUpTo: lost.end}
+		if _, err := next.write(ctx, conn, lost.key, lost.revision); err != nil {
+			return err
+		}
+	}
+	return nil
+}

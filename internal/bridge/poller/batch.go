@@ -1,0 +1,347 @@
+package poller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// batchTimeout is the longest time that a batch may take. It ends before the server ends the batch's transaction.
+	batchTimeout = 30 * time.Second
+	// idleTimeout is the time after which the server ends the transaction of an instance that is gone.
+	idleTimeout = 60 * time.Second
+	// grace is how long each step may take that saves the progress of a failed or stopped batch.
+	grace = 2 * time.Second
+	// minQuiet, or the duplicate window if that is longer, is the time without a message after which an interrupted batch has no more
+	// on their way.
+	minQuiet = 2 * minLease
+)
+
+// batch holds the rows of one transaction.
+type batch struct {
+	*table
+	rows  []*row
+	items []inflight.Item // the same rows, for the transformer
+	read  map[int32]*unpublished
+	more  bool // there may be more rows in these partitions
+
+	// An interrupted batch may have sent the rows. The stream was read up to the sequence readUpTo, its last one at lookedUp.
+	lookedUp   time.Time
+	readUpTo   uint64
+	quietSince time.Time     // no more of its messages were found after this look-up
+	tail       *publish.Tail // what was found, nil if the stream was not read
+
+	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
+	replacing map[int64]bool                     // by aggregate: see skipStored
+}
+
+// row is an unpublished row of the table.
+type row struct {
+	*inflight.Row
+	ctid      string
+	part      int32
+	place     int64        // the value of the order column
+	aggregate int64        // a hash of it, as the table's statements compute it
+	id        int64        // a hash of it too
+	parked    *parking.Row // its entry in the bucket, nil if there is none
+	finished  bool         // its message is stored, or it was discarded
+	requested bool         // a command has requested it, so it is not parked
+
+	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
+	removed            bool             // its message was stored, and the stream has removed it
+	reused             bool             // another event has its id
+}
+
+type aggregateName struct{ typ, id string }
+
+func (r *row) aggregateName() aggregateName {
+	return aggregateName{string(r.Event.AggregateType), string(r.Event.AggregateID)}
+}
+
+// ownerOf returns the row of the table, or of a request, that a row was made for.
+func ownerOf(in *inflight.Row) *row {
+	r, ok := in.Owner.(*row)
+	if !ok {
+		panic("poller: row was not read from a table") // all rows but writes to the bucket are
+	}
+	return r
+}
+
+// publishBatch publishes the next rows of an outbox. It returns how many it has marked or deleted, and whether there may be
+// more.
+//
+// Everything happens in one transaction: partitions are locked, their unpublished rows are read, published, and marked or deleted. The
+// commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
+// messages cannot show them later. The others are published by a later batch, unless the stream has them.
+func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
+	defer cancel()
+	t.releaseUnkept()
+	blocked := p.parked.blocked(t)
+
+	// 1. Lock partitions that have work, and read their rows.
+	if err := p.begin(ctx); err != nil {
+		return 0, false, err
+	}
+	if locked, err := p.lockTable(ctx, t); !locked {
+		return 0, false, err
+	}
+	most := min(batchPartitions, t.limit)
+	parts, err := p.lockPartitions(ctx, t, blocked, most)
+	if err != nil {
+		return 0, false, err
+	}
+	// Read which rows are parked only now: a poller that had the partitions locked until now may have parked some.
+	released, err := p.readParked(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
+	defer func() { p.free(b.rows) }()
+	if len(parts) > 0 {
+		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
+			return 0, false, err
+		}
+	}
+	// 2. Publish them, and wait for all acknowledgements.
+	var failed error
+	if len(b.rows) > 0 {
+		failed = p.publish(ctx, b)
+	}
+	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the receipt knows the range
+		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
+			failed = ranged
+		}
+	}
+	if publish.IsLoss(failed) {
+		return 0, false, failed
+	}
+	full := errors.Is(failed, errStreamFull)
+	if full {
+		failed = p.narrowNotes(ctx, b)
+	}
+	// 3. Mark the rows that are stored.
+	n, err = p.commit(ctx, b)
+	if err = cmp.Or(failed, err); err != nil {
+		return 0, false, err
+	}
+	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
+		t.limit = min(t.limit, 2*max(n, batchPartitions))
+	}
+	return n, released || n > 0 && !full && (len(parts) == most || b.more), nil
+}
+
+// outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, func() { cancel(context.Cause(ctx)) }) })
+	return longer, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// commit marks or deletes the finished rows, ends the transaction, and returns their number.
+func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
+	longer, cancel := outlast(ctx)
+	defer cancel()
+	n, err := p.finish(longer, b)
+	if err == nil || errors.Is(err, errUpdated) {
+		_, failed := p.sql.Exec(longer, "commit")
+		err = cmp.Or(failed, err)
+	}
+	if err != nil && longer.Err() != nil {
+		err = fmt.Errorf("mark published rows: %w", ctx.Err())
+	}
+	return n, err
+}
+
+// newRow fills an empty row with what the server has sent.
+func (b *batch) newRow(empty *inflight.Row, raw rawRow) *row {
+	r := &row{Row: empty, ctid: raw.ctid}
+	r.place, _ = strconv.ParseInt(raw.place, 10, 64)
+	r.id, _ = strconv.ParseInt(raw.id, 10, 64)
+	r.aggregate, _ = strconv.ParseInt(raw.aggregate, 10, 64)
+	part, _ := strconv.ParseInt(raw.part, 10, 32)
+	r.Outbox, r.Owner, r.part = b.Outbox, r, int32(part)
+	if r.Fill(b.binding, raw.values); r.Event.ID == nil {
+		r.Unnamed = ";" + raw.place // no key begins like this
+	}
+	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = event.Position{}, time.Time{}, 0, "", ""
+	return r
+}
+
+// fill reads the rows of the locked partitions.
+func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) error {
+	perPartition := b.limit / len(parts)
+	err := p.readRows(ctx, b.table, parts, blocked, perPartition, func(raw rawRow) bool {
+		r := b.newRow(p.pool.Get(), raw)
+		r.Pub.Size = r.Memory()
+		p.budget.Add(r.Pub.Size)
+		b.rows, b.items = append(b.rows, r), append(b.items, inflight.Item{Row: r.Row})
+		read := b.read[r.part]
+		if read == nil {
+			read = &unpublished{}
+			b.read[r.part] = read
+		}
+		read.add(r)
+		return !p.budget.Full()
+	})
+	if err != nil {
+		return err
+	}
+	full := p.budget.Full()
+	for _, read := range b.read {
+		read.full = full || len(read.places) == perPartition
+		b.more = b.more || read.full
+	}
+	if b.limit = min(2*b.limit, p.Config.Poll.Batch); full { // the rows are large: read no more next time than the memory allows
+		b.limit = len(b.rows)
+	}
+	p.budget.AddInLoop(b.items)
+	return nil
+}
+
+// publish publishes the rows of a batch, and parks those that cannot be published.
+func (p *Poller) publish(ctx context.Context, b *batch) error {
+	stream := p.streams.byName[b.StreamName]
+	if err := stream.check(ctx, b.Stream, false); err != nil {
+		return err
+	}
+	if err := p.findStored(ctx, b); err != nil {
+		return err
+	}
+	p.batch = b
+	defer func() { p.batch = nil }()
+	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	released := p.release(ctx, b)
+	if sent != nil && !errors.Is(sent, errStreamFull) {
+		return sent
+	}
+	if b.tail != nil && b.tail.Count > 0 {
+		stream.acknowledged(b.tail.Mark())
+	}
+	return cmp.Or(stream.check(ctx, b.Stream, false), released, sent)
+}
+
+// release records which parked rows are stored. If that fails, they stay unpublished with the later rows of their aggregates, and
+// the next batch finds them in the stream.
+func (p *Poller) release(ctx context.Context, b *batch) error {
+	isReleased := func(r *row) bool { return r.finished && r.parked != nil && r.parked.State != parking.Discarded }
+	if !slices.ContainsFunc(b.rows, isReleased) {
+		return nil
+	}
+	ctx, cancel := outlast(ctx)
+	defer cancel()
+	err := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.recordReleased(ctx, b) })
+	if err == nil {
+		return nil
+	}
+	waiting := map[int64]bool{}
+	for _, r := range b.rows {
+		if isReleased(r) || waiting[r.aggregate] {
+			waiting[r.aggregate], r.finished = true, false
+		}
+	}
+	if errors.Is(err, errStreamFull) {
+		return errorpolicy.FromNATS(fmt.Errorf("the bucket %s is full: %w", publish.ParkedBucket, errUnknownOutcome))
+	}
+	return err
+}
+
+// sendRows sends the rows of a batch, as many at a time as the memory allows.
+func (p *Poller) sendRows(ctx context.Context, b *batch) error {
+	clear(p.waiting)
+	for begin := 0; begin < len(b.rows); {
+		n, _ := p.transformer.ChunkSize(b.items[begin:]) // geometries may be large
+		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {
+			return err
+		}
+		if begin += n; p.budget.Full() {
+			if err := p.send(ctx); err != nil {
+				return err
+			}
+			p.free(b.rows[:begin])
+		}
+	}
+	return p.send(ctx)
+}
+
+// enqueue passes some rows of a batch to the publisher, and parks those that cannot be published.
+func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
+	p.skipStored(b, b.rows[from:to])
+	if err := p.transformer.Prepare(ctx, b.items[from:to]); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return errorpolicy.FromNATS(context.Cause(ctx))
+	}
+	now := time.Now()
+	for _, r := range b.rows[from:to] {
+		r.parked, r.Pub.Begun = p.parked.find(r), r.Pub.First != nil && r.departure != nil
+		switch {
+		case r.Pub.Done:
+			r.finished = true
+		case r.parked != nil && r.parked.State == parking.Discarded:
+			p.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
+			r.finished = true
+		case p.waiting[r.aggregate]:
+		case r.Unpublishable != nil:
+			p.waiting[r.aggregate] = true
+			p.park(r, now)
+		case b.holdUnkept(r, now):
+			p.waiting[r.aggregate] = true
+		default:
+			p.publisher.Add(&r.Pub, now)
+		}
+	}
+	return nil
+}
+
+// finish marks or deletes the rows that are stored or discarded, and returns their number.
+func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
+	var (
+		ctids  []string
+		places []int64
+	)
+	for _, r := range b.rows {
+		if r.finished {
+			ctids, places = append(ctids, r.ctid), append(places, r.place)
+		}
+	}
+	if len(ctids) == 0 {
+		return 0, nil
+	}
+	done, err := p.finishRows(ctx, b.table, ctids, places)
+	if err == nil && done.RowsAffected() != int64(len(ctids)) {
+		err = errUpdated
+	}
+	return len(ctids), err
+}
+
+// errUpdated means that rows of a batch were updated or deleted while it was published. The next batch reads them again, and finds them in
+// the stream.
+var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome))
+
+// free releases the memory of rows. The publisher must be idle.
+func (p *Poller) free(rows []*row) {
+	for _, r := range rows {
+		if r.Row == nil {
+			continue
+		}
+		p.budget.Finish(r.Pub.Size)
+		p.pool.Put(r.Row)
+		r.Row = nil
+	}
+}

@@ -1,0 +1,65 @@
+package poller
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// errStreamFull ends a batch early. Its stored rows are marked, and the poller continues with other outboxes.
+var errStreamFull = errors.New("the stream is full")
+
+const (
+	problemPublish = "publish"
+	// retryFull is how long an outbox is left out after its stream has refused a whole batch.
+	retryFull = 200 * time.Millisecond
+	// forgetFull, plus poll.max_delay, is how long a stream counts as full after a refusal. Another instance may have published the rows.
+	forgetFull = 5 * time.Second
+)
+
+// fullStreams reports the streams that have refused the last batch of an outbox. The pollers of an instance share it.
+type fullStreams struct {
+	health *health.Health
+	forget time.Duration
+
+	mu      sync.Mutex
+	refused map[outboxStream]time.Time
+}
+
+type outboxStream struct{ table, stream string }
+
+// waits reports whether it is too early for the next batch of a table.
+func (f *fullStreams) waits(t *table) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return time.Since(f.refused[outboxStream{t.Table.Name, t.StreamName}]) < retryFull
+}
+
+// record records the result of a batch, and updates readiness.
+func (f *fullStreams) record(t *table, stored int, full bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	key := outboxStream{t.Table.Name, t.StreamName}
+	at, known := f.refused[key]
+	switch {
+	case full && stored == 0:
+		f.refused[key] = time.Now()
+	case known && (stored > 0 || time.Since(at) > f.forget):
+		delete(f.refused, key)
+	}
+	why := map[string]bool{}
+	for o := range f.refused {
+		why["the stream does not accept messages: "+publish.ReasonStreamFull+" in "+o.stream] = true
+	}
+	if len(why) == 0 {
+		f.health.Clear(problemPublish)
+	} else {
+		f.health.Report(problemPublish, strings.Join(slices.Sorted(maps.Keys(why)), "; "))
+	}
+}

@@ -1,0 +1,128 @@
+package poller
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// findStored writes the notes of a batch, and reads which of its rows an interrupted batch has stored.
+func (p *Poller) findStored(ctx context.Context, b *batch) error {
+	state, err := b.lookUp(ctx)
+	if err != nil {
+		return err
+	}
+	after, err := p.writeNotes(ctx, b.table, b.read, state.Last)
+	if err != nil {
+		return err
+	}
+	p.transformer.SetTail(b.Stream, nil) // it would believe an id
+	if after == noneSent {
+		return nil
+	}
+	tail, err := p.readTail(ctx, b, after, state)
+	if err != nil {
+		return err
+	}
+	p.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+	if !b.replaces() { // else this batch may remove what was found
+		b.tail = tail
+	}
+	for _, r := range b.rows {
+		// A missing row that is rejected as a duplicate of a removed message waits for the end of the duplicate window.
+		if r.Pub.Missing = b.replaces(); !b.replaces() && !b.isQuiet() { // the server may still store messages of an instance that was killed
+			r.Pub.SetLookedUp(b.lookedUp)
+		}
+	}
+	return p.markOvertaken(ctx, b)
+}
+
+// lookUp returns the state of the stream, and records when that was.
+func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
+	b.lookedUp = time.Now()
+	state, err := b.Stream.Info(ctx)
+	b.readUpTo = state.Last
+	return state, errorpolicy.FromNATS(err)
+}
+
+// readTail reads which rows of a batch the stream holds after a sequence. It keeps little of other messages: there may be very
+// many, because other pollers publish at the same time. Reading them can take so long that the stream stores more of the interrupted batch,
+// and forgets its ids. So the end of the stream is read again until that is quick, or until nothing more can arrive.
+func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
+	source, ids := p.Config.Source.Name, make(map[string]bool, len(b.rows))
+	for _, r := range b.rows {
+		if r.Row != nil { // not freed yet
+			ids[p.msgID(r)], b.newest[r.aggregateName()] = true, nil
+		}
+	}
+	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
+	for {
+		known, found := tail.Count, claims{}
+		for m, err := range b.Stream.Read(ctx, after, b.readUpTo) {
+			if err != nil {
+				return nil, errorpolicy.FromNATS(err)
+			}
+			if id, own := m.ID(source); !own || id.Table != b.Table.Name {
+				continue
+			}
+			m.Data = nil
+			if id := claimedID(m); ids[id] {
+				found[id] = append(found[id], m)
+			}
+			typ, id, _ := m.Aggregate()
+			if _, wanted := b.newest[aggregateName{typ, id}]; wanted && m.Header.Get(event.HeaderLate) == "" {
+				b.newest[aggregateName{typ, id}] = m
+			}
+		}
+		if err := p.prove(ctx, b.rows, found); err != nil {
+			return nil, err
+		}
+		for _, r := range b.rows {
+			for _, m := range [...]*publish.Message{r.departure, r.message} {
+				if m != nil && m.Seq > after {
+					tail.Add(m)
+				}
+			}
+		}
+		if tail.Count > known || b.quietSince.IsZero() {
+			b.quietSince = b.lookedUp
+		}
+		if time.Since(b.lookedUp) < b.Stream.DuplicateWindow/4 || b.isQuiet() {
+			return tail, nil
+		}
+		after = b.readUpTo
+		if _, err := b.lookUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// isQuiet reports whether all messages of an interrupted batch had arrived at the last look-up.
+func (b *batch) isQuiet() bool {
+	return b.lookedUp.Sub(b.quietSince) >= max(b.Stream.DuplicateWindow, minQuiet)
+}
+
+// lookUpAgain reads the rest of the stream if rows of the batch could not be sent soon after it was read.
+func (p *Poller) lookUpAgain(ctx context.Context) error {
+	if p.batch == nil {
+		return errorpolicy.FromNATS(errUnknownOutcome)
+	}
+	after := p.batch.readUpTo
+	state, err := p.batch.lookUp(ctx)
+	if err != nil {
+		return err
+	}
+	tail, err := p.readTail(ctx, p.batch, after, state)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	for _, r := range p.publisher.Resolve([]*publish.Tail{tail}, now) {
+		p.stored(r, now)
+	}
+	return nil
+}

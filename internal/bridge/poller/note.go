@@ -1,0 +1,275 @@
+package poller
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// note records where a partition's batch begins in the stream. It is written to the bucket of parked rows before the batch is
+// published. If the batch is interrupted, the stream may have rows that are still unpublished in the table, and its duplicate
+// window may have passed. The next batch then reads the stream from there. Each partition has one note.
+type note struct {
+	Stream string `json:"stream"`
+	span
+	// FirstID is a hash of the first row's id, because other rows may have its place; 0: unknown.
+	FirstID int64 `json:"first_id,omitempty"`
+	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
+	Whole bool `json:"whole,omitempty"`
+	// IDs holds four bytes of the hash of each row's id, unless they do not fit into a message. A batch that fails marks some of its
+	// rows, so any that is still unpublished shows that it was interrupted.
+	IDs []byte `json:"ids,omitempty"`
+	// Interrupted holds the rows of interrupted batches until a later batch has passed them. Those may take several batches.
+	Interrupted *span `json:"interrupted,omitempty"`
+	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read.
+	Seen []byte `json:"seen,omitempty"`
+	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
+	// if the database has lost its last commits. The first batch a minute after At replaces Former by Recent.
+	Former uint64    `json:"former"`
+	Recent uint64    `json:"recent"`
+	At     time.Time `json:"at"`
+}
+
+// lostCommits is the longest replication lag of a promoted standby that is allowed for: commits of that time may be lost.
+const lostCommits = time.Minute
+
+// span is the range of a batch: places (values of the order column), and where it begins in the stream. If its first row is
+// still unpublished, the batch was interrupted.
+type span struct {
+	After uint64 `json:"after"` // the messages are stored after this stream sequence
+	First int64  `json:"first"`
+	Last  int64  `json:"last"`
+}
+
+// noneSent means that no earlier batch can have sent the rows.
+const noneSent = math.MaxUint64
+
+// follow returns the note of the next batch, and the stream sequence after which some of its rows may already be stored, or noneSent. end is
+// the stream's last sequence. interrupted reports whether the previous batch was interrupted.
+func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
+	next = *n
+	next.cover(end, rows)
+	if n.Whole && !interrupted {
+		next.Interrupted, next.Seen = nil, nil
+	}
+	switch {
+	case n.At.IsZero():
+		next.Former, next.Recent, next.At = end, end, now
+	case now.Sub(n.At) >= lostCommits:
+		next.Former, next.Recent, next.At = n.Recent, end, now
+	}
+	if interrupted {
+		all := n.span
+		if next.First < all.First { // these rows may have been published by earlier batches, whose commits were lost
+			all.After, all.First = n.Former, next.First
+		}
+		if earlier := n.Interrupted; earlier != nil {
+			all = span{min(all.After, earlier.After), min(all.First, earlier.First), max(all.Last, earlier.Last)}
+		}
+		next.Interrupted, next.Seen = &all, slices.Clone(n.Seen)
+		seen := ranksOf(n.Seen)
+		for rest := n.IDs; len(rest) >= 4; rest = rest[4:] {
+			if seen[binary.BigEndian.Uint32(rest)] == 0 {
+				next.Seen = append(next.Seen, rest[:4]...)
+			}
+		}
+	}
+	switch i := next.Interrupted; {
+	case i == nil || next.Last < i.First:
+		return next, noneSent
+	case next.First > i.Last:
+		next.Interrupted, next.Seen = nil, nil
+		return next, noneSent
+	default:
+		return next, i.After
+	}
+}
+
+// cover makes the note describe a batch with these rows, whose messages are stored after a stream sequence.
+func (n *note) cover(after uint64, rows *unpublished) {
+	n.span = span{after, rows.places[0], rows.places[len(rows.places)-1]}
+	n.FirstID, n.Whole, n.IDs = rows.ids[0], !rows.full, nil
+	for _, id := range rows.ids {
+		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
+	}
+}
+
+// overlaps reports whether a row of the note's batch is among the unpublished rows, or may follow them.
+func (n *note) overlaps(rows *unpublished) bool {
+	if len(n.IDs) == 0 || rows.places[0] > n.Last {
+		return false
+	}
+	had := ranksOf(n.IDs)
+	return rows.full && rows.places[len(rows.places)-1] < n.Last || slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] > 0 })
+}
+
+// ranksOf numbers the hashes in a list like note.IDs, from 1.
+func ranksOf(ids []byte) map[uint32]int {
+	ranks := map[uint32]int{}
+	for i := range len(ids) / 4 {
+		ranks[binary.BigEndian.Uint32(ids[4*i:])] = i + 1
+	}
+	return ranks
+}
+
+// putNote writes a note if its key is still at a revision, and returns the new one.
+func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
+	if len(n.IDs)+len(n.Seen) > p.Conn.MaxPayload()/3 {
+		n.Seen = nil
+	}
+	if len(n.IDs) > p.Conn.MaxPayload()/3 {
+		n.IDs = nil
+	}
+	body, err := json.Marshal(n)
+	if err != nil {
+		return 0, err
+	}
+	return p.Conn.Put(ctx, key, body, revision)
+}
+
+// narrowNotes removes from the notes of a batch the rows that a full stream has not stored. Otherwise each batch would have to read
+// the stream for as long as it is full.
+func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
+	for part := range b.read {
+		stored := &unpublished{full: true}
+		for _, r := range b.rows {
+			if r.part == part && (r.finished || r.Row != nil && r.Pub.Begun) {
+				stored.add(r)
+			}
+		}
+		key := parking.PollKey(p.Config.Source.Name, b.Table.Name, int(part))
+		saved := p.notes[key]
+		if was := saved.replaced; len(stored.ids) == 0 {
+			saved.span, saved.FirstID, saved.IDs, saved.Whole = was.span, was.FirstID, was.IDs, false
+		} else {
+			saved.cover(saved.After, stored)
+		}
+		var err error
+		if saved.revision, err = p.putNote(ctx, key, saved.note, saved.revision); errors.Is(err, publish.ErrChanged) {
+			err = errNoteGone
+		}
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		p.notes[key] = saved
+	}
+	return nil
+}
+
+// savedNote is a note with its revision in the bucket.
+type savedNote struct {
+	note
+	revision uint64
+	replaced note
+}
+
+// writeNotes writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
+// the sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
+func (p *Poller) writeNotes(ctx context.Context, t *table, read map[int32]*unpublished, end uint64) (after uint64, err error) {
+	var (
+		all  sync.WaitGroup
+		mu   sync.Mutex
+		errs []error
+	)
+	after = noneSent
+	for part, rows := range read {
+		key := parking.PollKey(p.Config.Source.Name, t.Table.Name, int(part))
+		mu.Lock()
+		known := p.notes[key]
+		mu.Unlock()
+		all.Go(func() {
+			saved, from, err := p.writeNote(ctx, key, known, t, part, rows, end)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				errs = append(errs, err)
+				return
+			}
+			p.notes[key], after = saved, min(after, from)
+		})
+	}
+	all.Wait()
+	return after, errors.Join(errs...)
+}
+
+// unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
+// full is set.
+type unpublished struct {
+	places []int64
+	ids    []int64 // hashes
+	full   bool
+}
+
+func (u *unpublished) add(r *row) { u.places, u.ids = append(u.places, r.place), append(u.ids, r.id) }
+
+// isUnpublished reports whether the first row of a partition's previous batch is unpublished.
+func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *note) (is bool, err error) {
+	i, found := slices.BinarySearch(rows.places, before.First)
+	if !found && (!rows.full || i < len(rows.places)) && !p.parked.isParked(t, before.First) {
+		return false, nil
+	}
+	p.asking.Lock()
+	defer p.asking.Unlock()
+	err = p.sql.QueryRow(ctx, t.has, []int32{part}, before.First, before.FirstID).Scan(&is)
+	return is, err
+}
+
+// writeNote writes the note of one partition. known is the one that this poller has written last; if no other has
+// replaced it, it need not be read. after is as for follow.
+func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *table, part int32, rows *unpublished, end uint64) (saved savedNote, after uint64, err error) {
+	stream, fresh := t.Stream.Name, known.revision == 0
+	for {
+		before, interrupted := known.note, false
+		switch {
+		case before.Stream != stream:
+			before = note{Stream: stream}
+		case before.After > end:
+			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
+		default:
+			if interrupted, err = p.isUnpublished(ctx, t, part, rows, &before); err != nil {
+				return known, 0, err
+			}
+			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
+			interrupted = interrupted || before.overlaps(rows) || fresh && rows.places[0] <= before.Last
+		}
+		next, after := before.follow(rows, end, interrupted, time.Now())
+		revision, err := p.putNote(ctx, key, next, known.revision)
+		if err == nil {
+			return savedNote{next, revision, before}, after, nil
+		}
+		if !errors.Is(err, publish.ErrChanged) {
+			return known, 0, errorpolicy.FromNATS(err)
+		}
+		m, err := p.Conn.Get(ctx, key)
+		if err != nil {
+			return known, 0, errorpolicy.FromNATS(err)
+		}
+		// If the locks are lost, this is the note of a later batch, and must not be replaced.
+		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+			return known, 0, err
+		}
+		if known.revision != 0 && m == nil {
+			return known, 0, errorpolicy.FromNATS(errNoteGone)
+		}
+		if known = (savedNote{}); m == nil {
+			continue
+		}
+		known.revision = m.Seq
+		if err := json.Unmarshal(m.Data, &known.note); err != nil {
+			return known, 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
+		}
+	}
+}
+
+// errNoteGone means that a note was removed: by tidegate accept, or with the bucket. The next session reads the bucket again.
+var errNoteGone = fmt.Errorf("the bucket %s was changed: %w", publish.ParkedBucket, errUnknownOutcome)

@@ -1,0 +1,260 @@
+package poller
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// parkedRows holds the source's rows in the bucket of parked rows, by name, except released ones. A parked row stays
+// unpublished in its table. Later rows of its aggregate wait there too, and have no entry in the bucket. With polling, the
+// states mean:
+//
+//   - Parked: the row cannot be published;
+//   - Waiting: an operator has requested a retry (with a slot: the row waits behind a parked one);
+//   - Discarded: the next batch marks or deletes the row without publishing it.
+type parkedRows struct {
+	rows map[string]*parking.Row
+	seen uint64 // the revision up to which the bucket was read
+}
+
+// loadParked reads the bucket.
+func (p *Poller) loadParked(ctx context.Context) error {
+	settled, err := parking.ReadSettled(ctx, p.Conn, p.Config.Source.Name)
+	if err != nil {
+		return err
+	}
+	p.parked = parkedRows{rows: map[string]*parking.Row{}, seen: settled.Upto}
+	for e, err := range p.Bucket.ReadKeys(ctx, parking.Rows(p.Config.Source.Name)) {
+		if err != nil {
+			return err
+		}
+		if r, ok := parking.Read(p.Config.Source.Name, e); ok && !settled.IsRevived(r) {
+			if err := r.CheckState(); err != nil {
+				return err
+			}
+			p.parked.seen = max(p.parked.seen, e.Seq)
+			p.parked.add(r)
+		}
+	}
+	return nil
+}
+
+// readParked reads what instances have changed since. It reports whether rows that waited may be published now.
+func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
+	for {
+		e, err := p.Conn.Next(ctx, parking.Rows(p.Config.Source.Name), p.parked.seen)
+		if err != nil || e == nil {
+			return released, errorpolicy.FromNATS(err)
+		}
+		r, ok := parking.Read(p.Config.Source.Name, e)
+		if !ok {
+			p.parked.seen = e.Seq
+			continue
+		}
+		if err := r.CheckState(); err != nil {
+			return released, err
+		}
+		p.parked.seen = r.Revision
+		if p.parked.add(r) {
+			released = true
+			for _, t := range p.tables {
+				t.floor.reset()
+			}
+		}
+	}
+}
+
+// add records the state of a row, unless a later one is known. It reports whether rows of the table may have become publishable.
+func (k *parkedRows) add(r *parking.Row) (released bool) {
+	before := k.rows[r.Name]
+	if before != nil && before.Revision >= r.Revision {
+		return false
+	}
+	if r.State == parking.Released {
+		delete(k.rows, r.Name)
+	} else {
+		k.rows[r.Name] = r
+	}
+	return before != nil && before.State == parking.Parked && r.State != parking.Parked
+}
+
+// blockedRows holds the aggregates of a table that cannot be published from a place on, and these places. Each aggregate occurs
+// once.
+type blockedRows struct{ aggregates, places []int64 }
+
+// blocked returns the rows of a table that are parked or have no consumer, with those that wait behind them.
+func (k *parkedRows) blocked(t *table) blockedRows {
+	first := map[int64]int64{}
+	for aggregate, r := range t.unkept {
+		first[aggregate] = r.place
+	}
+	for _, r := range k.rows {
+		if r.State != parking.Parked || r.Table != t.Table.Name {
+			continue
+		}
+		if place, known := first[r.Hash]; !known || r.Place < place {
+			first[r.Hash] = r.Place
+		}
+	}
+	b := blockedRows{[]int64{}, []int64{}} // nil would be NULL
+	for aggregate, place := range first {
+		b.aggregates, b.places = append(b.aggregates, aggregate), append(b.places, place)
+	}
+	return b
+}
+
+// isParked reports whether the row at a place of a table is parked.
+func (k *parkedRows) isParked(t *table, place int64) bool {
+	for _, r := range k.rows {
+		if r.State == parking.Parked && r.Place == place && r.Table == t.Table.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// find returns the entry of a row, nil if it has none. The entry of a discarded row does not apply to a new row with the same id, which
+// has another place. An entry from a slot has neither hash nor place, and applies to every row with the id.
+func (k *parkedRows) find(r *row) *parking.Row {
+	if len(k.rows) == 0 {
+		return nil
+	}
+	entry := k.rows[nameOf(r.Row)]
+	if entry != nil && entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.place {
+		return nil
+	}
+	return entry
+}
+
+// nameOf returns the name of a row in the bucket.
+func nameOf(r *inflight.Row) string {
+	key := string(r.Event.Key)
+	if r.Event.Key == nil {
+		key = r.Unnamed
+	}
+	return parking.NameOf(r.Outbox.Table.Name, key, "", r.Event.Position)
+}
+
+// park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place. So if
+// one of them is ahead of it, the row is left to the next batch, when that one is marked.
+func (p *Poller) park(r *row, now time.Time) {
+	first := slices.IndexFunc(p.batch.rows, func(o *row) bool { return o.aggregate == r.aggregate && o.place == r.place })
+	if first >= 0 && p.batch.rows[first] != r {
+		return
+	}
+	if r.parked == nil && p.room.IsFull() && p.isFull() { // the row stays in its table
+		return
+	}
+	log := p.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
+	entry := &parking.Row{
+		Source: p.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), State: parking.Parked, Reason: r.Unpublishable.Error(),
+		Name: nameOf(r.Row), ID: string(r.Event.ID), AggregateType: string(r.Event.AggregateType), AggregateID: string(r.Event.AggregateID),
+		EventType: string(r.Event.EventType), Aggregate: parking.AggregateOf(r.Pub.Aggregate), Hash: r.aggregate, Place: r.place, ParkedAt: now,
+	}
+	if r.parked == nil {
+		log.Error("row parked: it cannot be published")
+	} else {
+		log.Error("retry failed: the row stays parked")
+		entry.Queue, entry.ParkedAt = r.parked.Queue, r.parked.ParkedAt
+	}
+	entry.Content.Columns, entry.Content.Values = r.Content()
+	p.write(entry, now)
+}
+
+// write writes the state of a parked row through the publisher, so send waits until it is stored.
+func (p *Poller) write(entry *parking.Row, now time.Time) {
+	w := p.pool.Get()
+	p.fillEntry(entry, &w.Pub.Msg)
+	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.Bucket, true, true
+	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
+	w.Stored = func(seq uint64, _ time.Time) {
+		entry.Revision, entry.Content = seq, parking.Content{}
+		if entry.Queue == 0 {
+			entry.Queue = seq
+		}
+		p.parked.add(entry)
+	}
+	p.publisher.Add(&w.Pub, now)
+}
+
+// fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
+// row is still in its table.
+func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
+	if entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxEntry()) != nil || entry.Parts == 0 && p.room.IsScarce(m) {
+		entry.Parts, entry.Content = 0, parking.Content{}
+		entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxPayload())
+	}
+	p.room.Add(m)
+}
+
+// recordReleased records that parked rows which were to be published again are stored. It happens before the rows are marked: if the
+// batch is interrupted in between, the stream shows that they are stored.
+func (p *Poller) recordReleased(ctx context.Context, b *batch) error {
+	for _, r := range b.rows {
+		if r.parked != nil && r.parked.State != parking.Discarded && r.finished {
+			released := *r.parked
+			released.State = parking.Released
+			p.write(&released, time.Now())
+		}
+	}
+	return p.send(ctx)
+}
+
+// retries reports whether a parked row is to be published again.
+func (k *parkedRows) retries() bool {
+	for _, r := range k.rows {
+		if r.State == parking.Waiting {
+			return true
+		}
+	}
+	return false
+}
+
+// isFull reports whether park.max_rows or the bucket's size is reached. No batch is published then until rows are retried or discarded.
+func (p *Poller) isFull() bool {
+	rows := 0
+	for _, r := range p.parked.rows {
+		if r.State == parking.Parked {
+			rows++
+		}
+	}
+	return rows >= p.Config.Park.MaxRows || rows > 0 && p.room.IsFull()
+}
+
+// showParked updates metrics and health.
+func (p *Poller) showParked() {
+	stats := pipeline.ParkedStats{}
+	for _, r := range p.parked.rows {
+		if !r.State.Unresolved() {
+			continue
+		}
+		stats.Rows++
+		stats.Parked++
+		if stats.Oldest.IsZero() || r.ParkedAt.Before(stats.Oldest) {
+			stats.Oldest = r.ParkedAt
+		}
+	}
+	p.Metrics.SetParked(stats.Rows, stats.Oldest)
+	p.Parked.Store(&stats)
+	why := ""
+	if stats.Rows > 0 {
+		why = "rows are parked, and later rows of their aggregates wait in the table: tidegate parked list"
+	}
+	p.Health.Degrade(pipeline.ProblemParked, why)
+	if !p.isFull() {
+		p.Health.Clear(slotmonitor.ProblemParking)
+		return
+	}
+	if !p.Health.Reported(slotmonitor.ProblemParking) {
+		p.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", p.Config.Park.MaxRows)
+	}
+	p.Health.Report(slotmonitor.ProblemParking, pipeline.ParkingFull)
+}

@@ -1,0 +1,147 @@
+package poller_test
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+	"github.com/tidegate-cdc/tidegate/migrations"
+)
+
+func TestMain(m *testing.M) { testkit.Main(m) }
+
+const pollConfig = `
+source: {name: app, kind: poll}
+postgres: {url: "{{.PG}}"}
+streams: [{name: OUTBOX, duplicate_window: 2s}]
+outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}]
+nats: {url: "{{.NATS}}"}
+http: {listen: "127.0.0.1:0"}
+`
+
+// pollEnv is a database with an outbox, and a NATS server. Its bridges have only the privileges of tidegate init on both.
+type pollEnv struct {
+	t    *testing.T
+	url  string // connects as the owner of the tables
+	nats *testkit.NATSServer
+	role *leastprivilege.Role
+}
+
+func newPollEnv(t *testing.T) *pollEnv {
+	t.Helper()
+	return newPollEnvFor(t, testkit.SharedPostgres(t).PlainDatabase(t), pollConfig)
+}
+
+// newPollEnvFor returns a pollEnv for an existing database.
+func newPollEnvFor(t *testing.T, url, config string) *pollEnv {
+	t.Helper()
+	e := &pollEnv{t: t, url: url, nats: testkit.NATS(t, leastprivilege.NATS(t, config))}
+	if _, err := migrations.Up(t.Context(), e.url, migrations.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	e.role = leastprivilege.New(t, testkit.SharedPostgres(t), e.url)
+	e.role.Watch(t, e.nats)
+	e.grant(config)
+	return e
+}
+
+// fill returns a configuration with the URLs of the bridge's own users.
+func (e *pollEnv) fill(text string) string {
+	return testkit.ConfigText(e.t, text, map[string]string{"PG": e.role.URL, "NATS": e.nats.BridgeURL()})
+}
+
+// grant grants the bridge the privileges that tidegate init prints for a configuration.
+func (e *pollEnv) grant(text string) {
+	e.t.Helper()
+	e.role.Grant(e.t, e.fill(text), nil)
+	leastprivilege.Permit(e.t, e.fill(text), nil, e.nats)
+}
+
+func (e *pollEnv) load(text string) *config.Config {
+	e.t.Helper()
+	file := filepath.Join(e.t.TempDir(), "tidegate.yaml")
+	if err := os.WriteFile(file, []byte(e.fill(text)), 0o600); err != nil {
+		e.t.Fatal(err)
+	}
+	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{}})
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return cfg
+}
+
+// bridge is a running bridge.
+type bridge struct {
+	*relay.Relay
+	t      *testing.T
+	cancel context.CancelFunc
+	done   chan error
+}
+
+// start runs a bridge until the test ends.
+func (e *pollEnv) start(text string) *bridge {
+	e.t.Helper()
+	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(e.t.Output(), nil)))
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	b := &bridge{r, e.t, cancel, make(chan error, 1)}
+	go func() { b.done <- r.Run(ctx) }()
+	e.t.Cleanup(func() { _ = b.stop() })
+	return b
+}
+
+// stop stops the bridge and returns its error.
+func (b *bridge) stop() error {
+	b.cancel()
+	return b.wait()
+}
+
+// wait waits until the bridge ends, and returns its error.
+func (b *bridge) wait() error {
+	b.t.Helper()
+	select {
+	case err := <-b.done:
+		b.done <- err
+		return err
+	case <-time.After(30 * time.Second):
+		b.t.Error("the bridge does not end")
+		return nil
+	}
+}
+
+func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
+	e := newPollEnv(t)
+	const insert = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 5000) n`
+	testkit.Exec(t, e.url, insert)
+	bridge := e.start(pollConfig)
+	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	testkit.Exec(t, e.url, insert)
+	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	testkit.Eventually(t, 5*time.Second, func() bool {
+		return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
+	}, "every row is marked")
+	if err := bridge.stop(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPollingWorksThroughPgBouncerInTransactionMode(t *testing.T) {
+	e := newPollEnv(t)
+	testkit.Exec(t, e.url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 3000) n`)
+	e.role.URL = testkit.PgBouncer(t, e.role.URL)
+	e.start(pollConfig)
+	e.start(pollConfig)
+	testkit.ProbePool(t, e.role.URL, "")
+	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	e.wantUnpublished("")
+}

@@ -1,0 +1,185 @@
+package poller
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// comparisons is the number of messages that are fetched at once, to compare them with rows.
+const comparisons = 16
+
+// claims holds messages by the id of the row that they claim to be. An id proves nothing: applications can use it again, and other
+// clients can write it.
+type claims map[string][]*publish.Message
+
+func claimedID(m *publish.Message) string {
+	return strings.TrimSuffix(event.OwnMsgID(m.MsgID()), event.LeftMark)
+}
+
+func (p *Poller) msgID(r *row) string {
+	return string(event.AppendMsgID(nil, p.Config.Source.Name, r.Outbox.Table.Name, r.Event.Key, ""))
+}
+
+// prove compares rows with the messages that have their ids, and records those with the same content in the rows.
+func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
+	var items []inflight.Item
+	for _, r := range rows {
+		if r.Row != nil && !r.finished && r.Unpublishable == nil && len(found[p.msgID(r)]) > 0 {
+			// A copy, because the publisher may have the row, and the memory may not hold the geometries of all.
+			items = append(items, inflight.Item{Row: &inflight.Row{Event: r.Event, Outbox: r.Outbox, Owner: r}})
+		}
+	}
+	for len(items) > 0 {
+		n, _ := p.transformer.ChunkSize(items)
+		if err := p.transformer.Prepare(ctx, items[:n]); err != nil {
+			return err
+		}
+		all, ctx := errgroup.WithContext(ctx)
+		all.SetLimit(comparisons)
+		for _, it := range items[:n] {
+			p.budget.Add(-it.Row.Pub.Size)
+			r := ownerOf(it.Row)
+			all.Go(func() error { return r.compare(ctx, p.Conn, &it.Row.Pub.Row, found[p.msgID(r)]) })
+		}
+		if err := all.Wait(); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		clear(items[:n])
+		items = items[n:]
+	}
+	return nil
+}
+
+// compare records which of some messages are the row's. own holds what it would publish.
+func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
+	for _, m := range messages {
+		left := strings.HasSuffix(m.MsgID(), event.LeftMark)
+		if own.Begun = !left; left && own.First == nil || len(own.Outgoing().Headers) == 0 {
+			continue
+		}
+		own.Outgoing().SetID(m.MsgID()) // it may have been renamed
+		same, err := own.Stream.VerifyDuplicate(ctx, m.Seq, own)
+		if err == nil && !same {
+			same, err = isRemapped(ctx, conn, own, m)
+		}
+		switch {
+		case err != nil && !errors.Is(err, publish.ErrForgotten):
+			return err
+		case !same:
+			r.reused = true
+		case left:
+			r.departure = m
+		default:
+			r.message = m
+		}
+	}
+	return nil
+}
+
+// isRemapped reports whether m differs from a row's message only in its subject and in optional headers. The interrupted batch may
+// have had another configuration.
+func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *publish.Message) (bool, error) {
+	for _, h := range own.Outgoing().Headers {
+		switch h.Name {
+		case event.HeaderID, event.HeaderEventType, event.HeaderAggregateType, event.HeaderAggregateID, event.HeaderVersion:
+			if m.Header.Get(h.Name) != h.Value {
+				return false, nil
+			}
+		}
+	}
+	stored, err := conn.Message(ctx, own.Stream.Name, m.Seq)
+	return stored != nil && (own.Varies || bytes.Equal(stored.Data, own.Outgoing().Body)), err
+}
+
+// readLater returns the unpublished rows beyond a batch that have the newest message of one of its aggregates. There can be some if
+// the interrupted batch was larger. most is the number of rows to search in each partition.
+func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
+	found := claims{}
+	for _, r := range b.rows {
+		if m := b.newest[r.aggregateName()]; m != nil && r.message == nil {
+			found[claimedID(m)] = []*publish.Message{m}
+		}
+	}
+	for _, r := range b.rows {
+		delete(found, p.msgID(r))
+	}
+	if !b.more || len(found) == 0 {
+		return nil, nil
+	}
+	room := p.Config.Publish.MaxInFlightBytes / pollers
+	err = p.readRows(ctx, b.table, slices.Collect(maps.Keys(b.read)), p.parked.blocked(b.table), most, func(raw rawRow) bool {
+		if r := b.newRow(&inflight.Row{}, raw); found[p.msgID(r)] != nil {
+			later, room = append(later, r), room-r.Memory()
+		}
+		return room > 0
+	})
+	if err != nil {
+		return nil, err
+	}
+	return later, p.prove(ctx, later, found)
+}
+
+// markOvertaken decides about rows without a message, if the stream has a later row of their aggregate. A batch sends a row only
+// when those before it are stored. So a stream that removes messages by itself has had the row, unless that was committed after the
+// later one was read. Any other row is late, as after a purge in the middle of a batch.
+func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
+	ranks, most := map[int32]map[uint32]int{}, 0
+	for part, read := range b.read {
+		ranks[part] = ranksOf(p.notes[parking.PollKey(p.Config.Source.Name, b.Table.Name, int(part))].Seen)
+		most = max(most, len(ranks[part])+len(read.ids))
+	}
+	later, err := p.readLater(ctx, b, most)
+	if err != nil {
+		return err
+	}
+	removes, lost := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy, p.streams.byName[b.StreamName].lostUpTo()
+	reached := map[int64]int{} // by aggregate: the highest rank of a later row that is stored
+	for _, r := range slices.Backward(slices.Concat(b.rows, later)) {
+		rank := ranks[r.part][uint32(r.id)]
+		highest, overtaken := reached[r.aggregate]
+		switch {
+		case r.message != nil:
+			if r.message.Seq <= lost || r.message.Header.Get(event.HeaderLate) != "" {
+				rank = 0
+			}
+			reached[r.aggregate] = max(highest, rank)
+		case removes && !r.reused && 0 < rank && rank < highest:
+			r.removed = true
+		case overtaken && !b.replaces():
+			r.Event.Late = event.LateRepair
+		}
+	}
+	return nil
+}
+
+// replaces reports whether the stream keeps only the last messages of a subject.
+func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
+
+// skipStored marks the rows as done that an interrupted batch has stored. But after a row that may replace their messages, the
+// later ones of its aggregate are sent again.
+func (p *Poller) skipStored(b *batch, rows []*row) {
+	for _, r := range rows {
+		switch {
+		case b.replacing[r.aggregate]:
+			r.departure = nil
+		case r.message != nil || r.removed:
+			r.Pub.Done = true
+			p.Metrics.Skipped.Inc()
+		case b.replaces():
+			b.replacing[r.aggregate] = true
+		}
+	}
+}

@@ -1,0 +1,299 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// requests holds the requests of commands that have no final answer. Every instance reads all of them, so none is lost when an instance
+// ends.
+//
+// A request to retry or discard rows only changes their states, by compare-and-set. The next batch with these rows acts on that. When
+// every row has a result, the first instance that sees it writes the answer. A request to publish rows is carried out by the instance that
+// has locked it.
+type requests struct {
+	open   []*request
+	seen   uint64 // the revision up to which requests were read
+	readAt time.Time
+}
+
+type request struct {
+	*parking.Request
+	revision uint64
+}
+
+const (
+	requestEvery = 250 * time.Millisecond
+	publishRows  = 256 // rows of a request that are published at once
+	// readTimeout ends the reading of requested rows while there is still time to publish those that were read.
+	readTimeout = 15 * time.Second
+)
+
+// carryOutRequests carries out requests as far as possible. It reports whether it has changed anything.
+func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error) {
+	if time.Since(p.readAt) < requestEvery {
+		return false, nil
+	}
+	p.readAt = time.Now()
+	if err := p.readRequests(ctx); err != nil || len(p.requests.open) == 0 {
+		return false, errorpolicy.FromNATS(err)
+	}
+	if _, err := p.readParked(ctx); err != nil {
+		return false, err
+	}
+	p.requests.open = slices.DeleteFunc(p.requests.open, func(r *request) bool {
+		var did, done bool
+		switch {
+		case err != nil:
+		case r.Action == parking.Publish:
+			did, done, err = p.publishRequested(ctx, r)
+		default:
+			did, done, err = p.decide(ctx, r)
+		}
+		changed = changed || did
+		return done && err == nil
+	})
+	if changed {
+		p.readAt = time.Time{}
+	}
+	return changed, err
+}
+
+func (p *Poller) readRequests(ctx context.Context) error {
+	source := p.Config.Source.Name
+	for {
+		e, err := p.Conn.Next(ctx, parking.Requests(source), p.requests.seen)
+		if err != nil || e == nil {
+			return err
+		}
+		p.requests.seen = e.Seq
+		if len(e.Data) == 0 {
+			continue
+		}
+		r, err := parking.ReadRequest(e)
+		if err != nil {
+			p.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
+			continue
+		}
+		answer, _, err := parking.ReadAnswer(ctx, p.Conn, source, e.Seq)
+		if err != nil {
+			return err
+		}
+		if !answer.Done {
+			p.Log.Info("command request received", "action", string(r.Action), "rows", len(r.Rows)+len(r.Keys))
+			p.requests.open = append(p.requests.open, &request{r, e.Seq})
+		}
+	}
+}
+
+// decide carries out a request to retry or discard parked rows. Its result depends only on the states of the rows, so any number of
+// instances may do this, also repeatedly.
+func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, err error) {
+	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
+	for i, ref := range r.Rows {
+		entry := p.parked.rows[ref.Name]
+		switch {
+		case entry == nil:
+			if r.Action == parking.Discard {
+				answer.Refused[i] = "it is released already"
+			}
+		case entry.State == parking.Discarded:
+			if r.Action == parking.Retry {
+				answer.Refused[i] = "it is discarded already, or was marked or deleted in its table"
+			}
+		case entry.Revision == ref.Revision && r.Action == parking.Retry && p.tableOf(entry) == nil:
+			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
+		case entry.Revision == ref.Revision:
+			answer.Done = false
+			// A row that is being retried is not discarded.
+			discard := r.Action == parking.Discard && (entry.State == parking.Parked || p.tableOf(entry) == nil)
+			if err := p.act(ctx, entry, discard); err != nil {
+				return changed, false, err
+			}
+			changed = true
+		case entry.State == parking.Waiting:
+			answer.Done = false
+		case r.Action == parking.Retry:
+			answer.Refused[i] = entry.Reason
+		default:
+			answer.Refused[i] = "it has changed since the request was made; check it again"
+		}
+	}
+	if !answer.Done {
+		return changed, false, nil
+	}
+	return true, true, p.answer(ctx, r, &answer, 0)
+}
+
+// tableOf returns the table of a parked row, nil if it is not configured.
+func (p *Poller) tableOf(r *parking.Row) *table {
+	for _, t := range p.tables {
+		if t.Table.Name == r.Table {
+			return t
+		}
+	}
+	return nil
+}
+
+// everyPartition returns the numbers of all partitions. Conditions with them can use the index of unpublished rows.
+func everyPartition() (all []int32) {
+	for part := range int32(partitions) {
+		all = append(all, part)
+	}
+	return all
+}
+
+// act discards or retries an unresolved row, unless another instance has changed its state. If the row was marked or deleted in
+// its table by hand, there is nothing to retry, and it counts as discarded.
+func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) error {
+	state := parking.Discarded
+	if !discard {
+		unpublished, err := p.holds(ctx, p.tableOf(entry), entry)
+		if err != nil {
+			return err
+		}
+		if unpublished {
+			state = parking.Waiting
+		}
+	}
+	row, err := parking.Load(ctx, p.Conn, entry.Source, entry.Name)
+	if err != nil || row == nil || row.Revision != entry.Revision {
+		return errorpolicy.FromNATS(err)
+	}
+	row.State = state
+	var m event.Message
+	p.fillEntry(row, &m)
+	_, err = p.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
+	if errors.Is(err, publish.ErrChanged) {
+		return nil
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+// publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
+// the next call, which recognizes those that are stored.
+func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
+	defer cancel()
+	if err := p.begin(ctx); err != nil {
+		return false, false, err
+	}
+	var locked bool
+	const lock = "SELECT pg_try_advisory_xact_lock(hashtextextended('tidegate publish ' || $1::text, 0))"
+	if err := p.sql.QueryRow(ctx, lock, p.Config.Source.Name).Scan(&locked); err != nil {
+		return false, false, err
+	}
+	if locked {
+		if changed, done, err = p.publishNext(ctx, r); err != nil {
+			return false, false, err
+		}
+	}
+	_, err = p.sql.Exec(ctx, "commit")
+	return changed, done, err
+}
+
+func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
+	answer, revision, err := parking.ReadAnswer(ctx, p.Conn, p.Config.Source.Name, r.revision)
+	if err != nil || answer.Done {
+		return false, answer.Done, errorpolicy.FromNATS(err)
+	}
+	keys := r.Keys[min(answer.Finished, len(r.Keys)):]
+	keys = keys[:min(len(keys), publishRows)]
+	reading, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	rows, refused, err := parker.ReadRequested(reading, p.Resources, r.Request, keys)
+	if err != nil {
+		return false, false, err
+	}
+	var items []inflight.Item
+	for _, in := range rows {
+		if in != nil {
+			in.Owner = &row{Row: in, requested: true}
+			items = append(items, inflight.Item{Row: in})
+		}
+	}
+	if len(items) > 0 {
+		stream := items[0].Row.Outbox.Stream
+		state, err := stream.Info(ctx)
+		if err != nil {
+			return false, false, errorpolicy.FromNATS(err)
+		}
+		if answer.From == 0 || answer.From > state.Last+1 {
+			answer.From = state.Last + 1
+			if revision, err = p.putAnswer(ctx, r, &answer, revision); err != nil {
+				if errors.Is(err, publish.ErrChanged) {
+					err = nil
+				}
+				return false, false, errorpolicy.FromNATS(err)
+			}
+		}
+		err = p.whileLocked(ctx, stream, func(ctx context.Context) error { return p.publishLate(ctx, items, stream, answer.From) })
+		if err != nil && !errors.Is(err, errStreamFull) {
+			return false, false, err
+		}
+	}
+	before := answer.Finished
+	if answer.Refused == nil {
+		answer.Refused = map[int]string{}
+	}
+	for i, in := range rows {
+		switch {
+		case in == nil:
+			answer.Refused[answer.Finished] = refused[i]
+		case in.Unpublishable != nil:
+			answer.Refused[answer.Finished] = in.Unpublishable.Error()
+		case !ownerOf(in).finished:
+			return answer.Finished > before, false, p.answer(ctx, r, &answer, revision)
+		}
+		answer.Finished++
+	}
+	answer.From, answer.Done = 0, answer.Finished >= len(r.Keys)
+	return true, answer.Done, p.answer(ctx, r, &answer, revision)
+}
+
+// publishLate publishes requested rows, except those that the stream already has at or after the sequence from.
+func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
+	tail, err := stream.ReadTail(ctx, from-1, p.Config.Source.Name)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	p.transformer.SetTail(stream, tail)
+	if err := p.transformer.Prepare(ctx, items); err != nil {
+		return err
+	}
+	now := time.Now()
+	for _, it := range items {
+		defer p.budget.Add(-it.Row.Pub.Size)
+		switch {
+		case it.Row.Pub.Done:
+			ownerOf(it.Row).finished = true
+		case it.Row.Unpublishable == nil:
+			p.publisher.Add(&it.Row.Pub, now)
+		}
+	}
+	return p.send(ctx)
+}
+
+// answer writes the answer to a request. If another instance was faster, its answer is the same.
+func (p *Poller) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
+	_, err := p.putAnswer(ctx, r, a, revision)
+	if errors.Is(err, publish.ErrChanged) {
+		return nil
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+func (p *Poller) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
+	var m event.Message
+	a.Fill(&m, p.Config.Source.Name, "")
+	return p.Conn.Put(ctx, parking.AnswerKey(p.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
+}

@@ -1,0 +1,193 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// errUnknownOutcome means that it is not known which messages of a batch are stored. The next batch with these rows reads the stream.
+var errUnknownOutcome = fmt.Errorf("batch interrupted; its rows will be read again: %w", nats.ErrTimeout)
+
+// tick is the interval at which send looks for overdue acknowledgements.
+const tick = 20 * time.Millisecond
+
+// send waits until the streams have answered for every message that was passed to the publisher, or one is full. It must be called
+// through whileLocked.
+func (p *Poller) send(ctx context.Context) error {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	checked := time.Now()
+	for !p.publisher.Idle() {
+		if ctx.Err() != nil {
+			return errorpolicy.FromNATS(context.Cause(ctx))
+		}
+		var err error
+		select {
+		case <-ctx.Done():
+			return errorpolicy.FromNATS(context.Cause(ctx))
+		case m := <-p.acks.C:
+			err = p.answered(ctx, m)
+		case <-p.Link.Changed:
+		case <-ticker.C:
+			p.Health.Beat()
+		}
+		now := time.Now()
+		if err == nil {
+			err = p.publisher.Tick(now)
+			if unsent := (*ordered.SendError)(nil); errors.As(err, &unsent) {
+				err = p.refused(unsent.Row, err, now)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		link := p.Link.State()
+		if link.Fatal != nil {
+			return errorpolicy.FromNATS(link.Fatal)
+		}
+		reason, unknown := p.publisher.Uncertain()
+		if unknown && reason != publish.ReasonStale || link.Drops != p.drops {
+			return errorpolicy.FromNATS(errUnknownOutcome)
+		}
+		switch why, _, refused := p.publisher.Probing(); {
+		case refused && why == publish.ReasonStreamFull:
+			return errStreamFull
+		case refused && time.Since(checked) > checkEvery: // a deleted stream looks like one without a leader
+			if err := p.checkStreams(ctx); publish.IsLoss(err) {
+				return err
+			}
+			checked = time.Now()
+		}
+		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
+			if err := p.lookUpAgain(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	p.publisher.Covered(p.publisher.Progress().FinishedRows, time.Now())
+	return nil
+}
+
+// drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns
+// the error of the batch. That is errStreamFull only if every message was answered.
+func (p *Poller) drain(ctx context.Context, cause error) error {
+	p.publisher.Halt()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	fail := func(err error) {
+		if err != nil && (errors.Is(cause, errStreamFull) || publish.IsLoss(err)) {
+			cause = err
+		}
+	}
+	for sent, _ := p.publisher.InFlight(); sent > 0; sent, _ = p.publisher.InFlight() {
+		select {
+		case m := <-p.acks.C:
+			fail(p.answered(ctx, m))
+		case <-time.After(tick):
+			if len(p.acks.C) == 0 && (ctx.Err() != nil || p.Link.State().Drops != p.drops) {
+				p.Conn.Drop() // what the client has not sent yet must not arrive when the partitions are free
+				fail(errorpolicy.FromNATS(errUnknownOutcome))
+				return cause
+			}
+		}
+	}
+	return cause
+}
+
+func (p *Poller) countRetries() {
+	for reason, n := range p.publisher.Stats().Retries {
+		p.Metrics.AddRetries(reason, n-p.retries[reason])
+		p.retries[reason] = n
+	}
+}
+
+// answered handles the stream's answer to a message.
+func (p *Poller) answered(ctx context.Context, m *nats.Msg) error {
+	now := time.Now()
+	rows, err := p.publisher.Ack(m, now)
+	var duplicate *ordered.DuplicateError
+	switch {
+	case errors.As(err, &duplicate):
+		return p.verifyDuplicate(ctx, duplicate)
+	case err != nil && len(rows) == 0:
+		return errorpolicy.FromNATS(err)
+	case err != nil:
+		return p.refused(rows[0], err, now)
+	}
+	for _, r := range rows {
+		p.stored(r, now)
+	}
+	return nil
+}
+
+// stored records that a stream has a row's message.
+func (p *Poller) stored(r *ordered.Row, now time.Time) {
+	in := inflight.Of(r)
+	if in.Stored != nil {
+		in.Stored(r.Seq, now)
+	}
+	if r.Stream == p.Bucket {
+		return
+	}
+	ownerOf(in).finished = true
+	p.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
+	p.counts.Lock()
+	p.Metrics.EventType(in.Event.EventType).Inc()
+	p.counts.Unlock()
+	if r.Duplicate {
+		p.Metrics.Duplicates.Inc()
+	}
+}
+
+// verifyDuplicate checks that the message which the stream has under the row's id is the row's own. If another event has used the id,
+// the row gets a new one. If the stream has lost the message, the row stays unpublished until the stream has forgotten the id.
+func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
+	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
+	now := time.Now()
+	switch {
+	case err != nil && !errors.Is(err, publish.ErrForgotten):
+		return errorpolicy.FromNATS(err)
+	case same:
+		if p.publisher.Confirm(d.Row, d.Seq, now) {
+			p.stored(d.Row, now)
+		}
+	case err == nil && rename(d.Row):
+		p.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
+		p.publisher.Again(d.Row, now)
+	default:
+		p.Log.Warn("row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
+			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
+		p.remove(d.Row)
+	}
+	return nil
+}
+
+// refused parks a row that the stream or the client has refused permanently. Any other refusal is returned.
+func (p *Poller) refused(r *ordered.Row, err error, now time.Time) error {
+	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == p.Bucket {
+		return errorpolicy.FromNATS(fmt.Errorf("publish to %s: %w", r.Msg.Subject, err))
+	}
+	p.remove(r)
+	owner := ownerOf(inflight.Of(r))
+	if owner.Unpublishable = err; !owner.requested {
+		p.park(owner, now)
+	}
+	return nil
+}
+
+// remove takes a row and those behind it in its aggregate back from the publisher. They stay unpublished.
+func (p *Poller) remove(r *ordered.Row) {
+	p.waiting[ownerOf(inflight.Of(r)).aggregate] = true
+	for _, behind := range p.publisher.Remove(r) {
+		p.publisher.MarkDone(behind)
+	}
+}

@@ -1,0 +1,226 @@
+package poller
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// receipt records what a stream has acknowledged, as the checkpoint does for a slot. Each stream has one in the bucket of parked
+// rows, which all instances write.
+type receipt struct {
+	Mark        publish.Mark        `json:"mark"`
+	Fingerprint publish.Fingerprint `json:"fingerprint"`
+	// Disputed is set by an instance that has found a loss. Others must check the receipt before they replace it.
+	Disputed bool `json:"disputed,omitempty"`
+	// AcceptedAt is when an operator last accepted a loss, and LostUpTo was the stream's last sequence then.
+	AcceptedAt time.Time `json:"accepted_at,omitzero"`
+	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
+}
+
+// readReceipt returns the receipt under a key, the zero receipt if there is none.
+func readReceipt(ctx context.Context, conn *publish.Conn, key string) (r receipt, revision uint64, err error) {
+	m, err := conn.Get(ctx, key)
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return r, 0, nil
+	case err != nil || m == nil:
+		return r, 0, err
+	case len(m.Data) == 0:
+		return r, m.Seq, nil
+	}
+	if err := json.Unmarshal(m.Data, &r); err != nil {
+		return r, 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
+	}
+	return r, m.Seq, nil
+}
+
+func (r *receipt) write(ctx context.Context, conn *publish.Conn, key string, revision uint64) (uint64, error) {
+	body, err := json.Marshal(r)
+	if err != nil {
+		return 0, err
+	}
+	return conn.Put(ctx, key, body, revision)
+}
+
+// verification selects Verifier.Check or Verifier.QuickCheck.
+type verification bool
+
+const fully, quickly verification = true, false
+
+// verify returns a *publish.LostError if the stream has lost what the receipt records. Otherwise it updates the fingerprint.
+func (r *receipt) verify(ctx context.Context, s *publish.Stream, how verification) error {
+	v := s.NewVerifier(r.Fingerprint)
+	check := v.QuickCheck
+	if how == fully {
+		check = v.Check
+	}
+	err := publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, r.Mark) })
+	if err == nil {
+		r.Fingerprint, r.Disputed = v.Fingerprint(), false
+	}
+	return err
+}
+
+// Streams holds what the streams have acknowledged to this process. It outlives sessions, because NATS may lose the receipts
+// together with the messages. The zero value is ready for use.
+type Streams struct{ byName map[string]*watched }
+
+// watched holds the receipts of one stream. Pollers share it.
+type watched struct {
+	conn *publish.Conn
+	key  string
+
+	mu        sync.Mutex
+	own       receipt
+	stored    receipt // as last read or written
+	revision  uint64
+	checkedAt time.Time // of the last full check; zero at the start of a session
+}
+
+// checkEvery is the interval between full checks of a stream.
+const checkEvery = 2 * time.Second
+
+// Load reads the receipts before a session. It returns them as a checkpoint, whose streams must not be created again.
+func (s *Streams) Load(ctx context.Context, r *pipeline.Resources) (*publish.Checkpoint, error) {
+	if err := r.CheckPolledFormat(ctx, r.Conn); err != nil {
+		return nil, err
+	}
+	if s.byName == nil {
+		s.byName = map[string]*watched{}
+		for _, o := range r.Outboxes {
+			s.byName[o.StreamName] = &watched{conn: r.Conn, key: parking.ReceiptKey(r.Config.Source.Name, o.StreamName)}
+		}
+	}
+	cp := &publish.Checkpoint{Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{}}
+	for name, w := range s.byName {
+		if err := w.read(ctx); err != nil {
+			return nil, errorpolicy.FromNATS(err)
+		}
+		if w.checkedAt = (time.Time{}); w.own.Mark.Seq == 0 && !w.stored.AcceptedAt.Before(w.own.AcceptedAt) {
+			w.own = w.stored
+		}
+		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
+		if w.own.Mark.Seq > 0 { // a batch has written its notes, so a missing bucket was lost
+			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
+		}
+	}
+	return cp, nil
+}
+
+// Save writes the receipts after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
+// With its receipts, the next start and tidegate accept find the loss too.
+func (s *Streams) Save(ctx context.Context, r *pipeline.Resources, cause error) {
+	if !r.Link.State().Up {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	var errs []error
+	lost := publish.IsLoss(cause)
+	if lost {
+		_, err := r.Conn.EnsureParkedBucket(ctx, r.Replicas(), false, parking.Prefixes(r.Config.Source.Name)...)
+		errs = append(errs, err)
+	}
+	for _, w := range s.byName {
+		w.own.Disputed = w.own.Disputed || lost
+		errs = append(errs, w.save(ctx))
+	}
+	if err := errors.Join(errs...); err != nil && lost {
+		r.Log.Error("loss not recorded in NATS: the next start may not report it", "error", err, "hint", "run tidegate verify --repair")
+	}
+}
+
+// read reads the stored receipt. If a loss was accepted since, it replaces what this process knows.
+func (w *watched) read(ctx context.Context) error {
+	stored, revision, err := readReceipt(ctx, w.conn, w.key)
+	if err != nil {
+		return err
+	}
+	if w.stored, w.revision = stored, revision; stored.AcceptedAt.After(w.own.AcceptedAt) {
+		w.own = stored
+	}
+	return nil
+}
+
+// save writes the receipt of this process, unless the stored one is disputed, or says as much.
+func (w *watched) save(ctx context.Context) error {
+	for !w.stored.Disputed && w.own.Mark.Seq > 0 &&
+		(w.own.Disputed || w.own.Mark.Seq > w.stored.Mark.Seq || w.own.Mark == w.stored.Mark && w.own.Fingerprint.Seq > w.stored.Fingerprint.Seq) {
+		revision, err := w.own.write(ctx, w.conn, w.key, w.revision)
+		switch {
+		case err == nil:
+			w.stored, w.revision = w.own, revision
+		case errors.Is(err, publish.ErrChanged):
+			err = w.read(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lostUpTo returns the stream's last sequence when a loss was last accepted.
+func (w *watched) lostUpTo() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.own.LostUpTo
+}
+
+// acknowledged records that the stream has stored a message.
+func (w *watched) acknowledged(m publish.Mark) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if m.Seq > w.own.Mark.Seq {
+		w.own.Mark = m
+	}
+}
+
+// check returns a *publish.LostError if the stream has lost what it has acknowledged to any instance. Otherwise it saves the
+// receipt. Between full checks it makes a quick one, or none if idle is set.
+func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case w.stored.Disputed || time.Since(w.checkedAt) >= checkEvery:
+		err = w.checkFully(ctx, s)
+	case !idle:
+		err = w.own.verify(ctx, s, quickly)
+	}
+	if err == nil {
+		err = w.save(ctx)
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+func (w *watched) checkFully(ctx context.Context, s *publish.Stream) error {
+	if err := w.read(ctx); err != nil {
+		return err
+	}
+	if err := w.own.verify(ctx, s, fully); err != nil {
+		return err
+	}
+	if other := w.stored; other.Disputed || other.Mark.Seq > w.own.Mark.Seq {
+		err := other.verify(ctx, s, fully)
+		if publish.IsLoss(err) || err == nil && other.Mark.Seq > w.own.Mark.Seq {
+			w.own = other
+		}
+		if err != nil {
+			return err
+		}
+		w.stored.Disputed = false
+	}
+	w.checkedAt = time.Now()
+	return nil
+}

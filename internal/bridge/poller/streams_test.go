@@ -1,0 +1,89 @@
+package poller_test
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
+	t.Parallel()
+	purge := func(e *parkingEnv, _ string) {
+		s, err := e.js.Stream(e.t.Context(), "OUTBOX")
+		noError(e.t, err)
+		noError(e.t, s.Purge(e.t.Context()))
+	}
+	remove := func(e *parkingEnv, _ string) { noError(e.t, e.js.DeleteStream(e.t.Context(), "OUTBOX")) }
+	refill := func(e *parkingEnv, _ string) {
+		remove(e, "")
+		e.setMaxMsgSize(1000)
+		for range 5 {
+			_, err := e.js.Publish(e.t.Context(), "outbox.other", nil)
+			noError(e.t, err)
+		}
+	}
+	for name, c := range map[string]struct {
+		lose           func(e *parkingEnv, backup string)
+		published      string
+		stopped, quick bool
+	}{
+		"restored":                {lose: func(e *parkingEnv, backup string) { e.nats.Restore(e.t, backup) }, published: "mark", quick: true},
+		"wiped":                   {lose: func(e *parkingEnv, _ string) { e.nats.Restore(e.t, e.t.TempDir()) }, published: "delete"},
+		"purged":                  {lose: purge, published: "mark"},
+		"deleted":                 {lose: remove, published: "delete"},
+		"recreated":               {lose: refill, published: "delete"},
+		"purged while stopped":    {lose: purge, published: "delete", stopped: true, quick: true},
+		"deleted while stopped":   {lose: remove, published: "mark", stopped: true},
+		"recreated while stopped": {lose: refill, published: "mark", stopped: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !c.quick {
+				testkit.Long(t)
+			}
+			t.Parallel()
+			e, config := newParkingEnv(t), pollConfig+"poll: {published: "+c.published+"}\n"
+			e.grant(config)
+			b := e.start(config)
+			e.insert("a", 1, 10)
+			e.wantUnpublished("")
+			backup := e.nats.Backup(t)
+			e.js = e.nats.JetStream(t)
+			e.insert("a", 2, 10)
+			e.wantUnpublished("")
+			if c.stopped {
+				noError(t, b.stop())
+			}
+			c.lose(e, backup)
+			if !c.stopped && !publish.IsLoss(b.wait()) {
+				t.Fatal("the running bridge does not report the loss")
+			}
+			e.insert("b", 3, 10)
+			if err := e.start(config).wait(); !publish.IsLoss(err) {
+				t.Fatalf("the next start ends with %v, want the loss", err)
+			}
+			e.wantUnpublished("3")
+
+			a, err := accept.Survey(t.Context(), e.load(config), slog.New(slog.DiscardHandler))
+			noError(t, err)
+			defer a.Close()
+			if len(a.Findings) != 1 {
+				t.Fatalf("accept finds %v, want one loss", a.Findings)
+			}
+			noError(t, a.Apply(t.Context()))
+			b = e.start(config)
+			e.insert("a", 4, 10)
+			e.wantUnpublished("")
+			noError(t, b.stop())
+		})
+	}
+}

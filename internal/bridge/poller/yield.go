@@ -1,0 +1,59 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
+
+// yieldSoon makes a batch give up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
+const yieldSoon = "SET LOCAL lock_timeout = '250ms'; "
+
+func isLockTimeout(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && refusal.Code == "55P03"
+}
+
+// retryIfAltered makes the error about a dropped or renamed column transient. The next session reads the columns again, and reports
+// one that is needed.
+func retryIfAltered(err error) error {
+	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42703" {
+		return errorpolicy.FromNATS(fmt.Errorf("a table was altered: %s: %w", err.Error(), errUnknownOutcome))
+	}
+	return err
+}
+
+// lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
+// another session is in the way, it ends the transaction and returns false, so that other outboxes continue.
+func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
+	err := p.sql.PgConn().Exec(ctx, yieldSoon+t.lock).Close()
+	locked, why := err == nil, ""
+	if isLockTimeout(err) {
+		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
+		_, err = p.sql.Exec(ctx, "rollback")
+	}
+	if p.first {
+		p.Health.Degrade("lock on "+t.Table.Name, why)
+	}
+	return locked, err
+}
+
+// finishRows marks or deletes rows. While the application has locked one of them, it frees the others again and again, because the
+// application may be waiting for these.
+func (p *Poller) finishRows(ctx context.Context, t *table, ctids []string, places []int64) (pgconn.CommandTag, error) {
+	done, err := p.sql.Exec(ctx, "SAVEPOINT finish")
+	for err == nil {
+		if done, err = p.sql.Exec(ctx, t.finish, ctids, places); !isLockTimeout(err) {
+			break
+		}
+		if _, err = p.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
+			err = retry.Sleep(ctx, tick)
+		}
+	}
+	return done, err
+}

@@ -1,0 +1,125 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkpointMissing returns an error if the slot exists and a stream holds events of the source: then this is not a first start,
+// but the checkpoint was lost. It returns the checkpoint if a second read finds it.
+func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) (*publish.Checkpoint, error) {
+	lost := b.checkNoEvents(ctx, at)
+	if !errorpolicy.IsCoded(lost) {
+		return nil, lost
+	}
+	if err := retry.Sleep(ctx, time.Second); err != nil {
+		return nil, err
+	}
+	cp, err := b.Checkpoints.Load(ctx, b.Config.Source.Name)
+	if err != nil || cp != nil {
+		return cp, errorpolicy.FromNATS(err)
+	}
+	return nil, lost
+}
+
+// checkNoEvents returns an error if a stream holds events of the source.
+func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
+	for _, sc := range b.Config.Streams {
+		last, err := b.Conn.LastEvent(ctx, sc.Name, b.Subjects(sc.Name), b.Config.Source.Name)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		if last != nil {
+			return &exitcode.Error{
+				Code: exitcode.NATS,
+				Err: fmt.Errorf("read checkpoint of source %q: not found, but stream %s holds events of the source up to sequence %d (position %s), and slot %s is confirmed up to %s: NATS has lost the checkpoint",
+					b.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Slot.Slot, at.Confirmed),
+				Hint: "was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored? " + history.AcceptHint,
+			}
+		}
+	}
+	return nil
+}
+
+// checkSourceName calls CheckName before the session connects. If the role cannot read the system identifier by SQL, it is read
+// from a replication connection.
+func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
+	here := b.identity(srv)
+	if here.SystemID == "" {
+		stream, err := slot.Connect(ctx, b.Slot)
+		if err != nil {
+			return err
+		}
+		here.SystemID = stream.System().ID
+		if err := stream.Close(); err != nil {
+			return err
+		}
+	}
+	return b.CheckName(ctx, b.Conn, here)
+}
+
+// checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with
+// empty outboxes needs no such column.
+func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode) error {
+	if next == pipeline.ModeReplay {
+		return b.RequireOrder(ctx, sql, b.replayOptions().Unordered)
+	}
+	for _, o := range b.Outboxes {
+		_, unordered, err := o.Order(ctx, sql)
+		if err != nil {
+			return err
+		}
+		if unordered == nil {
+			continue
+		}
+		rows, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT FROM "+o.QuotedName()+" LIMIT 1) AS one")
+		switch {
+		case err != nil:
+			return fmt.Errorf("look for rows of %s: %w", o.Table.Name, err)
+		case rows > 0:
+			return &exitcode.Error{
+				Code: exitcode.Usage, Err: unordered,
+				Hint: unordered.Hint() + "; or set slot.snapshot: skip, and then publish the rows in the order of created_at: tidegate verify --repair --all --unordered",
+			}
+		}
+	}
+	return nil
+}
+
+// countRows counts the rows in the outboxes for the error that asks the operator whether to publish them.
+func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
+	var total int64
+	var parts []string
+	for _, o := range b.Outboxes {
+		name := o.QuotedName()
+		n, err := source.CountAll(ctx, sql, "SELECT count(*) FROM "+name)
+		if err != nil {
+			if fatal := errorpolicy.Fatal(err); fatal == nil {
+				return 0, "", err
+			}
+			hint := slot.Explain(err)
+			if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && pg.Code == "42501" && strings.Contains(pg.Message, "permission denied") {
+				hint = "GRANT SELECT ON " + name + " TO the bridge's role, or set slot.snapshot: skip if existing rows need not be published"
+			}
+			return 0, "", &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("count rows of %s: %w", o.Table.Name, err), Hint: hint}
+		}
+		total += n
+		parts = append(parts, fmt.Sprintf("%s: %d", o.Table.Name, n))
+	}
+	return total, strings.Join(parts, ", "), nil
+}

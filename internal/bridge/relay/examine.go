@@ -1,0 +1,84 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// The functions in this file let doctor report what Run would find and decide. They change nothing.
+
+// Examined is an outbox as Run uses it.
+type Examined struct {
+	Table    *event.Table
+	OrderBy  string
+	Stream   string
+	Subject  string        // the subjects it publishes to, with wildcards
+	Features *lookup.Table // nil if no geometry is looked up
+}
+
+// Examined returns the outboxes in the order of the configuration.
+func (b *Relay) Examined() []Examined {
+	all := make([]Examined, len(b.Outboxes))
+	for i, o := range b.Outboxes {
+		all[i] = Examined{Table: o.Table, OrderBy: o.OrderBy, Stream: o.StreamName, Subject: o.Route.Subjects(), Features: o.Features}
+	}
+	return all
+}
+
+// ReviewStream returns what Run would find out about a configured stream.
+func (b *Relay) ReviewStream(ctx context.Context, conn *publish.Conn, stream string, cp *publish.Checkpoint) (*publish.Review, error) {
+	for _, sc := range b.Config.Streams {
+		if sc.Name == stream {
+			return conn.ReviewStream(ctx, source.StreamConfig(sc), b.Subjects(stream), cp.Records(stream))
+		}
+	}
+	return nil, fmt.Errorf("review stream %s: it is not configured", stream)
+}
+
+// StartError returns the error with which Run would refuse to start because of the slot, the checkpoint or existing rows. The
+// caller has checked everything else.
+func (b *Relay) StartError(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) error {
+	_, err := b.startState(ctx, sql, srv, cp).decide()
+	if replaying := (*replayingError)(nil); errors.As(err, &replaying) { // Run would stand by
+		return &exitcode.Error{Code: exitcode.SlotLost, Err: err}
+	}
+	return err
+}
+
+// HistoryError returns the error with which Run would end if checkpoint and server do not belong to one history, otherwise nil.
+func (b *Relay) HistoryError(cp *publish.Checkpoint, s *history.Server) error {
+	err := history.Compare(cp, s)
+	if parted := (*history.DivergedError)(nil); errors.As(err, &parted) {
+		return errorpolicy.Fatal(parted)
+	}
+	return err
+}
+
+// DriftError returns the error with which Run would end because of changes to the publication or the tables since the checkpoint,
+// even if they were reverted. It returns nil if no change can have left rows out.
+func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) error {
+	if cp == nil || cp.Catalog == nil || cp.Phase != "" {
+		return nil
+	}
+	if err := drift.New(b.Source).Begin(ctx, sql, srv, cp); errorpolicy.IsDrift(err) && errorpolicy.IsCoded(err) { // without an exit code it only concerns new outboxes
+		return err
+	}
+	return nil
+}
+
+// Replaying reports whether a replay was started and not finished. Another replay can continue it.
+func Replaying(cp *publish.Checkpoint) bool { return cp != nil && cp.Phase == pipeline.PhaseReplay }

@@ -1,0 +1,182 @@
+package relay_test
+
+import (
+	"log/slog"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func explainRow(t *testing.T, cfg *config.Config, ref string) (*explain.Explanation, error) {
+	t.Helper()
+	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return explain.Row(t.Context(), src, ref)
+}
+
+// wantState explains a row and checks the state and the detail.
+func wantState(t *testing.T, cfg *config.Config, ref, state, detail string) *explain.Explanation {
+	t.Helper()
+	x, err := explainRow(t, cfg, ref)
+	if err != nil {
+		t.Fatalf("%s: %v", ref, err)
+	}
+	if x.State != state || !strings.Contains(x.Detail, detail) {
+		t.Errorf("%s: %s, %s; want %s, %s", ref, x.State, x.Detail, state, detail)
+	}
+	return x
+}
+
+// rowID returns the outbox id of row n, which parkingEnv.insert has written.
+func (e *parkingEnv) rowID(t *testing.T, n string) string {
+	t.Helper()
+	return testkit.Value[string](t, e.url, "SELECT id::text FROM outbox WHERE event_type = $1", n)
+}
+
+func TestExplainFindsARowInEveryState(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t, "{}")
+	e.insert(t, "a", 1, 10)
+	e.cfg.Slot.Snapshot = "publish"
+	x := wantState(t, e.cfg, e.rowID(t, "1"), explain.StateWaiting, "the slot does not exist")
+	if _, err := e.js.KeyValue(t.Context(), "tidegate"); err == nil {
+		t.Error("explain created the checkpoint bucket")
+	}
+	if len(x.Copies) != 0 || !x.InTable || x.Message == nil {
+		t.Errorf("%+v", x)
+	}
+	b := e.startStreaming(t)
+	e.insert(t, "a", 2, 2000)
+	e.insert(t, "a", 3, 10)
+	e.insert(t, "b", 4, 10)
+	e.wantStates(t, "parked 2, waiting 3")
+	e.wantEvents(t, "b", " 4")
+	wantStored(t, e, wantState(t, e.cfg, "public.outbox:"+e.rowID(t, "1"), explain.StatePublished, "stream OUTBOX has it at sequence 1, stored at "))
+	wantStored(t, e, wantState(t, e.cfg, e.rowID(t, "4"), explain.StatePublished, "stream OUTBOX has it at sequence 2, stored at "))
+	if x := wantState(t, e.cfg, e.rowID(t, "2"), "parked", "the limit is 1000"); x.Parked == nil || !strings.Contains(x.Refused, "the limit is 1000") {
+		t.Errorf("%+v", x)
+	}
+	wantState(t, e.cfg, e.rowID(t, "3"), explain.StateWaiting, "waits behind a parked row")
+
+	id := e.rowID(t, "4")
+	testkit.Exec(t, e.url, "DELETE FROM outbox WHERE event_type = '4'")
+	if x := wantState(t, e.cfg, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
+		t.Errorf("%+v", x)
+	}
+	wantState(t, e.cfg, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "found neither in public.outbox, nor in stream OUTBOX")
+
+	_, err := e.js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000, MaxMsgs: 1, Duplicates: 2 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 30*time.Second, func() bool {
+		x, err := explainRow(t, e.cfg, e.rowID(t, "1"))
+		return err == nil && x.State == explain.StateGone && strings.Contains(x.Detail, "or it was skipped") && strings.Contains(x.Detail, "begins at sequence 2")
+	}, "the row is explained as gone")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+	e.insert(t, "b", 5, 10)
+	wantState(t, e.cfg, e.rowID(t, "5"), explain.StateWaiting, "no bridge is running")
+}
+
+// wantStored compares the explained message with the stored one, except for headers that only the replication stream provides.
+func wantStored(t *testing.T, e *parkingEnv, x *explain.Explanation) {
+	t.Helper()
+	if len(x.Copies) != 1 || x.Message == nil {
+		t.Fatalf("%+v", x)
+	}
+	stream, err := e.js.Stream(t.Context(), x.Copies[0].Stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := stream.GetMsg(t.Context(), x.Copies[0].Seq)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, h := range []string{event.HeaderPosition, event.HeaderCommittedAt, event.HeaderLate} {
+		m.Header.Del(h)
+	}
+	for _, h := range x.Message.Headers {
+		if m.Header.Get(h.Name) != h.Value {
+			t.Errorf("header %s: %q, stored is %q", h.Name, h.Value, m.Header.Get(h.Name))
+		}
+	}
+	if len(m.Header) != len(x.Message.Headers) || m.Subject != x.Message.Subject || string(m.Data) != string(x.Message.Body) {
+		t.Errorf("%+v, stored is %s %v %s", x.Message, m.Subject, m.Header, m.Data)
+	}
+}
+
+const featureConfig = `
+source: {name: app}
+postgres: {url: "{{.PG}}"}
+streams: [{name: OUTBOX, duplicate_window: 2s}, {name: GEO, duplicate_window: 2s}]
+outboxes:
+  - {table: public.outbox, kind: event, stream: OUTBOX}
+  - {table: public.feature_outbox, kind: feature, stream: GEO, subject: "geo.{collection}.{event_type}.{h3}", feature: {table: public.features, id: id, version: version, geometry: geom}, tiles: {zooms: [14]}}
+nats: {url: "{{.NATS}}"}
+http: {listen: "127.0.0.1:0"}
+`
+
+func TestExplainFindsAnEventAfterItsFeatureMoved(t *testing.T) {
+	t.Parallel()
+	const id = "6f1c1c52-0d6e-4f0b-8a3c-0f6f8f1f2a10"
+	e := newParkingEnv(t, "{}")
+	e.cfg = leastPrivilegeConfig(t, testkit.SharedPostgres(t), e.url, e.nats, featureConfig+"slot: {name: "+e.slot+"}\n")
+	b := e.startStreaming(t)
+	testkit.Exec(t, e.url, `INSERT INTO features (id, geom) VALUES (7, 'SRID=4326;POINT(13.405 52.525)');
+		INSERT INTO feature_outbox (id, feature_id, feature_version, event_type) VALUES ('`+id+`', 7, 1, 'moved')`)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, e.js, "GEO") == 1 }, "the row arrives")
+	x := wantState(t, e.cfg, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	wantStored(t, e, x)
+	if body := string(x.Message.Body); !strings.Contains(body, `"coordinates":[13.405,52.525]`) || !strings.Contains(body, `"tiles":[[14,8802,5372]]`) {
+		t.Errorf("body %s", x.Message.Body)
+	}
+	testkit.Exec(t, e.url, "UPDATE features SET geom = 'SRID=4326;POINT(2.35 48.85)', version = 2")
+	moved := wantState(t, e.cfg, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	if moved.Message.Subject == x.Message.Subject || moved.Copies[0].Subject != x.Message.Subject {
+		t.Errorf("subject %s, stored under %s", moved.Message.Subject, moved.Copies[0].Subject)
+	}
+	if _, err := explainRow(t, e.cfg, "1"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "public.outbox, public.feature_outbox") {
+		t.Errorf("id without a table: %v, hint %s", err, exitcode.Hint(err))
+	}
+	if _, err := explainRow(t, e.cfg, "public.outbox:no uuid"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), "not a valid id for public.outbox") {
+		t.Errorf("no uuid: %v", err)
+	}
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestExplainNeedsOnlySelectOnTheOutbox(t *testing.T) {
+	e := newParkingEnv(t, "{}")
+	e.insert(t, "a", 1, 10)
+	testkit.Exec(t, e.url, "DROP ROLE IF EXISTS explainer; CREATE ROLE explainer LOGIN")
+	u, err := url.Parse(e.url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.User = url.User("explainer")
+	e.cfg.Postgres.URL = u.String()
+	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), `GRANT SELECT ON "public"."outbox"`) {
+		t.Errorf("without a privilege: %v, hint %s", err, exitcode.Hint(err))
+	}
+	testkit.Exec(t, e.url, "GRANT SELECT ON outbox TO explainer")
+	wantState(t, e.cfg, e.rowID(t, "1"), explain.StateWaiting, "the slot does not exist")
+	testkit.Exec(t, e.url, "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
+	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "row security") {
+		t.Errorf("with row security: %v, hint %s", err, exitcode.Hint(err))
+	}
+}

@@ -1,0 +1,166 @@
+// Package relay runs a bridge: it starts sessions of the pipeline, restarts them after failures, stands by while another instance
+// holds the slot, and reports the status.
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Relay publishes the outboxes of one source.
+type Relay struct {
+	*pipeline.Resources
+	lastReport slotReport
+	polled     poller.Streams
+
+	replay       *snapshot.ReplayOptions // nil if this is not a replay
+	replaySeenAt time.Time               // when the replay that this instance stands by for last wrote its checkpoint
+	oneShot      bool                    // set for a command, which does not stand by for a replay
+
+	walsender    slot.Walsender // of the last session; it may still hold the slot after that session has ended
+	sawPrimary   bool           // postgres.url has led to a primary before
+	featuresFrom decoder.LSN    // an LSN at which the features' publication existed: see pipeline.Options
+}
+
+// New returns the relay for a configuration that config.Load has validated. Nothing is connected yet.
+func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
+	src, err := source.New(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	b := &Relay{Resources: pipeline.NewResources(src), lastReport: newLastReport()}
+	b.Began = b.lastReport.outdated
+	return b, nil
+}
+
+// Run serves metrics and health, and publishes until ctx ends, the HTTP server fails, or an error is permanent. After a clean
+// stop it returns nil. Permanent errors are *exitcode.Error.
+func (b *Relay) Run(ctx context.Context) error {
+	srv, err := health.Listen(b.Config.HTTP.Listen, b.Metrics.Registry, b.Health, func() any {
+		if !b.Polls() {
+			b.lastReport.refresh(ctx)
+		}
+		return b.Status()
+	})
+	if err != nil {
+		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with http.listen"}
+	}
+	b.Log.Info("serving metrics and health", "address", srv.Addr())
+	ctx, cancel := context.WithCancel(ctx)
+	served := make(chan error, 1)
+	go func() {
+		defer cancel() // a bridge that cannot be monitored any more stops, and Run returns the error
+		served <- srv.Serve(ctx)
+	}()
+	var watching sync.WaitGroup
+	if !b.Polls() {
+		watching.Go(func() { b.watchSlot(ctx) })
+	}
+	watching.Go(func() { b.watchCaptures(ctx) })
+	err = b.RunSessions(ctx)
+	cancel()
+	watching.Wait()
+	return errors.Join(err, <-served)
+}
+
+// RunSessions is Run without the HTTP endpoints and the slot monitor.
+func (b *Relay) RunSessions(ctx context.Context) error {
+	beating, stop := context.WithCancel(context.WithoutCancel(ctx)) // stall detection goes on during the shutdown, which still sends messages
+	var watching sync.WaitGroup
+	watching.Go(func() { b.Stall.Watch(beating) })
+	defer watching.Wait()
+	defer stop()
+	return b.retrySessions(ctx)
+}
+
+// RunOnce is RunSessions for a command: it fails if another instance is replaying, instead of standing by.
+func (b *Relay) RunOnce(ctx context.Context) error {
+	b.oneShot = true
+	return b.RunSessions(ctx)
+}
+
+// retrySessions runs sessions one after another until ctx ends or an error is permanent.
+func (b *Relay) retrySessions(ctx context.Context) error {
+	defer b.Close()
+	delay := retryMin
+	var judge errorpolicy.Policy
+	for {
+		began := time.Now()
+		err := b.start(ctx)
+		if ctx.Err() != nil {
+			return stopped(err)
+		}
+		if errors.Is(err, pipeline.ErrReplayed) {
+			return nil
+		}
+		if errors.Is(err, errStartAgain) || errors.Is(err, pipeline.ErrStreamChanged) && stopped(err) == nil {
+			delay = retryMin
+			continue
+		}
+		if refused := b.Link.State().Fatal; refused != nil { // the session may only have seen a timeout
+			err = errorpolicy.FromNATS(refused)
+		}
+		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
+		retryable := b.awaitsPromotion(err) || source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
+		if fatal := judge.Fatal(err); fatal != nil && !retryable {
+			return fatal
+		}
+		side, reason := errorpolicy.Reason(err)
+		b.Metrics.Reconnects.WithLabelValues(side, reason).Inc()
+		if side == string(errorpolicy.SideNATS) && b.Conn == nil {
+			b.Link.Unreached(err)
+		}
+		if time.Since(began) > retryReset {
+			delay = retryMin
+		}
+		if link := b.Link.State(); b.Conn != nil && !link.Up {
+			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
+		}
+		b.Health.Report("session", err.Error())
+		log := b.Log
+		if hint := publish.Explain(err); side == string(errorpolicy.SideNATS) && hint != "" {
+			log = log.With("hint", hint)
+		}
+		log.Warn("session failed; retrying", "error", err, "retry_in", delay.Round(time.Millisecond).String())
+		if retry.Sleep(ctx, delay/2+rand.N(delay/2+1)) != nil {
+			return nil
+		}
+		delay = min(delay*2, retryMax)
+	}
+}
+
+const (
+	retryMin   = 50 * time.Millisecond
+	retryMax   = 3 * time.Second
+	retryReset = 10 * time.Second // a session that lasted this long resets the backoff
+)
+
+// stopped returns the result of a requested stop: nil, unless drift, a loss or another permanent error was found during the
+// shutdown.
+func stopped(err error) error {
+	if errorpolicy.IsCoded(err) {
+		return err
+	}
+	if errorpolicy.IsDrift(err) || errorpolicy.IsLost(err) {
+		return errorpolicy.Fatal(err)
+	}
+	return nil
+}

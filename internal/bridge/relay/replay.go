@@ -1,0 +1,121 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// SetReplay has the relay replace a slot that was lost or dropped. It creates a slot of the same name, publishes from its
+// snapshot the rows that the streams lack, marked Tidegate-Late: replay, and continues from there, or returns nil. Until all of
+// these rows are stored no other instance takes over the source, even if this process ends.
+func (b *Relay) SetReplay(r *snapshot.ReplayOptions) { b.replay = r }
+
+// mayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
+func (b *Relay) mayReplaceSlot() bool { return b.replay != nil || b.Config.Slot.OnLost == "replay" }
+
+func (b *Relay) replayOnly() bool { return b.replay != nil && !b.replay.Follow }
+
+// replayOptions returns the options given to SetReplay. A replay because of slot.on_lost uses the defaults.
+func (b *Relay) replayOptions() *snapshot.ReplayOptions {
+	if b.replay != nil {
+		return b.replay
+	}
+	return &snapshot.ReplayOptions{}
+}
+
+// checkReplay checks that the tables can be read as requested, before the slot is dropped.
+func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) error {
+	tx, _, err := backfill.Look(ctx, sql)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	o := b.replayOptions()
+	for _, out := range b.Outboxes {
+		if err := backfill.Check(ctx, tx, out.Side(out.Stream, cp), o.Window); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// gapTimeout bounds the counting of rows for an error message.
+const gapTimeout = 10 * time.Second
+
+// countGap returns, as text, how many rows of each outbox were created since the checkpoint, if that can be determined.
+func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) string {
+	ctx, cancel := context.WithTimeout(ctx, gapTimeout)
+	defer cancel()
+	var parts []string
+	for _, o := range b.Outboxes {
+		if n, known := madeSince(ctx, sql, o, cp.CommittedAt); known {
+			parts = append(parts, fmt.Sprintf("%s: %d rows created since", o.Table.Name, n))
+		} else {
+			parts = append(parts, o.Table.Name+": unknown")
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// madeSince counts the rows of an outbox by created_at. known is false if the table has no such column or the role cannot count
+// the rows.
+func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.Time) (n int64, known bool) {
+	columns, err := source.TableColumns(ctx, sql, o.Table.Name)
+	if err != nil {
+		return 0, false
+	}
+	binding, err := o.Table.BindColumns(columns)
+	if err != nil || binding.CreatedAtColumn() == "" {
+		return 0, false
+	}
+	made := pgx.Identifier{binding.CreatedAtColumn()}.Sanitize()
+	n, err = source.CountAll(ctx, sql, "SELECT count(*) FROM "+o.QuotedName()+" WHERE "+made+" > $1", since)
+	return n, err == nil
+}
+
+// ReplayNeeded reports whether a new slot is needed: the slot is lost or missing, or a replay was started and not finished.
+// Otherwise a running bridge can publish the missing rows. It changes nothing, and returns an error if there is no checkpoint to
+// replay from or the outboxes do not keep their rows. Errors are *exitcode.Error.
+func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	if err := b.RequireKeptRows("replay"); err != nil {
+		return false, err
+	}
+	if b.Polls() { // there is no slot to replace
+		return false, nil
+	}
+	sql, srv, err := b.look(ctx)
+	lost := source.LostSlot(err)
+	if err != nil && lost == nil {
+		return false, err
+	}
+	source.CloseSQL(ctx, sql)
+	if err := b.dialNATS(ctx); err != nil {
+		return false, err
+	}
+	cp, err := b.Conn.ReadCheckpoint(ctx, b.Config.Source.Name)
+	if err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	if cp == nil {
+		return false, &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.Config.Source.Name),
+			Hint: "start a new source with tidegate run; if the checkpoint was lost, run tidegate accept",
+		}
+	}
+	// With an unfinished replay, a slot that looks active may belong to a process that has died. That shows when the slot becomes
+	// free.
+	return cp.Phase == pipeline.PhaseReplay || srv.Slot == nil || lost != nil, nil
+}

@@ -1,0 +1,83 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// errStartAgain makes the relay inspect everything again, and start anew.
+var errStartAgain = errors.New("start again")
+
+// standBy waits until the slot is free, and returns errStartAgain. There is no leader election: the slot is the lock, and only
+// the instance that holds it publishes.
+func (b *Relay) standBy(ctx context.Context) error {
+	b.Metrics.Active.Set(0)
+	b.Health.Clear("session")
+	last := 0
+	err := slot.WaitFree(ctx, b.Slot, func(h slot.Holder) {
+		b.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+		if h.PID != last {
+			last = h.PID
+			b.Log.Info("standing by: another instance holds the slot", "slot", b.Slot.Slot, "pid", h.PID, "application", h.Application)
+		}
+	})
+	if errorpolicy.IsMissingSlot(err) { // dropped, or its creation was interrupted; the checkpoint shows which
+		return errStartAgain
+	}
+	if err != nil {
+		return err
+	}
+	b.Log.Info("the slot is free; taking over", "slot", b.Slot.Slot)
+	return errStartAgain
+}
+
+const replayPoll = time.Second
+
+// standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
+func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
+	b.Metrics.Active.Set(0)
+	b.Health.Clear("session")
+	b.Health.SetRole(health.RoleStandby, why.Error())
+	if b.replaySeenAt != why.since {
+		b.replaySeenAt = why.since
+		b.Log.Warn("standing by", "reason", why.Error())
+	}
+	if err := retry.Sleep(ctx, replayPoll); err != nil {
+		return err
+	}
+	return errStartAgain
+}
+
+// awaitsPromotion reports whether the only problem is that the server is a standby, although a primary has answered at this
+// address before. Then a failover is under way: the standby is about to be promoted, or the primary will come back.
+func (b *Relay) awaitsPromotion(err error) bool {
+	var refused *slot.RefusedError
+	return b.sawPrimary && errors.As(err, &refused) && refused.Check == slot.CheckServer
+}
+
+// terminateOrphan terminates the walsender of this process's last session if it still holds the slot. After a connection has
+// broken silently, the server would keep it for up to wal_sender_timeout.
+func (b *Relay) terminateOrphan(ctx context.Context, sql *pgx.Conn, held *slot.State) {
+	if held.ActivePID != b.walsender.PID {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	ended, err := slot.TerminateOrphan(ctx, sql, b.Slot, b.walsender)
+	switch {
+	case err != nil: // standBy then waits until the walsender ends
+		b.Log.Warn("cannot terminate the orphaned walsender of the last session", "slot", b.Slot.Slot, "pid", b.walsender.PID, "error", err)
+	case ended:
+		b.Log.Info("terminated the orphaned walsender of the last session", "slot", b.Slot.Slot, "pid", b.walsender.PID)
+	}
+}

@@ -1,0 +1,292 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// start inspects PostgreSQL and NATS, decides how to start, and runs one session.
+func (b *Relay) start(ctx context.Context) error {
+	if b.Polls() {
+		return b.poll(ctx)
+	}
+	sql, srv, err := b.look(ctx)
+	lost := source.LostSlot(err)
+	if err != nil && lost == nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	schemaErr := b.CheckColumns(ctx, sql)
+	if schemaErr != nil && !errorpolicy.IsSchema(schemaErr) {
+		return schemaErr
+	}
+	if srv.Slot != nil && srv.Slot.ActivePID != 0 {
+		b.terminateOrphan(ctx, sql, srv.Slot)
+		source.CloseSQL(ctx, sql)
+		return b.standBy(ctx)
+	}
+	cp, err := b.loadCheckpoint(ctx)
+	if err != nil {
+		if lost != nil && !b.mayReplaceSlot() { // the lost slot is the more serious problem
+			return errorpolicy.Fatal(lost)
+		}
+		return err
+	}
+	if err := b.CheckKind(ctx, b.Conn); err != nil {
+		return err
+	}
+	if cp == nil && srv.Slot != nil {
+		if err := b.checkSourceName(ctx, srv); err != nil {
+			return err
+		}
+		if lost == nil {
+			if cp, err = b.checkpointMissing(ctx, srv.Slot); err != nil {
+				return err
+			}
+		}
+	}
+	found := b.startState(ctx, sql, srv, cp)
+	found.lost = lost
+	next, err := found.decide()
+	if replaying := (*replayingError)(nil); errors.As(err, &replaying) {
+		if b.oneShot {
+			return &exitcode.Error{Code: exitcode.SlotLost, Err: replaying, Hint: "finish the replay first"}
+		}
+		return b.standbyForReplay(ctx, replaying)
+	}
+	if err != nil {
+		return err
+	}
+	if b.replayOnly() && next == pipeline.ModeResume { // another replay has finished in the meantime
+		return pipeline.ErrReplayed
+	}
+	if schemaErr != nil && next.MakesSlot() {
+		return schemaErr
+	}
+	streams, err := b.ensureStreams(ctx, cp)
+	if err != nil {
+		return err
+	}
+	if next == pipeline.ModeReplay {
+		if err := b.checkReplay(ctx, sql, cp); err != nil {
+			return err
+		}
+	}
+	state := format1.State{Source: b.Source, SQL: sql, NATS: b.Conn, Checkpoint: cp}
+	if err := state.Upgrade(ctx, b.Checkpoints, srv); err != nil {
+		return err
+	}
+	return b.runSession(ctx, next, cp, sql, srv, streams, schemaErr)
+}
+
+func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) startState {
+	return startState{
+		slotName: b.Slot.Slot, slot: srv.Slot, checkpoint: cp,
+		here:   b.identity(srv),
+		create: b.Config.Slot.Create, snapshot: b.Config.Slot.Snapshot, isReplay: b.replay != nil, onLost: b.Config.Slot.OnLost == "replay",
+		gap:     func() string { return b.countGap(ctx, sql, cp) },
+		rows:    func() (int64, string, error) { return b.countRows(ctx, sql) },
+		ordered: func(next pipeline.StartMode) error { return b.checkOrder(ctx, sql, next) },
+		deletes: slices.ContainsFunc(b.Config.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" }),
+	}
+}
+
+// runSession prepares the slot and runs the session. The order matters: the intention is saved before the slot is created, the
+// publication is created before the slot, and the session reads the checkpoint only when it holds the slot.
+func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, sql *pgx.Conn, srv *slot.Server, streams []*publish.Stream, schemaErr error) error {
+	o := pipeline.Options{
+		Mode: next, DatabaseOID: srv.DatabaseOID, Streams: streams, Found: srv.Slot, Unreadable: schemaErr, FeaturesFrom: b.featuresFrom,
+		Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
+	}
+	if next == pipeline.ModeReplay {
+		o.Copy = b.replayOptions().CopyMissing
+	}
+	if srv.Slot != nil && cp != nil {
+		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
+	}
+	if next.MakesSlot() {
+		if err := b.SavePhase(ctx, cp, next, streams); err != nil {
+			return err
+		}
+		created, err := b.createSlot(ctx, next, sql, srv)
+		if err != nil {
+			return err
+		}
+		defer created.Release()
+		o.Created = created
+	} else {
+		if err := b.EnsureFeatures(ctx, sql, false); err != nil {
+			return err
+		}
+		var saved *publish.Checkpoint
+		if next == pipeline.ModeResume {
+			saved, o.Baseline = cp, cp.Catalog
+		}
+		if err := b.Drift.Begin(ctx, sql, srv, saved); err != nil {
+			return err
+		}
+	}
+	s := pipeline.NewSession(b.Resources, o)
+	if err := s.ReadTables(ctx, sql); err != nil {
+		return err
+	}
+	source.CloseSQL(ctx, sql)
+	err := s.Run(ctx)
+	if s.Walsender != (slot.Walsender{}) {
+		b.walsender = s.Walsender
+	}
+	if errors.Is(err, slot.ErrFeaturesAbsent) {
+		b.featuresFrom = s.WALEnd() // the publication was checked before this LSN was read
+	}
+	return err
+}
+
+// createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy was
+// interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
+// name. A slot that another instance has created since is not dropped.
+func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pgx.Conn, srv *slot.Server) (*slot.Created, error) {
+	if next != pipeline.ModeCreate && srv.Slot != nil {
+		if err := slot.DropSlot(ctx, sql, b.Slot.Slot); err != nil && !errorpolicy.IsMissingSlot(err) {
+			return nil, err
+		}
+	}
+	if err := b.EnsurePublication(ctx, sql, b.Slot.Tables, b.Config.Slot.Create); err != nil {
+		return nil, err
+	}
+	if err := b.EnsureFeatures(ctx, sql, b.Config.Slot.Create); err != nil {
+		return nil, err
+	}
+	if err := b.Drift.Begin(ctx, sql, srv, nil); err != nil {
+		return nil, err
+	}
+	at := b.Slot
+	at.CreateWaits = b.logBlockers()
+	defer b.Health.Clear(problemSlot)
+	created, err := slot.CreateSlot(ctx, at, next != pipeline.ModeCreate)
+	var refusal *pgconn.PgError
+	if errors.As(err, &refusal) && refusal.Code == "42710" { // duplicate_object
+		return nil, fmt.Errorf("create slot %s: %w", b.Slot.Slot, errorpolicy.ErrConcurrentStart)
+	}
+	if err != nil {
+		return nil, err
+	}
+	b.Log.Info("created the slot", "slot", b.Slot.Slot, "publication", b.Slot.Publication, "lsn", created.ConsistentPoint.String())
+	return created, nil
+}
+
+// problemSlot is the health problem that is reported while the creation of the slot waits.
+const problemSlot = "slot"
+
+// logBlockers returns a function that logs and reports the open transactions for which the creation of the slot waits.
+func (b *Relay) logBlockers() func([]slot.Blocker) {
+	last := ""
+	return func(open []slot.Blocker) {
+		b.Health.Report(problemSlot, "slot creation is waiting for open transactions: "+open[0].String())
+		if open[0].XID != last {
+			last = open[0].XID
+			b.Log.Warn("slot creation is waiting for open transactions", "slot", b.Slot.Slot, "oldest", open[0].String(), "transactions", len(open))
+		}
+	}
+}
+
+// look calls Inspect, and records that postgres.url has led to a primary.
+func (b *Relay) look(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
+	sql, srv, err := b.Inspect(ctx)
+	b.sawPrimary = b.sawPrimary || srv != nil && !srv.Standby
+	return sql, srv, err
+}
+
+func (b *Relay) loadCheckpoint(ctx context.Context) (*publish.Checkpoint, error) {
+	if err := b.connectNATS(ctx); err != nil {
+		return nil, err
+	}
+	cp, err := b.Checkpoints.Load(ctx, b.Config.Source.Name)
+	return cp, errorpolicy.FromNATS(err)
+}
+
+// connectNATS connects and opens the checkpoints, unless that is done. The client reconnects by itself.
+func (b *Relay) connectNATS(ctx context.Context) error {
+	if err := b.dialNATS(ctx); err != nil {
+		return err
+	}
+	if b.Checkpoints == nil {
+		points, err := publish.OpenCheckpoints(ctx, b.Conn, b.Replicas(), jetstream.FileStorage)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		b.Checkpoints = points
+	}
+	return nil
+}
+
+// dialNATS connects without opening the checkpoints.
+func (b *Relay) dialNATS(ctx context.Context) error {
+	if b.Conn == nil {
+		conn, err := b.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Link.Lost, Reconnected: b.Link.Back, Refused: b.Link.Refused}, b.Stall.WriteFence)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		b.Conn = conn
+		b.Link.Back()
+	}
+	return nil
+}
+
+// ensureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
+// the checkpoint refers to messages in it.
+func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
+	var streams []*publish.Stream
+	for _, sc := range b.Config.Streams {
+		subjects := b.Subjects(sc.Name)
+		if len(subjects) == 0 {
+			continue
+		}
+		named := cp.Records(sc.Name)
+		s, err := b.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
+		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
+			seen := cp.Fingerprints[sc.Name]
+			lost.From, lost.To, lost.After = max(1, seen.First), cp.Newest(sc.Name), seen.FirstAt
+			err = streamcheck.WithPosition(err, cp)
+		}
+		if err != nil {
+			return nil, errorpolicy.FromNATS(err)
+		}
+		s.AtomicBatches = s.AtomicBatches && sc.Batches
+		streams = append(streams, s)
+		for _, o := range b.Outboxes {
+			if o.StreamName == sc.Name {
+				o.Stream = s
+			}
+		}
+	}
+	var err error
+	if b.Bucket, err = b.Conn.EnsureParkedBucket(ctx, b.Replicas(), cp.Records(publish.ParkedStream), parking.Prefixes(b.Config.Source.Name)...); err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	return append(streams, b.Bucket), nil
+}
+
+// identity returns the identity of the slot as far as SQL shows it: SystemID is empty if the role cannot read it.
+func (b *Relay) identity(srv *slot.Server) publish.Identity {
+	return publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: b.Slot.Slot}
+}

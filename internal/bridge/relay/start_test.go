@@ -1,0 +1,353 @@
+package relay_test
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+const insertRow = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', 'o', 'placed')"
+
+func slots(t *testing.T, url, where string) int {
+	t.Helper()
+	return testkit.Value[int](t, url, "SELECT count(*)::int FROM pg_replication_slots WHERE database = current_database() AND "+where)
+}
+
+// The creation of a slot waits for every open transaction. Their rows are older than the slot, and no earlier count includes them.
+func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
+	for _, snapshot := range []string{`""`, "publish"} {
+		t.Run(snapshot, func(t *testing.T) {
+			pg := testkit.SharedPostgres(t)
+			url := pg.Database(t)
+			nats := leastPrivilegeNATS(t)
+			testkit.Exec(t, url, outboxTable)
+			ctx := context.Background()
+			cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: "+snapshot+"}\n")
+			tx, err := testkit.Connect(t, url).Begin(ctx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := tx.Exec(ctx, insertRow); err != nil {
+				t.Fatal(err)
+			}
+			b := start(t, cfg)
+			testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "confirmed_flush_lsn IS NULL") == 1 }, "the slot is being created")
+			if err := tx.Commit(ctx); err != nil {
+				t.Fatal(err)
+			}
+			testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+			testkit.Exec(t, url, insertRow)
+			js := nats.JetStream(t)
+			testkit.Eventually(t, 10*time.Second, func() bool { return messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
+			if err := b.end(t); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// Debezium's table has no column with the creation time, so its new rows cannot be counted. Some of them may still be missing.
+func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	testkit.Exec(t, url, "CREATE TABLE outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1), "+
+		"aggregatetype text NOT NULL, aggregateid text NOT NULL, type text NOT NULL, payload jsonb)")
+	cfg := leastPrivilegeConfig(t, pg, url, nats, strings.Replace(eventConfig, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.outboxevent}]", 1))
+	b := start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	testkit.Exec(t, url, insertRow)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the row is stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+	testkit.DropSlots(t, url)
+	testkit.Exec(t, url, "INSERT INTO outboxevent (aggregatetype, aggregateid, type) VALUES ('order', 'o', 'placed')")
+	err := start(t, cfg).wait(t, 20*time.Second)
+	if exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(err.Error(), "public.outbox: 0 rows created since, public.outboxevent: unknown") {
+		t.Errorf("ended with %v", err)
+	}
+}
+
+func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	testkit.Exec(t, url, insertRow)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
+	var all []*bridge
+	for range 4 {
+		all = append(all, start(t, cfg))
+	}
+	js := nats.JetStream(t)
+	testkit.Eventually(t, 20*time.Second, func() bool {
+		for _, b := range all {
+			select {
+			case err := <-b.done:
+				t.Fatalf("an instance ended: %v", err)
+			default:
+			}
+		}
+		return messages(t, js, "OUTBOX") == 1 && testkit.Value[int](t, url,
+			"SELECT count(*)::int FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'tidegate_tidegate_standby'") == 3
+	}, "three instances are standbys")
+	for _, b := range all {
+		if err := b.end(t); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// The second instance mistakes the new slot for the remains of an interrupted copy, drops it, and creates another one. If the first
+// instance then used that slot, rows committed between the two slots would be neither in its snapshot nor in the replication stream.
+func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	testkit.Exec(t, url, insertRow)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
+	created, recreated, acquired := make(chan bool), make(chan bool), make(chan bool)
+	var first, again, took sync.Once
+	one := startWithLogHook(t, cfg, func(message string) {
+		switch message {
+		case "created the slot":
+			first.Do(func() { close(created); <-recreated })
+		case "streaming", "session failed; retrying":
+			took.Do(func() { close(acquired) })
+		}
+	})
+	awaitClosed(t, created, "the first slot is not created")
+	testkit.Exec(t, url, insertRow)
+	two := startWithLogHook(t, cfg, func(message string) {
+		if message == "created the slot" {
+			again.Do(func() { close(recreated); <-acquired })
+		}
+	})
+	awaitClosed(t, acquired, "the first instance does not acquire the slot")
+	testkit.Exec(t, url, insertRow)
+	js := nats.JetStream(t)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 3 }, "all rows are stored")
+	for _, b := range []*bridge{one, two} {
+		if err := b.end(t); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// interruptFirstStart starts a bridge and stops it after it has created its slot. In between, a row is inserted and deleted: its
+// event exists only in the WAL that this slot retains.
+func interruptFirstStart(t *testing.T, url string, cfg *config.Config) {
+	t.Helper()
+	created, interrupted := make(chan bool), make(chan bool)
+	b := startWithLogHook(t, cfg, func(message string) {
+		if message == "created the slot" {
+			close(created)
+			<-interrupted
+		}
+	})
+	awaitClosed(t, created, "the slot is not created")
+	testkit.Exec(t, url, insertRow+"; DELETE FROM outbox WHERE seq = (SELECT max(seq) FROM outbox)")
+	b.stop()
+	close(interrupted)
+	if err := b.wait(t, 20*time.Second); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var deletingConfig = strings.Replace(eventConfig, "stream: OUTBOX}]", "stream: OUTBOX, rows: deleted}]", 1)
+
+func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, deletingConfig)
+	interruptFirstStart(t, url, cfg)
+	b := start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the event of the deleted row is stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The test follows the hint of the error.
+func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	testkit.Exec(t, url, insertRow)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, deletingConfig+"slot: {snapshot: publish}\n")
+	interruptFirstStart(t, url, cfg)
+	if err := start(t, cfg).wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "slot.snapshot to skip") {
+		t.Fatalf("ended with %v (hint %q)", err, exitcode.Hint(err))
+	}
+	cfg.Slot.Snapshot = "skip"
+	b := start(t, cfg)
+	js := nats.JetStream(t)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the event of the deleted row is stored")
+	kept := *cfg
+	kept.Outboxes = slices.Clone(cfg.Outboxes)
+	kept.Outboxes[0].Rows = "kept"
+	v, err := verify.New(&kept, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	r, err := v.Repair(t.Context(), verify.RepairOptions{
+		Options: verify.Options{Window: backfill.Window{All: true}, Timeout: time.Minute}, Late: "repair",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = r.Close() }()
+	if n := messages(t, js, "OUTBOX"); n != 2 {
+		t.Errorf("%d messages are stored, not 2", n)
+	}
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func awaitClosed(t *testing.T, c <-chan bool, problem string) {
+	t.Helper()
+	select {
+	case <-c:
+	case <-time.After(20 * time.Second):
+		t.Fatal(problem)
+	}
+}
+
+// connections returns the names of the connections that bridges have open to a database, without those of the test.
+func connections(t *testing.T, url string) []string {
+	t.Helper()
+	return testkit.Column[string](t, url, "SELECT application_name FROM pg_stat_activity "+
+		"WHERE datname = current_database() AND application_name LIKE 'tidegate%' ORDER BY 1")
+}
+
+func TestInstancesKeepNoUnusedConnections(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
+	first := start(t, cfg)
+	active := []string{"tidegate_tidegate", "tidegate_tidegate_drift", "tidegate_tidegate_guard", "tidegate_tidegate_watch"}
+	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
+		"an active instance has the connections %v", active)
+	second := start(t, cfg)
+	both := append(slices.Clone(active), "tidegate_tidegate_guard", "tidegate_tidegate_standby")
+	slices.Sort(both)
+	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), both) },
+		"with a standby, the connections are %v", both)
+	if err := first.end(t); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
+		"after the takeover, the connections are %v", active)
+	if err := second.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {
+	for _, denied := range []string{"$JS.API.STREAM.INFO.>", "$JS.API.STREAM.MSG.GET.>", "$KV.>"} {
+		t.Run(denied, func(t *testing.T) {
+			url := testkit.SharedPostgres(t).Database(t)
+			nats := testkit.NATS(t, testkit.NATSConf(`authorization: {users: [{user: a, password: b, permissions: {publish: {deny: ["`+denied+`"]}}}]}`))
+			testkit.Exec(t, url, outboxTable)
+			b := start(t, load(t, eventConfig, map[string]string{"PG": url, "NATS": "nats://a:b@" + nats.Address()}))
+			if err := b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || exitcode.Hint(err) == "" {
+				t.Fatalf("ended with %v (code %d, hint %q)", err, exitcode.Code(err), exitcode.Hint(err))
+			}
+		})
+	}
+}
+
+func TestSealedStreamStopsTheBridge(t *testing.T) {
+	t.Parallel()
+	s := newBridgeEnv(t, testkit.SharedPostgres(t), nil)
+	stream, err := s.js.Stream(t.Context(), "OUTBOX")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sealed := stream.CachedInfo().Config
+	sealed.Sealed = true
+	if _, err := s.js.UpdateStream(t.Context(), sealed); err != nil {
+		t.Fatal(err)
+	}
+	s.insert(t, 11, 11)
+	if err := s.b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "sealed") {
+		t.Fatalf("ended with %v (code %d)", err, exitcode.Code(err))
+	}
+}
+
+// The stream was empty, so nothing is lost, and there is nothing to accept.
+func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
+	js := nats.JetStream(t)
+	b := start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Exec(t, url, insertRow)
+	b = start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The stream sequence in the checkpoint is before the messages in flight, so it may be before every message in the stream.
+func TestStreamDeletedWithItsFirstMessageStopsUntilAccepted(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	js := nats.JetStream(t)
+	narrow := jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgs: 1, Discard: jetstream.DiscardNew}
+	if _, err := js.CreateStream(t.Context(), narrow); err != nil {
+		t.Fatal(err)
+	}
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
+	b := start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	testkit.Exec(t, url, insertRow+", ('order', 'o', 'paid')") // the stream has room for one
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
+		t.Fatal(err)
+	}
+	wantExit(t, start(t, cfg), 20*time.Second, exitcode.NATS, "sequences 1 to 1")
+	acceptAll(t, cfg, "sequences 1 to 1")
+	b = start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}

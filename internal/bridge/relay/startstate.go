@@ -1,0 +1,196 @@
+package relay
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// startState is what a start has found, and the settings that decide how to start.
+type startState struct {
+	slotName   string
+	slot       *slot.State
+	checkpoint *publish.Checkpoint
+	// here identifies the slot, whether it exists or not. SystemID is empty if the role cannot read it.
+	here     publish.Identity
+	create   bool   // slot.create
+	snapshot string // slot.snapshot
+	isReplay bool   // this is a replay: replace a slot that was lost or dropped
+	onLost   bool   // slot.on_lost is replay: replace a slot that was lost, and continue an unfinished replay
+	deletes  bool   // the application deletes the rows of an outbox (rows: deleted): only the slot still has their events
+	lost     error  // why the slot is lost; nil if it is not
+	// gap describes the rows that may be missing since the checkpoint. It is called only if there is a gap.
+	gap func() string
+	// rows counts the rows in the outboxes. It is called only if no checkpoint shows whether they were published.
+	rows func() (total int64, perTable string, err error)
+	// ordered returns an error if the tables cannot be read in order. It is called before a slot is created for a mode that reads
+	// them: a slot that cannot be used afterwards would retain WAL.
+	ordered func(pipeline.StartMode) error
+}
+
+// decide returns how to start, after checking that this mode is possible.
+func (s startState) decide() (pipeline.StartMode, error) {
+	next, err := s.choose()
+	if err == nil && next.ReadsTables() {
+		err = s.ordered(next)
+	}
+	return next, err
+}
+
+// choose returns how to start. It replaces a lost or dropped slot only on request, because events may be missing. A first start
+// publishes existing rows only if slot.snapshot is publish.
+func (s startState) choose() (pipeline.StartMode, error) {
+	cp := s.checkpoint
+	switch {
+	case cp != nil && s.isForeign():
+		return 0, history.OfAnother(cp, s.here)
+	case cp != nil && cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip" && (s.slot == nil || !s.deletes):
+		return pipeline.ModeCopy, nil
+	case cp != nil && s.replaces():
+		return pipeline.ModeReplay, nil
+	case cp != nil && cp.Phase == pipeline.PhaseReplay:
+		return 0, &replayingError{since: cp.WrittenAt}
+	case s.isLost():
+		return 0, s.slotLost()
+	case cp != nil && cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip":
+		return s.keepSlot()
+	case cp != nil && cp.Phase != "" && s.slot != nil:
+		return pipeline.ModeAdopt, nil
+	case cp != nil && cp.Phase == "" && s.slot == nil:
+		return 0, s.dropped()
+	case cp != nil && cp.Phase == "":
+		return pipeline.ModeResume, nil
+	case s.slot == nil && !s.create:
+		return 0, &exitcode.Error{Code: exitcode.SlotLost, Err: &slot.MissingSlotError{Slot: s.slotName}, Hint: fmt.Sprintf(
+			"slot.create is false: create the publication, then run SELECT pg_create_logical_replication_slot('%s', '%s')", s.slotName, slot.Plugin)}
+	}
+	return s.first()
+}
+
+// isForeign reports whether the checkpoint belongs to another database or slot. It is checked before a missing slot counts as
+// dropped, because the hint for a dropped slot would make a copy of the database publish as its original.
+func (s startState) isForeign() bool {
+	known, here := s.checkpoint.Identity, s.here
+	if here.SystemID == "" {
+		here.SystemID = known.SystemID
+	}
+	if s.slot != nil { // the database may have been renamed
+		here.Database = known.Database
+	}
+	return known.DatabaseOID != 0 && here.DatabaseOID != 0 && known != here
+}
+
+// first decides about rows that are older than the slot. If the slot is yet to be created, empty outboxes prove
+// nothing: its creation waits for open transactions, and the rows that these commit are older than the slot too. So
+// its snapshot is read, unless slot.snapshot is skip.
+func (s startState) first() (pipeline.StartMode, error) {
+	begin := pipeline.ModeCreate
+	if s.slot != nil {
+		begin = pipeline.ModeAdopt
+	}
+	if s.snapshot == "skip" {
+		return begin, nil
+	}
+	total, perTable, err := s.rows()
+	switch {
+	case err != nil:
+		return 0, err
+	case total == 0 && s.slot != nil:
+		return pipeline.ModeAdopt, nil
+	case total == 0:
+		return pipeline.ModeCopy, nil
+	case s.snapshot == "":
+		return 0, &exitcode.Error{
+			Code: exitcode.Usage,
+			Err:  fmt.Errorf("start source for the first time: the outboxes already have rows (%s)", perTable),
+			Hint: "set slot.snapshot to publish (they are published first, marked Tidegate-Late: initial) or to skip (they are not published)",
+		}
+	case s.slot != nil:
+		return 0, &exitcode.Error{
+			Code: exitcode.Usage,
+			Err:  fmt.Errorf("publish rows older than slot %s (%s): the snapshot from its creation no longer exists", s.slotName, perTable),
+			Hint: fmt.Sprintf("let the bridge create the slot: run SELECT pg_drop_replication_slot('%s') and start again; or set slot.snapshot: skip", s.slotName),
+		}
+	}
+	return pipeline.ModeCopy, nil
+}
+
+// keepSlot continues an interrupted copy with the slot that it has created, because a new slot would lack the events of rows that
+// were deleted since. The slot's snapshot no longer exists, so rows in the tables may be older than the slot and unpublished.
+func (s startState) keepSlot() (pipeline.StartMode, error) {
+	if s.slot.ActivePID != 0 { // another instance is copying
+		return 0, &slot.ActiveError{Slot: s.slotName, PID: s.slot.ActivePID}
+	}
+	total, perTable, err := s.rows()
+	if err != nil || total == 0 {
+		return pipeline.ModeAdopt, err
+	}
+	return 0, &exitcode.Error{
+		Code: exitcode.Usage,
+		Err: fmt.Errorf("resume the interrupted first start: some rows may be older than slot %s and unpublished (%s), and a new slot would lack the events of deleted rows",
+			s.slotName, perTable),
+		Hint: "set slot.snapshot to skip and start again: everything committed since the slot's creation is published. " +
+			"Then publish the older rows: run tidegate verify --repair --all with outboxes[].rows: kept",
+	}
+}
+
+// dropped returns the error for a slot that was dropped, with the gap that it leaves.
+func (s startState) dropped() error {
+	cp := s.checkpoint
+	return &exitcode.Error{
+		Code: exitcode.SlotLost,
+		Err:  fmt.Errorf("resume slot %s: it does not exist any more, but the checkpoint refers to it: %s", s.slotName, s.missingSince(cp)),
+		Hint: "find out who dropped it. To recover, " + replaceSlot,
+	}
+}
+
+func (s startState) isLost() bool { return s.lost != nil }
+
+// replaces reports whether a replay is to create the slot again.
+func (s startState) replaces() bool {
+	switch phase := s.checkpoint.Phase; {
+	case phase == pipeline.PhaseReplay, phase == "" && s.isLost():
+		return s.isReplay || s.onLost
+	case phase == "":
+		return s.isReplay && s.slot == nil
+	}
+	return false
+}
+
+// slotLost returns the error for a slot that was lost, with the gap that it leaves.
+func (s startState) slotLost() error {
+	if s.checkpoint == nil || s.checkpoint.Phase != "" { // nothing was published from this slot, so there is nothing to replay
+		return &exitcode.Error{Code: exitcode.SlotLost, Err: s.lost, Hint: fmt.Sprintf(
+			"raise max_slot_wal_keep_size, run SELECT pg_drop_replication_slot('%s') and start again", s.slotName)}
+	}
+	return &exitcode.Error{
+		Code: exitcode.SlotLost, Err: fmt.Errorf("%w: %s", s.lost, s.missingSince(s.checkpoint)),
+		Hint: "raise max_slot_wal_keep_size, then " + replaceSlot,
+	}
+}
+
+// missingSince describes which events may be missing.
+func (s startState) missingSince(cp *publish.Checkpoint) string {
+	text := fmt.Sprintf("events committed after %s (%s, position %s) may be missing",
+		cp.Confirmable, cp.CommittedAt.UTC().Format(time.RFC3339), cp.Position)
+	if rows := s.gap(); rows != "" {
+		text += "; " + rows
+	}
+	return text
+}
+
+// replaceSlot is the hint for a source whose slot was lost or dropped.
+const replaceSlot = "run tidegate replay --missing --follow: it creates a new slot, publishes the missing rows and continues streaming"
+
+// replayingError reports an unfinished replay, which only another replay may continue. since is when it last wrote its checkpoint.
+type replayingError struct{ since time.Time }
+
+func (e *replayingError) Error() string {
+	return fmt.Sprintf("a replay of this source is unfinished, last active at %s; if it is no longer running, continue it with tidegate replay --missing --follow",
+		e.since.UTC().Format(time.RFC3339))
+}

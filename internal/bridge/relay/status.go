@@ -1,0 +1,167 @@
+package relay
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
+type Status struct {
+	Bridge      slotmonitor.Bridge  `json:"bridge"`
+	Slot        *slotmonitor.Report `json:"slot"` // nil before the first report, and after a failed one
+	SlotUnknown string              `json:"slot_unknown,omitempty"`
+	// Backlog is set by a polling source, which has no slot.
+	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
+}
+
+// slotReport is the last report of the slot monitor.
+type slotReport struct {
+	mu     sync.Mutex
+	report *slotmonitor.Report
+	err    error
+	at     time.Time
+	next   chan struct{} // closed by the next report
+	again  chan struct{} // requests a report; has room for one request
+}
+
+func newLastReport() slotReport {
+	return slotReport{next: make(chan struct{}), again: make(chan struct{}, 1)}
+}
+
+// refreshAfter is the age at which refresh requests a new report, and how long it waits for that.
+const refreshAfter = time.Second
+
+// refresh requests a new report if the last one is old, and waits for it. Rows that were unpublished then may be stored by now.
+func (l *slotReport) refresh(ctx context.Context) {
+	l.mu.Lock()
+	next, old := l.next, time.Since(l.at) >= refreshAfter
+	l.mu.Unlock()
+	if !old {
+		return
+	}
+	l.outdated()
+	ctx, cancel := context.WithTimeout(ctx, refreshAfter)
+	defer cancel()
+	select {
+	case <-next:
+	case <-ctx.Done():
+	}
+}
+
+// outdated requests a new report at once, for example because a session has taken a slot that was reported as free or missing.
+func (l *slotReport) outdated() {
+	select {
+	case l.again <- struct{}{}:
+	default: // already requested
+	}
+}
+
+func (l *slotReport) set(reports []slotmonitor.Report, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.report, l.err, l.at = nil, err, time.Now()
+	close(l.next)
+	l.next = make(chan struct{})
+	if len(reports) > 0 {
+		l.report = &reports[0]
+	}
+}
+
+// Status returns the status of the bridge. It is safe for concurrent use.
+func (b *Relay) Status() Status {
+	b.lastReport.mu.Lock()
+	report, err := b.lastReport.report, b.lastReport.err
+	b.lastReport.mu.Unlock()
+	s := Status{Bridge: b.own(), Slot: report, Backlog: b.Metrics.Slot.Polled()}
+	if err != nil {
+		s.SlotUnknown = err.Error()
+	}
+	return s
+}
+
+// own returns the bridge's part of the status.
+func (b *Relay) own() slotmonitor.Bridge {
+	g := b.Stats.Bridge()
+	r := b.Health.Readiness()
+	g.Source, g.Slot, g.Role, g.Holder = b.Config.Source.Name, b.Slot.Slot, string(r.Role), r.Holder
+	g.Ready = r.Ready
+	if b.Polls() {
+		g.Slot = ""
+	}
+	g.Problems, g.Degraded, g.Budget = problemsOf(r.Problems), problemsOf(r.Degraded), b.Config.Publish.MaxInFlightBytes
+	if l := b.Link.State(); !l.Up {
+		g.NATSDown = l.Why
+	}
+	parked := b.Parked.Load()
+	g.Parked, g.ParkedAge = parked.Rows, slotmonitor.Number(0)
+	if !parked.Oldest.IsZero() {
+		g.ParkedAge = slotmonitor.Number(time.Since(parked.Oldest).Seconds())
+	}
+	g.CheckpointAge = slotmonitor.Unknown()
+	if b.Metrics.Checkpoint.Load() != 0 {
+		g.CheckpointAge = slotmonitor.Number(b.Metrics.CheckpointAge())
+	}
+	g.Heartbeat = b.Metrics.Heartbeat.Seconds(time.Now())
+	return g
+}
+
+func problemsOf(from []health.Problem) []slotmonitor.Problem {
+	all := make([]slotmonitor.Problem, 0, len(from))
+	for _, p := range from {
+		all = append(all, slotmonitor.Problem(p))
+	}
+	return all
+}
+
+// watchSlot runs the slot monitor until ctx ends, whether or not a session is running.
+func (b *Relay) watchSlot(ctx context.Context) {
+	o := MonitorOptions(b.Config, b.Log)
+	o.Bridge = func(context.Context) *slotmonitor.Bridge {
+		own := b.own()
+		return &own
+	}
+	o.Again = b.lastReport.again
+	o.Heartbeat, o.HeartbeatInterval = b.Metrics.Heartbeat, b.Config.Slot.HeartbeatInterval
+	o.Beats = func() bool { return b.Health.Readiness().Role == health.RoleActive }
+	o.HeartbeatFailed = func(error) { b.Metrics.HeartbeatFailures.Inc() }
+	o.Seen = func(reports []slotmonitor.Report, err error) {
+		b.Metrics.Slot.Show(reports, err)
+		b.lastReport.set(reports, err)
+	}
+	slotmonitor.Watch(ctx, o)
+}
+
+// MonitorOptions returns the options for monitoring the configured slot. The bridge uses them, and so do commands that run
+// without one.
+func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
+	m, at := cfg.Monitor, source.SlotConfig(cfg, log)
+	o := slotmonitor.Options{
+		Log:     log,
+		Connect: func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") },
+		Slot:    cfg.Slot.Name, Publication: cfg.Slot.Publication, Interval: m.Interval,
+		Limits: slotmonitor.Limits{
+			Warn:     slotmonitor.Bound{Used: m.Warn.Used, ETA: m.Warn.ETA, Age: m.Warn.Age},
+			Critical: slotmonitor.Bound{Used: m.Critical.Used, ETA: m.Critical.ETA, Age: m.Critical.Age, Inactive: m.Critical.Inactive},
+			WALLimit: m.WALLimit,
+		},
+	}
+	for i := range cfg.Outboxes {
+		c := &cfg.Outboxes[i]
+		created := c.Columns.CreatedAt
+		if created == "" {
+			created = "created_at"
+		}
+		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, ID: c.Columns.ID, OrderBy: c.OrderBy, CreatedAt: created})
+	}
+	return o
+}

@@ -1,0 +1,30 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+func TestRequestedStopIsNotAFailure(t *testing.T) {
+	for _, err := range []error{
+		context.Canceled,
+		fmt.Errorf("start slot: %w", context.Canceled),
+		errors.Join(context.Canceled, errorpolicy.FromNATS(nats.ErrTimeout)),
+		errorpolicy.ErrShutdown,
+		errorpolicy.FromNATS(nats.ErrDisconnected),
+	} {
+		if got := stopped(err); got != nil {
+			t.Errorf("%v: ended with %v", err, got)
+		}
+	}
+	if got := stopped(&exitcode.Error{Code: exitcode.SlotLost, Err: errors.New("lost")}); exitcode.Code(got) != exitcode.SlotLost {
+		t.Errorf("a failure during the stop ended with %v", got)
+	}
+}

@@ -1,0 +1,108 @@
+package snapshot
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ReplayOptions selects the rows that a replay publishes, and limits how fast.
+type ReplayOptions struct {
+	Window    backfill.Window
+	Unordered bool    // publish rows by created_at if the table has no order column
+	Rate      float64 // rows a second at most; 0: unlimited
+	Follow    bool    // continue as the bridge
+	Progress  func(backfill.Progress)
+
+	Missing int64 // rows that the streams lacked; set by CopyMissing
+}
+
+// CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
+// slot was lost. It is a pipeline.Copy.
+func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
+	now, err := slot.ConnectSQL(ctx, s.Resources.Slot, "snapshot_now")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, now)
+	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+		found, err := r.compare(ctx, s, tx, now, from, &left)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = found.Close() }()
+		r.Missing = found.Missing()
+		s.Log.Info("rows missing from the streams", "rows", r.Missing)
+		for i := range found.Tables {
+			if n := found.Tables[i].WithoutID; n > 0 {
+				s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", found.Tables[i].Table, "rows", n)
+			}
+		}
+		return r.publish(ctx, s, tx, found)
+	})
+}
+
+// compare compares the snapshot with the streams.
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint) (*backfill.Found, error) {
+	b := s.Resources
+	if err := b.RequireKeptRows("replay"); err != nil {
+		return nil, err
+	}
+	parked, err := b.ParkedRows(ctx, b.Conn)
+	if err != nil {
+		return nil, err
+	}
+	var sides []backfill.Side
+	for _, out := range b.Outboxes {
+		sides = append(sides, out.Side(out.Stream, left))
+	}
+	found, err := backfill.Compare(ctx, backfill.Comparison{
+		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
+		Window: r.Window, Begun: true, Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left),
+	})
+	return found, errorpolicy.FromNATS(err)
+}
+
+// publish publishes the rows that were found missing, at the configured rate.
+func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *backfill.Found) error {
+	var count int64
+	began, report, c := time.Now(), r.report(s), copier{session: s, late: event.LateReplay}
+	for _, out := range s.Resources.Outboxes {
+		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
+			count++
+			report(backfill.Progress{Doing: "publishing rows", Done: count, Of: r.Missing})
+			if err := retry.AtRate(ctx, began, count-1, r.Rate); err != nil {
+				return err
+			}
+			return c.publish(ctx, out, b, row)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// report returns a function that passes progress to the caller, or logs it every ten seconds.
+func (r *ReplayOptions) report(s *pipeline.Session) func(backfill.Progress) {
+	last := time.Now()
+	return func(p backfill.Progress) {
+		if r.Progress != nil {
+			r.Progress(p)
+		} else if now := time.Now(); now.Sub(last) > 10*time.Second {
+			last = now
+			s.Log.Info("replaying", "doing", p.Doing, "done", p.Done, "of", p.Of)
+		}
+	}
+}

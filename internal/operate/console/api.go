@@ -1,0 +1,302 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/area"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+const (
+	maxRequest     = 4 << 20 // bytes of a request's body; an area may have many vertices
+	requestTimeout = time.Minute
+)
+
+// respond answers a request with JSON.
+func respond(w http.ResponseWriter, r *http.Request, answer func(*http.Request) (any, error)) {
+	if r.Method == http.MethodPost {
+		if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
+			http.Error(w, "the request must have Content-Type application/json", http.StatusUnsupportedMediaType)
+			return
+		}
+		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	value, err := answer(r.WithContext(ctx))
+	code := http.StatusOK
+	if err != nil {
+		code = statusOf(err)
+		value = map[string]string{"error": err.Error(), "hint": cmp.Or(exitcode.Hint(err), publish.Explain(err), slot.Explain(err))}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(value) // the client has gone
+}
+
+// refusal is an error of a request, with its HTTP status.
+type refusal struct {
+	code int
+	text string
+}
+
+func (e *refusal) Error() string { return e.text }
+
+func refuse(code int, format string, args ...any) error {
+	return &refusal{code, fmt.Sprintf(format, args...)}
+}
+
+func statusOf(err error) int {
+	var refused *refusal
+	switch {
+	case errors.As(err, &refused):
+		return refused.code
+	case exitcode.Code(err) == exitcode.Usage:
+		return http.StatusBadRequest
+	case errors.Is(err, context.DeadlineExceeded):
+		return http.StatusGatewayTimeout
+	}
+	return http.StatusBadGateway
+}
+
+func readJSON(r *http.Request, to any) error {
+	if err := json.NewDecoder(r.Body).Decode(to); err != nil {
+		return refuse(http.StatusBadRequest, "read request: %v", err)
+	}
+	return nil
+}
+
+type eventJSON struct {
+	Event     *Event          `json:"event"`
+	Headers   [][2]string     `json:"headers"`
+	Body      *string         `json:"body"`
+	Truncated bool            `json:"truncated"`
+	Geometry  json.RawMessage `json:"geometry"`
+}
+
+// maxBody is how many bytes of a body are shown.
+const maxBody = 256 << 10
+
+// event returns one event with its headers and body.
+func (s *Server) event(r *http.Request) (any, error) {
+	name := r.FormValue("stream")
+	seq, err := strconv.ParseUint(r.FormValue("seq"), 10, 64)
+	if err != nil || !slices.ContainsFunc(s.config.Streams, func(c config.Stream) bool { return c.Name == name }) {
+		return nil, refuse(http.StatusBadRequest, "read event %s of stream %q: not a sequence of a configured stream", r.FormValue("seq"), name)
+	}
+	conn, err := s.nats.get(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	m, err := conn.Message(r.Context(), name, seq)
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
+		return nil, refuse(http.StatusNotFound, "read event %d of stream %s: the stream does not have it any more", seq, name)
+	}
+	out := &eventJSON{Event: s.eventOf(m), Headers: headers(m)}
+	if out.Event == nil {
+		return nil, refuse(http.StatusNotFound, "read event %d of stream %s: it is not an event of source %s", seq, name, s.config.Source.Name)
+	}
+	if s.NoPayloads {
+		return out, nil
+	}
+	var body struct{ Geometry json.RawMessage }
+	if o := s.src.Outbox(out.Event.ID[:strings.IndexByte(out.Event.ID, ':')]); o != nil && o.Table.Kind == event.KindFeature && json.Unmarshal(m.Data, &body) == nil {
+		out.Geometry = body.Geometry
+	}
+	out.Truncated = len(m.Data) > maxBody
+	text := strings.ToValidUTF8(string(m.Data[:min(len(m.Data), maxBody)]), "\uFFFD")
+	out.Body = &text
+	return out, nil
+}
+
+// headers returns the headers of a message by name. A stored message does not keep their order.
+func headers(m *publish.Message) [][2]string {
+	all := [][2]string{}
+	for name, values := range m.Header {
+		for _, v := range values {
+			all = append(all, [2]string{name, v})
+		}
+	}
+	slices.SortFunc(all, func(a, b [2]string) int { return cmp.Compare(a[0], b[0]) })
+	return all
+}
+
+// explain returns what happened to an outbox row.
+func (s *Server) explain(r *http.Request) (any, error) {
+	x, err := explain.Row(r.Context(), s.src, r.FormValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	out := render.Explained(x)
+	out.Message = nil // the page loads it when it is opened
+	return out, nil
+}
+
+// rows returns the parked rows in all states.
+func (s *Server) rows(ctx context.Context) (*publish.Conn, []*parking.Row, error) {
+	conn, err := s.nats.get(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	rows, err := parking.List(ctx, conn, s.config.Source.Name)
+	return conn, rows, err
+}
+
+// maxRows is how many parked rows are listed.
+const maxRows = 500
+
+// parked lists the unresolved rows that contain the search text in any column.
+func (s *Server) parked(r *http.Request) (any, error) {
+	_, rows, err := s.rows(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	count := map[parking.State]int{}
+	search := strings.ToLower(r.FormValue("search"))
+	var found []*parking.Row
+	for _, row := range rows {
+		if count[row.State]++; !row.State.Unresolved() {
+			continue
+		}
+		text := strings.Join([]string{row.Table + ":" + row.ID, row.AggregateType + "/" + row.AggregateID, row.EventType, row.Reason, string(row.State), fmt.Sprint(row.Queue)}, "\n")
+		if strings.Contains(strings.ToLower(text), search) {
+			found = append(found, row)
+		}
+	}
+	found, total := found[:min(len(found), maxRows)], len(found)
+	shown := render.Rows(found)
+	for i, row := range found {
+		shown[i].Reason = row.Short(row.Reason)
+	}
+	return map[string]any{
+		"rows": shown, "total": total, "parked": count[parking.Parked], "waiting": count[parking.Waiting],
+	}, nil
+}
+
+// parkedRow returns a parked row with its values.
+func (s *Server) parkedRow(r *http.Request) (any, error) {
+	conn, rows, err := s.rows(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	row, err := parking.Find(rows, r.PathValue("id"))
+	if err != nil {
+		return nil, refuse(http.StatusBadRequest, "%v", err)
+	}
+	first := uint64(0)
+	if row != nil {
+		first = parking.Blocker(rows, row)
+		row, err = parking.Load(r.Context(), conn, s.config.Source.Name, row.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if row == nil {
+		return nil, refuse(http.StatusNotFound, "read parked row %s: not found", r.PathValue("id"))
+	}
+	out := render.Content(row, first)
+	if s.NoPayloads {
+		for i := range out.Columns {
+			out.Columns[i].Value, out.Columns[i].Base64 = nil, ""
+		}
+	}
+	return out, nil
+}
+
+// answerTimeout is how long to wait for the bridge to retry or discard rows.
+const answerTimeout = 10 * time.Second
+
+// resolve asks the bridge to retry or to discard parked rows.
+func (s *Server) resolve(r *http.Request) (any, error) {
+	if s.ReadOnly {
+		return nil, refuse(http.StatusForbidden, "the console is read-only: it was started with --read-only")
+	}
+	var q struct {
+		Action parking.Action
+		IDs    []uint64
+	}
+	if err := readJSON(r, &q); err != nil {
+		return nil, err
+	}
+	if q.Action != parking.Retry && q.Action != parking.Discard {
+		return nil, refuse(http.StatusBadRequest, "action %q is neither retry nor discard", q.Action)
+	}
+	conn, rows, err := s.rows(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	chosen := slices.DeleteFunc(rows, func(row *parking.Row) bool { return !slices.Contains(q.IDs, row.Queue) })
+	if len(chosen) == 0 {
+		return nil, refuse(http.StatusNotFound, "%s parked rows: no such row is parked", q.Action)
+	}
+	outcome, err := parking.Resolve(r.Context(), conn, s.config.Source.Name, q.Action, chosen, answerTimeout)
+	if err != nil {
+		return nil, err
+	}
+	done := 0
+	if outcome.Answered {
+		done = len(chosen) - len(outcome.Refused)
+	}
+	for _, id := range q.IDs {
+		if !slices.ContainsFunc(chosen, func(row *parking.Row) bool { return row.Queue == id }) {
+			outcome.Refused[id] = "no such row is parked"
+		}
+	}
+	return map[string]any{"answered": outcome.Answered, "done": done, "refused": outcome.Refused}, nil
+}
+
+// checks runs the checks of tidegate doctor.
+func (s *Server) checks(r *http.Request) (any, error) {
+	findings, err := doctor.Run(r.Context(), s.config, doctor.Options{})
+	return map[string]any{"findings": findings}, err
+}
+
+// area returns the subject filters that follow an area.
+func (s *Server) area(r *http.Request) (any, error) {
+	var q struct {
+		Geometry json.RawMessage
+		Outbox   string
+	}
+	if err := readJSON(r, &q); err != nil {
+		return nil, err
+	}
+	for i := range s.config.Outboxes {
+		o := &s.config.Outboxes[i]
+		if o.Kind != "feature" || q.Outbox != "" && q.Outbox != o.Table {
+			continue
+		}
+		a, err := area.GeoJSON(q.Geometry)
+		if err != nil {
+			return nil, refuse(http.StatusBadRequest, "%v", err)
+		}
+		cover, err := a.Cover(source.AreaOptions(o))
+		if err != nil {
+			return nil, refuse(http.StatusBadRequest, "%v", err)
+		}
+		return map[string]any{"filters": cover.Filters, "resolution": cover.Resolution, "margin_metres": math.Ceil(cover.Margin)}, nil
+	}
+	return nil, refuse(http.StatusBadRequest, "the configuration has no outbox %s of kind feature", q.Outbox)
+}

@@ -1,0 +1,169 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+func checkConnection(_ context.Context, f *Facts) []Finding {
+	if f.sqlErr != nil {
+		return one(found(Fail, cause(f.sqlErr), f.fixConnection(f.sqlErr, f.config.Postgres.URL, "postgres.url")...))
+	}
+	if f.serverErr != nil {
+		return one(found(Fail, cause(f.serverErr), step(Do, "%s", slot.Explain(f.serverErr))))
+	}
+	c := f.sql.Config()
+	return one(ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User))
+}
+
+func checkReplication(_ context.Context, f *Facts) []Finding {
+	if f.replicationErr == nil {
+		return one(ok("connected to system %s, timeline %d", f.walsender.Identity.SystemID, f.walsender.Timeline))
+	}
+	key, url := "postgres.url", f.config.Postgres.Replication()
+	if f.config.Postgres.ReplicationURL != "" {
+		key = "postgres.replication_url"
+	}
+	fix := f.fixConnection(f.replicationErr, url, key)
+	if f.isPooler(f.replicationErr) {
+		fix = []Step{step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")}
+	}
+	return one(found(Fail, cause(f.replicationErr), fix...))
+}
+
+// isPooler reports whether the refusal of replication may come from a pooler in front of the server.
+func (f *Facts) isPooler(err error) bool {
+	var pg *pgconn.PgError
+	if !errors.As(err, &pg) {
+		return false
+	}
+	return pg.Code == "08P01" || strings.Contains(pg.Message, "startup parameter") ||
+		pg.Code == "55000" && strings.Contains(pg.Message, "database connection")
+}
+
+// checkSame checks that both URLs lead to the same server and database.
+func checkSame(_ context.Context, f *Facts) []Finding {
+	here, there := f.server, f.walsender
+	if here.SystemID == "" {
+		return one(unseen("the system identifier, which the role may not read by SQL", nil, step(SQL, "GRANT EXECUTE ON FUNCTION pg_control_system(), pg_control_checkpoint() TO %s", ident(f.database.role))))
+	}
+	if here.SystemID != there.Identity.SystemID || here.Database != there.Identity.Database {
+		return one(found(Fail, fmt.Sprintf("postgres.url leads to system %s, database %s; postgres.replication_url to system %s, database %s",
+			here.SystemID, here.Database, there.Identity.SystemID, there.Identity.Database),
+			step(Config, "postgres.replication_url: <the server and database of postgres.url>")))
+	}
+	return one(ok("system %s for both connections", here.SystemID))
+}
+
+// checkPooler detects a pooler by the process id of the session: a pooler reports ids of its own.
+func checkPooler(_ context.Context, f *Facts) []Finding {
+	if f.databaseErr != nil {
+		return one(unseen("whether there is a pooler", f.databaseErr))
+	}
+	claimed := int(f.sql.PgConn().PID())
+	if claimed == f.database.backend {
+		return one(ok("no pooler between the bridge and the server"))
+	}
+	p := f.config.Postgres
+	seen := fmt.Sprintf("postgres.url leads through a pooler or proxy: it reports process %d, the server's is %d", claimed, f.database.backend)
+	var fix []Step
+	if p.ReplicationURL == "" && !f.polls() {
+		fix = append(fix, step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>"))
+	}
+	switch {
+	case len(fix) == 0 && f.polls():
+		return one(ok("%s; polling works through it", seen))
+	case len(fix) == 0:
+		return one(ok("%s; replication bypasses it", seen))
+	case f.replicationErr != nil:
+		return one(found(Fail, seen, fix...))
+	}
+	return one(found(Warn, seen, fix...))
+}
+
+// cause returns the core of an error, without the check's name and the fix, which the finding already shows.
+func cause(err error) string {
+	var (
+		refused *slot.RefusedError
+		pg      *pgconn.PgError
+	)
+	switch {
+	case errors.As(err, &refused):
+		return oneLine(errors.New(refused.Seen))
+	case errors.As(err, &pg):
+		return fmt.Sprintf("%s (SQLSTATE %s)", pg.Message, pg.Code)
+	}
+	return oneLine(err)
+}
+
+// fixConnection returns the steps that let the bridge connect.
+func (f *Facts) fixConnection(err error, url, key string) []Step {
+	at, parseErr := pgx.ParseConfig(url)
+	var pg *pgconn.PgError
+	if parseErr != nil || !errors.As(err, &pg) {
+		if hint := cmp.Or(slot.Explain(err), exitcode.Hint(err)); hint != "" {
+			return []Step{step(Do, "%s", hint)}
+		}
+		return []Step{step(Do, "start PostgreSQL, or correct host and port in %s", key)}
+	}
+	switch {
+	case pg.Code == "28000" && strings.Contains(pg.Message, "no pg_hba.conf entry"):
+		return []Step{step(HBA, "%s", hbaLine(pg.Message, at)), reload()}
+	case pg.Code == "28000" && strings.Contains(pg.Message, "not permitted to log in"):
+		return []Step{step(SQL, "ALTER ROLE %s LOGIN", ident(at.User))}
+	case pg.Code == "28000" && strings.Contains(pg.Message, "does not exist"):
+		return []Step{step(SQL, "CREATE ROLE %s LOGIN REPLICATION", ident(at.User)), step(Command, "tidegate init --sql")}
+	case pg.Code == "42501" && strings.Contains(pg.Message, "permission denied for database"):
+		return []Step{step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", ident(at.Database), ident(at.User))}
+	case pg.Code == "42501":
+		return f.letReplicate(at.User)
+	case pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders"):
+		return f.setting("max_wal_senders", "20", true)
+	case pg.Code == "53300" && strings.Contains(pg.Message, "role"):
+		return []Step{step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", ident(at.User))}
+	}
+	return []Step{step(Do, "%s", slot.Explain(err))}
+}
+
+func (f *Facts) letReplicate(role string) []Step {
+	if sql := grants.LetReplicate(f.provider, role); sql != "" {
+		return []Step{step(SQL, "%s", sql)}
+	}
+	if grants.OnRequest(f.provider) {
+		return []Step{step(Do, "ask the service's support to let role %s replicate, or set source.kind: poll", role)}
+	}
+	return []Step{step(Do, "create the role in the service's console: only roles created there may replicate")}
+}
+
+// hbaLine returns a pg_hba.conf line that admits the role from the address in the server's message.
+func hbaLine(message string, at *pgx.ConnConfig) string {
+	kind, host := "host", "0.0.0.0/0"
+	if _, rest, ok := strings.Cut(message, `host "`); ok {
+		address, _, _ := strings.Cut(rest, `"`)
+		if ip := net.ParseIP(address); ip != nil && ip.To4() != nil {
+			host = address + "/32"
+		} else if ip != nil {
+			host = address + "/128"
+		}
+	}
+	if at.TLSConfig != nil {
+		kind = "hostssl"
+	}
+	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, ident(at.Database), ident(at.User), host)
+}
+
+func ident(name string) string { return pgx.Identifier{name}.Sanitize() }
+
+func relation(table string) string { return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize() }

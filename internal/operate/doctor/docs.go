@@ -1,0 +1,51 @@
+package doctor
+
+//go:generate go test . -run TestDoctorPageIsFresh -update
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Markdown returns the documentation page of all checks.
+func Markdown() string {
+	var b strings.Builder
+	b.WriteString(docsHead)
+	for _, c := range checks() {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.name, cell(c.looks), cell(c.why), cell(c.fix))
+	}
+	return b.String()
+}
+
+func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }
+
+const docsHead = "<!-- Generated from internal/operate/doctor/checks.go by \"go generate ./internal/operate/doctor\": do not edit. -->\n" + `
+# Doctor checks
+
+` + "`tidegate doctor`" + ` checks PostgreSQL and NATS, and prints for each problem why it matters and how to fix it. It changes nothing, and can run while a
+bridge does. It runs every check below, even after one has failed. Run it before the first start, and after a change of either server.
+
+` + "```" + `
+ok       postgres-wal-level         logical
+fail     publication public.outbox  publication tidegate: it does not publish public.outbox
+         why: rows that it leaves out are lost without an error; PostgreSQL 18 only warns if the publication is missing
+         fix: ALTER PUBLICATION "tidegate" ADD TABLE "public"."outbox";
+` + "```" + `
+
+| Level | Means |
+|---|---|
+| ` + "`ok`" + ` | no problem found |
+| ` + "`warn`" + ` | it works, but something is at risk |
+| ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
+| ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
+
+The exit code is 0 if no check fails, 3 if one does, and 2 if the configuration is invalid. ` + "`--json`" + ` prints
+` + "`{\"findings\": [{\"check\", \"object\", \"level\", \"seen\", \"why\", \"fix\": [{\"kind\", \"text\"}]}]}`" + `. Except for kind ` + "`do`" + ` and placeholders in angle brackets,
+the text of a fix can be used as it is.
+
+The doctor needs only the permissions that ` + "`tidegate init`" + ` prints. With ` + "`pg_monitor`" + ` it also sees what other sessions do. Only the monitoring port
+of nats-server shows ` + "`sync_interval`" + `: pass its URL with ` + "`--nats-monitor`" + `. With ` + "`source.kind: poll`" + ` the checks of slots are left out.
+
+| Check | What is checked | Why | Fix |
+|---|---|---|---|
+`

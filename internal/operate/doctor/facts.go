@@ -1,0 +1,153 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Facts holds the state of PostgreSQL and NATS, which is read once for all checks. What could not be read has an error
+// in its place.
+type Facts struct {
+	config   *config.Config
+	options  Options
+	bridge   *relay.Relay
+	outboxes []relay.Examined
+	slot     slot.Config
+	provider string
+
+	sql         *pgx.Conn // nil if sqlErr is set
+	sqlErr      error
+	server      *slot.Server
+	serverErr   error
+	database    database
+	databaseErr error
+	skew        clock // of PostgreSQL
+	publication publication
+	pubErr      error
+	tables      map[string]*table // outboxes and feature tables
+	tablesErr   error
+
+	replicationErr error
+	walsender      *history.Server // nil if replicationErr is set
+
+	nats          *publish.Conn // nil if natsErr is set
+	natsErr       error
+	refusals      refusals
+	grants        *publish.Grants // nil if grantsErr is set
+	grantsErr     error
+	checkpoint    *publish.Checkpoint
+	checkpointErr error
+	kindErr       error                 // of CheckKind
+	sourceNameErr error                 // the slot was published under another source name, or this could not be checked
+	bucket        *jetstream.StreamInfo // of the checkpoints; nil if it does not exist or cannot be read
+	stores        []store
+	account       *jetstream.AccountInfo
+	accountErr    error
+	streams       []*stream
+}
+
+// clock is how far another host's clock is ahead of the local one. The error is at most within, half the time of the request.
+type clock struct {
+	ahead, within time.Duration
+	known         bool
+}
+
+const (
+	connectTimeout = 10 * time.Second
+	gatherTimeout  = 5 * time.Second // for one request
+)
+
+// gather reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
+// running bridge does not look like a divergence.
+func gather(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
+	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Examined(), slot: b.Slot, provider: o.Provider}
+	f.gatherPostgres(ctx)
+	f.gatherNATS(ctx)
+	if !f.polls() {
+		f.gatherReplication(ctx)
+	}
+	if f.provider == "" {
+		f.provider = own
+	}
+	return f, nil
+}
+
+// polls reports whether rows are read from their tables and not from a slot.
+func (f *Facts) polls() bool { return f.config.Polls() }
+
+func (f *Facts) close() {
+	if f.sql != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = f.sql.Close(ctx)
+	}
+	if f.nats != nil {
+		f.nats.Close()
+	}
+}
+
+func (f *Facts) gatherReplication(ctx context.Context) {
+	if f.server == nil {
+		f.replicationErr = errNotAsked
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	stream, err := slot.Connect(ctx, f.slot)
+	if err != nil {
+		f.replicationErr = err
+		return
+	}
+	defer func() { _ = stream.Close() }()
+	f.walsender, f.replicationErr = history.ServerOf(ctx, stream, f.server, f.slot.Slot)
+	if f.replicationErr == nil && f.server.Slot != nil && f.checkpoint == nil && f.checkpointErr == nil {
+		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
+			return f.bridge.CheckName(ctx, f.nats, f.walsender.Identity)
+		})
+	}
+}
+
+var errNotAsked = errors.New("no replication connection was tried")
+
+// Preconditions of checks.
+func withSlot() need    { return need{"", func(f *Facts) bool { return !f.polls() }} }
+func withPolling() need { return need{"", func(f *Facts) bool { return f.polls() }} }
+
+func connected() need {
+	return need{"no connection to PostgreSQL (postgres-connection)", func(f *Facts) bool { return f.sql != nil }}
+}
+
+func inspected() need {
+	return need{"the server's settings could not be read", func(f *Facts) bool { return f.server != nil }}
+}
+
+func primary() need {
+	return need{"the server is a standby (postgres-primary)", func(f *Facts) bool { return f.server == nil || !f.server.Standby }}
+}
+
+func replicating() need {
+	return need{"no replication connection (postgres-replication)", func(f *Facts) bool { return f.walsender != nil }}
+}
+
+func natsConnected() need {
+	return need{"no connection to NATS (nats-connection)", func(f *Facts) bool { return f.nats != nil }}
+}
+
+func checkpointRead() need {
+	return need{"the checkpoint could not be read (nats-checkpoint)", func(f *Facts) bool { return f.nats != nil && f.checkpointErr == nil }}
+}

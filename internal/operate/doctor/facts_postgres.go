@@ -1,0 +1,242 @@
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// database holds what any role may read about the server and itself.
+type database struct {
+	role                          string
+	super, replication, bypassRLS bool
+	create                        bool // has CREATE on the database
+	monitor                       bool // is a member of pg_monitor or pg_read_all_stats
+	backend                       int  // the session's process id, as reported by pg_backend_pid()
+	settings                      map[string]string
+	slots                         []slotRow
+	walsenders                    int
+	standbys                      []string // application names of physical walsenders
+	slotsync                      bool     // a standby synchronizes slots
+}
+
+// slotRow is a row of pg_replication_slots. Columns that the server's version lacks stay zero.
+type slotRow struct {
+	Name     string `json:"slot_name"`
+	Type     string `json:"slot_type"`
+	Plugin   string `json:"plugin"`
+	Database string `json:"database"`
+	Active   bool   `json:"active"`
+	PID      int    `json:"active_pid"`
+	Failover bool   `json:"failover"`
+	Synced   bool   `json:"synced"`
+}
+
+// slot returns the row of the named slot, or nil.
+func (d *database) slot(name string) *slotRow {
+	for i := range d.slots {
+		if d.slots[i].Name == name {
+			return &d.slots[i]
+		}
+	}
+	return nil
+}
+
+// otherReaders returns the names of other slots that may read through the bridge's publication.
+func (f *Facts) otherReaders() (names []string) {
+	for _, s := range f.database.slots {
+		if s.Plugin == slot.Plugin && s.Database == f.server.Database && s.Name != f.slot.Slot {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+func (f *Facts) gatherPostgres(ctx context.Context) {
+	f.config.AwaitPassword(ctx)
+	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
+	defer cancel()
+	if f.sql, f.sqlErr = slot.ConnectSQL(ctx, f.slot, "doctor"); f.sqlErr != nil {
+		f.databaseErr, f.serverErr, f.pubErr, f.tablesErr = f.sqlErr, f.sqlErr, f.sqlErr, f.sqlErr
+		return
+	}
+	f.server, f.serverErr = slot.Inspect(ctx, f.sql, f.slot)
+	f.databaseErr = f.readDatabase(ctx)
+	f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication)
+	f.tablesErr = f.readTables(ctx)
+	f.readClock(ctx)
+}
+
+func (f *Facts) readDatabase(ctx context.Context) error {
+	d := &f.database
+	const role = `SELECT current_user::text, r.rolsuper, r.rolbypassrls, has_database_privilege(current_database(), 'CREATE'),
+		r.rolreplication OR EXISTS (SELECT FROM pg_roles g WHERE g.rolname = 'rds_replication' AND pg_has_role(current_user, g.oid, 'USAGE')),
+		pg_has_role(current_user, 'pg_monitor', 'USAGE') OR pg_has_role(current_user, 'pg_read_all_stats', 'USAGE'),
+		pg_backend_pid()
+		FROM pg_roles r WHERE r.rolname = current_user`
+	err := f.sql.QueryRow(ctx, role).Scan(&d.role, &d.super, &d.bypassRLS, &d.create, &d.replication, &d.monitor, &d.backend)
+	if err != nil {
+		return err
+	}
+	if err := f.readSigns(ctx); err != nil {
+		return err
+	}
+	return f.readSlots(ctx)
+}
+
+// readSigns reads the server's settings, and detects the provider if none was given.
+func (f *Facts) readSigns(ctx context.Context) error {
+	s, err := detect.ReadSigns(ctx, f.sql)
+	if err != nil {
+		return err
+	}
+	f.database.settings = s.Settings
+	if f.provider == "" {
+		f.provider = s.Provider()
+	}
+	return nil
+}
+
+func (f *Facts) readSlots(ctx context.Context) error {
+	d := &f.database
+	rows, err := f.sql.Query(ctx, `SELECT to_jsonb(s)::text FROM pg_replication_slots s ORDER BY slot_name`)
+	if err != nil {
+		return err
+	}
+	d.slots, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (s slotRow, err error) {
+		var text string
+		if err := row.Scan(&text); err != nil {
+			return s, err
+		}
+		return s, json.Unmarshal([]byte(text), &s)
+	})
+	if err != nil {
+		return err
+	}
+	// Only roles that may monitor see the state of other sessions' walsenders.
+	const senders = `SELECT count(*)::int, coalesce(array_agg(DISTINCT coalesce(application_name, '')::text) FILTER (WHERE pid NOT IN
+		(SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical' AND active_pid IS NOT NULL)
+		AND coalesce(state, 'streaming') = 'streaming'), '{}'),
+		EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE '%slotsync worker') FROM pg_stat_replication`
+	return f.sql.QueryRow(ctx, senders).Scan(&d.walsenders, &d.standbys, &d.slotsync)
+}
+
+func (f *Facts) readClock(ctx context.Context) {
+	var there time.Time
+	before := time.Now()
+	if err := f.sql.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&there); err == nil {
+		f.skew = clockOf(before, there, time.Now())
+	}
+}
+
+// clockOf compares a remote time with the local times before and after it was read.
+func clockOf(before, there, after time.Time) clock {
+	half := after.Sub(before) / 2
+	return clock{ahead: there.Sub(before.Add(half)), within: half, known: true}
+}
+
+// publication is a row of pg_publication with the tables it publishes, by the names that the replication stream uses.
+type publication struct {
+	exists, all, update, delete, truncate bool
+	tables                                map[string][]string // columns by table; empty before PostgreSQL 15 added column lists
+}
+
+func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publication, err error) {
+	const query = `SELECT puballtables, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = $1`
+	rows, err := sql.Query(ctx, query, name)
+	if err != nil {
+		return p, err
+	}
+	if _, err := pgx.ForEachRow(rows, []any{&p.all, &p.update, &p.delete, &p.truncate}, func() error {
+		p.exists = true
+		return nil
+	}); err != nil || !p.exists {
+		return p, err
+	}
+	rows, err = sql.Query(ctx, `SELECT schemaname || '.' || tablename, coalesce(to_jsonb(t) ->> 'attnames', '[]')
+		FROM pg_publication_tables t WHERE pubname = $1`, name)
+	if err != nil {
+		return p, err
+	}
+	p.tables = map[string][]string{}
+	var table, columns string
+	_, err = pgx.ForEachRow(rows, []any{&table, &columns}, func() error {
+		var list []string
+		defer func() { p.tables[table] = list }()
+		return json.Unmarshal([]byte(columns), &list)
+	})
+	return p, err
+}
+
+// table is a table of the configuration. exists is false if the database does not have it.
+type table struct {
+	exists, partitioned bool
+	identity            string // relreplident
+	primaryKey          bool
+	rowSecurity         bool // row security applies to the role
+	read, usage, owner  bool
+	ownerName           string
+	rows                float64 // the planner's estimate; -1 before the first ANALYZE
+	columns             []event.Column
+	leading             []string // the first column of each index that covers all rows
+}
+
+func (t *table) has(column string) bool {
+	for _, c := range t.columns {
+		if c.Name == column {
+			return true
+		}
+	}
+	return false
+}
+
+func (f *Facts) readTables(ctx context.Context) error {
+	f.tables = map[string]*table{}
+	for _, o := range f.outboxes {
+		names := []string{o.Table.Name}
+		if o.Features != nil {
+			names = append(names, o.Features.Table)
+		}
+		for _, name := range names {
+			t, err := readTable(ctx, f.sql, name)
+			if err != nil {
+				return err
+			}
+			f.tables[name] = t
+		}
+	}
+	return nil
+}
+
+func readTable(ctx context.Context, sql *pgx.Conn, name string) (*table, error) {
+	const query = `SELECT c.relkind = 'p', c.relreplident::text,
+		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
+		row_security_active(c.oid), has_table_privilege(c.oid, 'SELECT'), has_schema_privilege(n.oid, 'USAGE'),
+		pg_has_role(c.relowner, 'USAGE'), pg_get_userbyid(c.relowner)::text, c.reltuples::float8,
+		array(SELECT DISTINCT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0]
+		      WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL)
+		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')`
+	schema, relation, _ := strings.Cut(name, ".")
+	t := &table{}
+	rows, err := sql.Query(ctx, query, schema, relation)
+	if err != nil {
+		return nil, err
+	}
+	into := []any{&t.partitioned, &t.identity, &t.primaryKey, &t.rowSecurity, &t.read, &t.usage, &t.owner, &t.ownerName, &t.rows, &t.leading}
+	if _, err := pgx.ForEachRow(rows, into, func() error {
+		t.exists = true
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	t.columns, err = source.TableColumns(ctx, sql, name)
+	return t, err
+}

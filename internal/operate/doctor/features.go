@@ -1,0 +1,99 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// checkFeatures looks up feature 0, which need not exist, in the same way as run looks up features.
+func checkFeatures(ctx context.Context, f *Facts) []Finding {
+	var all []Finding
+	for i, o := range f.outboxes {
+		if o.Features != nil {
+			all = append(all, f.features(ctx, i, o).of(o.Features.Table))
+		}
+	}
+	if len(all) == 0 {
+		return one(ok("no outbox uses geometry look-ups"))
+	}
+	return all
+}
+
+func (f *Facts) features(ctx context.Context, i int, o relay.Examined) Finding {
+	name := o.Features.Table
+	t := f.tables[name]
+	if t == nil {
+		t = &table{}
+	}
+	away, err := f.lookUp(ctx, o.Features)
+	switch {
+	case err == nil && away != "":
+		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
+			step(Do, "restore that server, correct postgres.lookup_url, or look up on the primary only"), step(Config, `postgres.lookup_url: ""`))
+	case err == nil && f.slow(t, o.Features.ID):
+		return found(Warn, fmt.Sprintf("no index begins with %s: every look-up scans the whole table", strings.Join(o.Features.ID, " or ")),
+			step(SQL, "CREATE INDEX ON %s (%s)", relation(name), idents(o.Features.ID)))
+	case err == nil:
+		return ok("geometry can be looked up")
+	case exitcode.Code(err) == exitcode.Unexpected: // no answer in time
+		return unseen("whether geometry can be looked up", err)
+	case t.rowSecurity:
+		return found(Fail, fmt.Sprintf("row security may hide features from role %s: the bridge refuses to read them, because a hidden feature looks like a deleted one", f.database.role),
+			seeEverything(f.database.role))
+	case t.exists && (!t.read || !t.usage):
+		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), f.letRead(name, t)...)
+	case strings.Contains(err.Error(), "no PostGIS"):
+		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
+	case !t.exists:
+		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))
+	}
+	return found(Fail, oneLine(err), fixFeature(i, o.Features, t, exitcode.Hint(err))...)
+}
+
+// fixFeature returns the fix for a missing version column. Any other error has to be resolved by hand, so its hint is
+// returned.
+func fixFeature(i int, l *lookup.Table, t *table, hint string) []Step {
+	if l.Version != "" && !t.has(l.Version) {
+		return []Step{
+			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", relation(l.Table), ident(l.Version)),
+			step(Do, "or set outboxes[%d].feature.version to the column that holds the version", i),
+		}
+	}
+	return []Step{step(Do, "%s", hint)}
+}
+
+func idents(names []string) string {
+	var quoted []string
+	for _, name := range names {
+		quoted = append(quoted, ident(name))
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (f *Facts) slow(t *table, key []string) bool {
+	return t.exists && !slices.ContainsFunc(key, func(column string) bool { return slices.Contains(t.leading, column) })
+}
+
+// lookUp tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
+func (f *Facts) lookUp(ctx context.Context, t *lookup.Table) (away string, err error) {
+	l, err := lookup.NewWithLogin(f.config.Postgres.Lookup(), f.config.Postgres.LookupURL, f.config.Login, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return "", err
+	}
+	defer l.Close()
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	err = l.Batch(ctx, []*lookup.Row{{Table: t, ID: []byte("0"), Commit: 1, Feature: &geometry.Feature{}}})
+	if cause, waits := l.Waiting(); err != nil && waits {
+		return "", fmt.Errorf("%s: %w", cause, err)
+	}
+	return l.Away(), err
+}

@@ -1,0 +1,78 @@
+package doctor
+
+import (
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// The fixes below lose no row that is still in an outbox: what the slot or a stream has lost is published from the table.
+
+// replaceSlot returns the steps that create the slot, again or for the first time, and publish the rows that no slot has sent.
+func (f *Facts) replaceSlot() []Step {
+	switch {
+	case f.checkpoint == nil:
+		return append(f.dropSlot(), f.copyOlder()...)
+	case !f.keepsRows():
+		return append(f.dropSlot(), makeSlot(f.slot.Slot), step(Command, "tidegate accept --yes"))
+	}
+	fix := f.orderRows()
+	if f.lost() == nil && !relay.Replaying(f.checkpoint) { // otherwise replay drops it
+		fix = append(fix, f.dropSlot()...)
+	}
+	return append(fix, step(Command, "tidegate replay --missing"))
+}
+
+func makeSlot(name string) Step {
+	return step(SQL, "SELECT pg_create_logical_replication_slot(%s, %s)", literal(name), literal(slot.Plugin))
+}
+
+func (f *Facts) dropSlot() []Step {
+	if f.server.Slot == nil {
+		return nil
+	}
+	return []Step{step(SQL, "SELECT pg_drop_replication_slot(%s)", literal(f.slot.Slot))}
+}
+
+// keepsRows reports whether committed rows stay in the outboxes, so that they can be read from there.
+func (f *Facts) keepsRows() bool {
+	return !slices.ContainsFunc(f.config.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" })
+}
+
+// accept returns the steps that resume from the present state and publish what the streams lack.
+func (f *Facts) accept(rows string) []Step {
+	steps := []Step{step(Command, "tidegate accept --yes")}
+	if f.keepsRows() {
+		steps = append(append(f.orderRows(), steps...), step(Command, "tidegate verify --repair%s", rows))
+	}
+	return steps
+}
+
+// publishOlder returns the steps with which a first start publishes the rows that already exist. If the slot exists
+// too, it no longer shows which rows are older than it. So the bridge creates the slot again, unless slot.create is
+// false or the slot holds rows that have been deleted from the table.
+func (f *Facts) publishOlder() []Step {
+	switch {
+	case f.server.Slot == nil, f.config.Slot.Create && f.keepsRows():
+		return append(f.dropSlot(), f.copyOlder()...)
+	case !f.keepsRows():
+		return []Step{step(Config, "slot.snapshot: skip")}
+	}
+	return append(f.orderRows(), step(Config, "slot.snapshot: skip"), step(Command, "tidegate verify --repair --all"))
+}
+
+func (f *Facts) copyOlder() []Step {
+	return append(f.orderRows(), step(Config, "slot.snapshot: publish"))
+}
+
+// orderRows returns the steps that add an order column to each outbox without one, so that rows can be read from it in order.
+func (f *Facts) orderRows() (fix []Step) {
+	for _, o := range f.outboxes {
+		if _, err := f.order(o); isUnordered(err) {
+			fix = append(fix, numberRows(err))
+		}
+	}
+	return fix
+}

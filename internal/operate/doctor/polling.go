@@ -1,0 +1,103 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
+func checkPolling(ctx context.Context, f *Facts) []Finding {
+	var all []Finding
+	for _, o := range f.bridge.Outboxes {
+		for _, finding := range f.polling(ctx, o) {
+			all = append(all, finding.of(o.Table.Name))
+		}
+	}
+	return all
+}
+
+func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
+	name := o.Table.Name
+	if t := f.tables[name]; t == nil || !t.exists {
+		return one(noTable(name, "the table does not exist", "outboxes[].table"))
+	}
+	_, _, problems, err := poller.Examine(ctx, f.sql, o)
+	if err != nil {
+		return one(found(Unknown, "not checked: "+oneLine(err)))
+	}
+	var all []Finding
+	for _, p := range problems {
+		level := Fail
+		if p.Mild {
+			level = Warn
+		}
+		var fix []Step
+		for _, sql := range p.SQL {
+			fix = append(fix, step(SQL, "%s", sql))
+		}
+		if p.OrderBy != "" {
+			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Outboxes, o), p.OrderBy))
+		}
+		if len(fix) == 0 {
+			fix = append(fix, step(Do, "%s", p.Or))
+		} else if p.Or != "" {
+			fix = append(fix, step(Do, "or %s", p.Or))
+		}
+		all = append(all, found(level, p.Seen, fix...))
+	}
+	all = append(all, f.publishedToo(ctx, name)...)
+	if len(all) == 0 {
+		return one(ok("it can be polled"))
+	}
+	return all
+}
+
+// publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
+// and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
+func (f *Facts) publishedToo(ctx context.Context, table string) []Finding {
+	var slots []string
+	for _, s := range f.database.slots {
+		if s.Plugin == slot.Plugin && s.Database == f.server.Database {
+			slots = append(slots, s.Name)
+		}
+	}
+	if len(slots) == 0 {
+		return nil
+	}
+	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", table)
+	if err != nil {
+		return one(unseen("publications", err))
+	}
+	publications, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil || len(publications) == 0 {
+		return nil
+	}
+	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(slots, ", ")),
+		step(Do, "if another tidegate reads that slot, stop one of the two; if polling stays, drop the slot. Another program's slot does no harm"))
+	finding.Why = "if a slot and polling publish the same outbox to one stream, each row is stored twice"
+	return one(finding)
+}
+
+// checkKind reports the error with which run would refuse to publish the source in another way than before.
+func checkKind(_ context.Context, f *Facts) []Finding {
+	former := "poll"
+	if f.polls() {
+		former = "wal"
+	}
+	switch {
+	case f.kindErr == nil:
+		return one(ok("source %s is not published with source.kind: %s", f.config.Source.Name, former))
+	case exitcode.Code(f.kindErr) == exitcode.Usage:
+		return one(found(Fail, oneLine(f.kindErr), step(Config, "source.kind: %s", former), step(Do, "%s", exitcode.Hint(f.kindErr))))
+	}
+	return one(unseen("how the source was published before", f.kindErr))
+}

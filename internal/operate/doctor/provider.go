@@ -1,0 +1,51 @@
+package doctor
+
+import (
+	"context"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+)
+
+// own is the provider of a self-hosted PostgreSQL.
+const own = "self"
+
+// Providers returns the valid values of Options.Provider.
+func Providers() []string { return grants.Providers() }
+
+func checkProvider(_ context.Context, f *Facts) []Finding {
+	title, slots := grants.Title(f.provider)
+	replicates := f.walsender != nil && f.server.WALLevel == "logical"
+	if !slots && !replicates && !f.polls() {
+		return one(found(Fail, title+" allows no logical replication slots", step(Config, "source.kind: poll"), step(Do, "see docs/polling.md")))
+	}
+	how := "set by --provider"
+	if f.options.Provider == "" {
+		how = "detected; --provider overrides it"
+	}
+	seen := title + " (" + how + ")"
+	if mind := grants.Mind(f.provider); f.provider != own && len(mind) > 0 && !f.polls() {
+		seen += ": " + strings.Join(mind, " ")
+	}
+	return one(ok("%s", seen))
+}
+
+// setting returns the steps that change a server setting.
+func (f *Facts) setting(name, value string, restart bool) []Step {
+	if f.provider != own {
+		fix := step(Do, "set the parameter %s = %s in the managed service's settings", name, value)
+		if restart {
+			return []Step{fix, step(Restart, "restart PostgreSQL")}
+		}
+		return []Step{fix}
+	}
+	fix := []Step{step(SQL, "ALTER SYSTEM SET %s = %s", name, literal(value))}
+	if restart {
+		return append(fix, step(Restart, "restart PostgreSQL"))
+	}
+	return append(fix, reload())
+}
+
+func reload() Step { return step(SQL, "SELECT pg_reload_conf()") }
+
+func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -1,0 +1,238 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// safeMinor returns the first minor release of a major version that does not remove WAL which a slot needs.
+func safeMinor(major int) int {
+	return map[int]int{13: 22, 14: 19, 15: 14, 16: 10, 17: 6}[major]
+}
+
+func checkVersion(_ context.Context, f *Facts) []Finding {
+	major, minor := f.server.Version/10000, f.server.Version%10000
+	seen := fmt.Sprintf("PostgreSQL %d.%d", major, minor)
+	switch {
+	case major < 13:
+		return one(found(Fail, seen+": the oldest supported version is 13", step(Do, "upgrade to PostgreSQL 15 or newer")))
+	case major > 19:
+		return one(found(Warn, seen+": the newest supported version is 19", step(Do, "try it with tidegate demo first")))
+	case minor < safeMinor(major) && !f.polls():
+		return one(found(Warn, fmt.Sprintf("%s: releases before %d.%d can remove WAL that a slot needs", seen, major, safeMinor(major)),
+			step(Do, "install PostgreSQL %d.%d or a later minor release", major, safeMinor(major))))
+	}
+	return one(ok("%s", seen))
+}
+
+// refused returns the problem of this name for which run would refuse to start, or nil.
+func (f *Facts) refused(name string) *slot.RefusedError {
+	for _, err := range f.server.Problems(f.slot) {
+		var refused *slot.RefusedError
+		if errors.As(err, &refused) && refused.Check == name {
+			return refused
+		}
+	}
+	return nil
+}
+
+func checkPrimary(_ context.Context, f *Facts) []Finding {
+	if r := f.refused(slot.CheckServer); r != nil {
+		return one(found(Fail, r.Seen, step(Config, "postgres.url: <the primary, or all hosts separated by commas: the bridge uses the primary among them>")))
+	}
+	return one(ok("the server is a primary"))
+}
+
+func checkWALLevel(_ context.Context, f *Facts) []Finding {
+	r := f.refused(slot.CheckWALLevel)
+	switch {
+	case r == nil:
+		return one(ok("%s", f.server.WALLevel))
+	case f.provider == own:
+		return one(found(Fail, r.Seen, f.setting("wal_level", "logical", true)...))
+	}
+	return one(found(Fail, r.Seen, step(Do, "%s", strings.Join(grants.Prepare(f.provider), " "))))
+}
+
+func checkSynchronous(_ context.Context, f *Facts) []Finding {
+	r := f.refused(slot.CheckSynchronous)
+	if r == nil {
+		return one(ok("commits do not wait for the bridge"))
+	}
+	return one(found(Fail, r.Seen, f.setting("synchronous_standby_names", f.otherStandbys(), false)...))
+}
+
+// otherStandbys returns synchronous_standby_names without the bridge. The standbys that stream now replace "*".
+func (f *Facts) otherStandbys() string {
+	app := slot.AppName(f.slot.Slot)
+	setting, head, tail := f.server.SynchronousNames, "", ""
+	if at := strings.IndexByte(setting, '('); at >= 0 {
+		head, tail = setting[:at+1], ")"
+		setting = strings.TrimSuffix(strings.TrimSpace(setting[at+1:]), ")")
+	}
+	var names []string
+	for name := range strings.SplitSeq(setting, ",") {
+		if name = strings.TrimSpace(name); name != "" && !slot.MatchesSynchronous(name, app) {
+			names = append(names, name)
+		}
+	}
+	if strings.Contains(setting, "*") {
+		for _, s := range f.database.standbys {
+			names = append(names, ident(s))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return head + strings.Join(names, ", ") + tail
+}
+
+// keptAtLeast is the smallest max_slot_wal_keep_size that causes no warning. Less WAL than that can be written within minutes.
+const keptAtLeast = 1 << 30
+
+func checkKeepSize(_ context.Context, f *Facts) []Finding {
+	size, err := strconv.ParseInt(f.database.settings["max_slot_wal_keep_size"], 10, 64)
+	limit := f.config.Monitor.WALLimit
+	switch {
+	case err != nil:
+		return one(unseen("max_slot_wal_keep_size", err))
+	case size < 0 && limit > 0:
+		return one(ok("unlimited; monitor.wal_limit is %s", slotmonitor.Size(slotmonitor.Number(limit))))
+	case size < 0 && f.provider == "azure":
+		return one(found(Warn, "max_slot_wal_keep_size is unlimited, and this service does not allow changing it", step(Config, "monitor.wal_limit: 10GiB")))
+	case size < 0:
+		return one(found(Warn, "max_slot_wal_keep_size is unlimited; an inactive slot can fill the disk",
+			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
+	case size<<20 < keptAtLeast:
+		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", slotmonitor.Size(slotmonitor.Number(size<<20))),
+			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
+	}
+	return one(ok("%s", slotmonitor.Size(slotmonitor.Number(size<<20))))
+}
+
+func checkSenderTimeout(_ context.Context, f *Facts) []Finding {
+	ms, err := strconv.ParseInt(f.database.settings["wal_sender_timeout"], 10, 64)
+	timeout := time.Duration(ms) * time.Millisecond
+	switch {
+	case err != nil:
+		return one(unseen("wal_sender_timeout", err))
+	case timeout == 0:
+		return one(found(Warn, "0: the server never notices that a bridge's machine has failed, so no other bridge can take over the slot",
+			f.setting("wal_sender_timeout", "60s", false)...))
+	case timeout > 5*time.Minute:
+		return one(found(Warn, fmt.Sprintf("%s: after a bridge's machine fails, no other bridge can take over the slot for this long", timeout),
+			f.setting("wal_sender_timeout", "60s", false)...))
+	case timeout < 3*time.Second:
+		return one(found(Warn, fmt.Sprintf("%s: a short network interruption ends the replication connection", timeout), f.setting("wal_sender_timeout", "60s", false)...))
+	}
+	return one(ok("%s", timeout))
+}
+
+func checkPlugins(_ context.Context, f *Facts) []Finding {
+	list, known := f.database.settings["output_plugin_libraries"]
+	if !known {
+		return one(ok("not restricted by this release"))
+	}
+	var names []string
+	for name := range strings.SplitSeq(list, ",") {
+		names = append(names, strings.Trim(strings.TrimSpace(name), `"'`))
+	}
+	if slices.Contains(names, slot.Plugin) {
+		return one(ok("%s", list))
+	}
+	names = append(names, slot.Plugin)
+	names = slices.DeleteFunc(names, func(n string) bool { return n == "" })
+	fix := []Step{step(SQL, "ALTER SYSTEM SET output_plugin_libraries = %s", strings.Join(names, ", ")), reload()}
+	if f.provider != own {
+		fix = f.setting("output_plugin_libraries", strings.Join(names, ", "), false)
+	}
+	return one(found(Fail, fmt.Sprintf("%q does not include %s", list, slot.Plugin), fix...))
+}
+
+func checkIdleTimeout(_ context.Context, f *Facts) []Finding {
+	value, known := f.database.settings["idle_replication_slot_timeout"]
+	switch {
+	case !known:
+		return one(ok("PostgreSQL has no such limit before version 18"))
+	case value == "0":
+		return one(ok("off"))
+	}
+	return one(found(Warn, fmt.Sprintf("a slot is lost when it is inactive for %s seconds", value), f.setting("idle_replication_slot_timeout", "0", false)...))
+}
+
+func checkCapacity(_ context.Context, f *Facts) []Finding {
+	return []Finding{
+		f.room("max_replication_slots", len(f.database.slots), f.server.Slot != nil).of("slots"),
+		f.room("max_wal_senders", f.database.walsenders, f.server.Slot != nil && f.server.Slot.ActivePID != 0).of("walsenders"),
+	}
+}
+
+// room checks that one more slot or walsender fits. If the bridge already has its own, no other is needed.
+func (f *Facts) room(setting string, used int, have bool) Finding {
+	limit, err := strconv.Atoi(f.database.settings[setting])
+	seen := fmt.Sprintf("%d of %d in use (%s)", used, limit, setting)
+	switch {
+	case err != nil:
+		return unseen(setting, err)
+	case used < limit || have:
+		return ok("%s", seen)
+	case setting == "max_replication_slots":
+		for _, s := range f.database.slots {
+			if !s.Active {
+				seen += fmt.Sprintf("; slot %s is inactive", s.Name)
+			}
+		}
+	}
+	return found(Fail, seen, f.setting(setting, strconv.Itoa(max(limit, 5)*2), true)...)
+}
+
+// checkFailover checks, if standbys exist, that the slot would survive a failover and that the bridge cannot be ahead
+// of the promoted standby.
+func checkFailover(_ context.Context, f *Facts) []Finding {
+	const guide = "docs/incidents/failover-without-slot.md"
+	ours, standbys := f.database.slot(f.slot.Slot), strings.Join(f.database.standbys, ", ")
+	names := f.database.settings["synchronized_standby_slots"]
+	if names != "" && (ours == nil || ours.Failover) {
+		if missing := f.notActive(names); len(missing) > 0 {
+			return one(found(Warn, fmt.Sprintf("synchronized_standby_slots names %s, which is not active: until it is, slots with failover do not advance", strings.Join(missing, ", ")),
+				f.setting("synchronized_standby_slots", "", false)...))
+		}
+	}
+	switch {
+	case len(f.database.standbys) == 0:
+		return one(ok("no physical standby is connected"))
+	case f.server.Version < 170000:
+		return one(ok("before PostgreSQL 17 a promoted standby has no slot: see %s", guide))
+	case ours == nil:
+		return one(ok("the slot will be created with slot.failover: %s", f.config.Slot.Failover))
+	case !ours.Failover:
+		return one(found(Warn, fmt.Sprintf("standbys are connected (%s), but slot %s is not synchronized to them", standbys, f.slot.Slot),
+			step(Do, "stop the bridge, then run on a replication connection: ALTER_REPLICATION_SLOT %s (FAILOVER true)", f.slot.Slot)))
+	case !f.database.slotsync:
+		return one(found(Warn, fmt.Sprintf("standbys are connected (%s), but none synchronizes slots: a promoted one would have no slot", standbys),
+			step(Do, "on the standby that would be promoted, set sync_replication_slots = on, hot_standby_feedback = on, primary_slot_name, and a dbname in primary_conninfo")))
+	case names == "":
+		return one(found(Warn, "synchronized_standby_slots is empty: a promoted standby may lack published events",
+			step(Do, "set synchronized_standby_slots to the physical slot of the standby that would be promoted: the bridge's slot then waits for that standby, even while it is down")))
+	}
+	return one(ok("the slot is synchronized, and waits for %s", names))
+}
+
+func (f *Facts) notActive(names string) (missing []string) {
+	for name := range strings.SplitSeq(names, ",") {
+		name = strings.Trim(strings.TrimSpace(name), `"`)
+		if s := f.database.slot(name); s == nil || !s.Active {
+			missing = append(missing, name)
+		}
+	}
+	return missing
+}

@@ -1,0 +1,121 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+func checkSlot(ctx context.Context, f *Facts) []Finding {
+	name := f.slot.Slot
+	if err := slot.ValidName(name); err != nil {
+		return one(found(Fail, cause(err), step(Config, "slot.name: tidegate")))
+	}
+	if f.server.Slot == nil {
+		return one(ok("slot %s does not exist yet", name)) // the check "start" finds out whether it can be created
+	}
+	if lost := f.lost(); lost != nil {
+		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), step(Do, "raise max_slot_wal_keep_size, so that it does not happen again"))...))
+	}
+	if r := f.refused("slot " + name); r != nil {
+		return one(found(Fail, "slot "+name+": "+r.Seen, f.otherSlot()...))
+	}
+	if f.server.Slot.ActivePID != 0 {
+		return one(f.holder(ctx))
+	}
+	return one(ok("slot %s is free, confirmed up to LSN %s", name, f.server.Slot.Confirmed))
+}
+
+func (f *Facts) lost() *slot.LostError {
+	for _, err := range f.server.Problems(f.slot) {
+		var lost *slot.LostError
+		if errors.As(err, &lost) {
+			return lost
+		}
+	}
+	return nil
+}
+
+// ourSlot reports whether the slot exists and belongs to the bridge. It may be lost.
+func (f *Facts) ourSlot() bool { return f.server.Slot != nil && f.refused("slot "+f.slot.Slot) == nil }
+
+// otherSlot returns the step that configures another slot name and leaves the existing slot alone.
+func (f *Facts) otherSlot() []Step {
+	name := f.slot.Slot + "_" + strings.ToLower(f.server.Database)
+	if slot.ValidName(name) != nil || f.database.slot(name) != nil {
+		name = "tidegate_2"
+	}
+	return []Step{step(Config, "slot.name: %s", name)}
+}
+
+// holder returns the finding for the process that reads the slot: a bridge or another program.
+func (f *Facts) holder(ctx context.Context) Finding {
+	pid := f.server.Slot.ActivePID
+	var app *string
+	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
+		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", ident(f.database.role)))
+	}
+	if *app == slot.AppName(f.slot.Slot) {
+		return ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)
+	}
+	return found(Fail, fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app),
+		step(SQL, "SELECT pg_terminate_backend(%d)", pid))
+}
+
+func checkRetained(ctx context.Context, f *Facts) []Finding {
+	v, err := slotmonitor.Look(ctx, f.sql)
+	if err != nil {
+		return one(unseen("how much WAL the slot retains", err))
+	}
+	s := v.Slot(f.slot.Slot)
+	if s == nil {
+		return one(ok("no slot yet"))
+	}
+	retained := v.Retained(s)
+	switch {
+	case s.Lost():
+		return one(found(Unknown, "not checked: the slot is lost (slot)"))
+	case s.WALStatus == "unreserved":
+		return one(found(Fail, fmt.Sprintf("unreserved, %s retained: the next checkpoint of PostgreSQL may remove WAL that the slot needs", slotmonitor.Size(retained)),
+			append(f.setting("max_slot_wal_keep_size", fmt.Sprintf("%.0fGB", math.Ceil(2*float64(retained)/(1<<30))), false), step(Do, "start the bridge"))...))
+	case s.WALStatus == "extended":
+		return one(found(Warn, fmt.Sprintf("extended: %s retained, more than max_wal_size", slotmonitor.Size(retained)),
+			step(Do, "start the bridge, or check its log for what it is waiting for")))
+	}
+	return one(ok("%s: %s retained, %s of it unconfirmed", s.WALStatus, slotmonitor.Size(retained), slotmonitor.Size(v.Unconfirmed(s))))
+}
+
+// checkHistory compares the database with the one that the checkpoint belongs to.
+func checkHistory(_ context.Context, f *Facts) []Finding {
+	cp := f.checkpoint
+	var renamed *source.SourceNameError
+	switch {
+	case errors.As(f.sourceNameErr, &renamed):
+		return one(found(Fail, oneLine(renamed), step(Config, "source.name: %s", renamed.Former), step(Do, "%s", renamed.Hint())))
+	case f.sourceNameErr != nil:
+		return one(unseen("whether the slot was used under another source name", f.sourceNameErr))
+	case cp == nil:
+		return one(ok("no checkpoint of source %s yet", f.config.Source.Name))
+	case cp.Phase != "":
+		return one(ok("a first start or a replay of source %s is not finished (%s)", cp.Source, cp.Phase))
+	case f.server.Slot == nil:
+		return one(found(Unknown, "not checked: there is no slot (start)"))
+	}
+	err := f.bridge.HistoryError(cp, f.walsender)
+	if err == nil {
+		return one(ok("the checkpoint of source %s belongs to this database", cp.Source))
+	}
+	if !cp.Identity.SameDatabase(f.walsender.Identity) {
+		return one(found(Fail, oneLine(err), step(Config, "source.name: %s", f.otherSource()), step(Do, "%s", exitcode.Hint(err))))
+	}
+	return one(found(Fail, oneLine(err), append(f.accept(""), step(Do, "%s", exitcode.Hint(err)))...))
+}
+
+func (f *Facts) otherSource() string { return f.config.Source.Name + "_copy" }

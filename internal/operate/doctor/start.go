@@ -1,0 +1,68 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkStart reports how run would start. It uses run's own code.
+func checkStart(ctx context.Context, f *Facts) []Finding {
+	if f.lost() != nil {
+		return one(found(Unknown, "not checked: the slot is lost (slot)"))
+	}
+	if f.sourceNameErr != nil {
+		return one(found(Unknown, "not checked: source.name may be wrong (history)"))
+	}
+	err := f.bridge.StartError(ctx, f.sql, f.server, f.checkpoint)
+	if err == nil {
+		switch {
+		case f.checkpoint != nil:
+			return one(ok("tidegate run resumes from the checkpoint at LSN %s", f.checkpoint.Confirmable))
+		case f.server.Slot != nil:
+			return one(ok("tidegate run starts at slot %s", f.slot.Slot))
+		}
+		return one(ok("tidegate run creates slot %s and starts there", f.slot.Slot))
+	}
+	var missing *slot.MissingSlotError
+	switch {
+	case errors.As(err, &missing) && f.checkpoint == nil:
+		return one(found(Fail, fmt.Sprintf("slot %s does not exist, and slot.create is false", f.slot.Slot),
+			makeSlot(f.slot.Slot)))
+	case exitcode.Code(err) == exitcode.Usage:
+		return one(found(Fail, oneLine(err), append(f.publishOlder(), step(Do, "%s", exitcode.Hint(err)))...))
+	case exitcode.Code(err) == exitcode.SlotLost:
+		return one(found(Fail, oneLine(err), f.replaceSlot()...))
+	case exitcode.Code(err) == exitcode.Postgres:
+		return one(found(Fail, oneLine(err), f.readOutboxes()...))
+	}
+	return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))
+}
+
+// readOutboxes returns the steps that let the role read every outbox.
+func (f *Facts) readOutboxes() (fix []Step) {
+	for _, o := range f.outboxes {
+		if t := f.tables[o.Table.Name]; t != nil && t.exists {
+			fix = append(fix, f.letRead(o.Table.Name, t)...)
+			if t.rowSecurity {
+				fix = append(fix, seeEverything(f.database.role))
+			}
+		}
+	}
+	return fix
+}
+
+func (f *Facts) letRead(name string, t *table) (fix []Step) {
+	if !t.usage {
+		schema, _, _ := strings.Cut(name, ".")
+		fix = append(fix, step(SQL, "GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(f.database.role)))
+	}
+	if !t.read {
+		fix = append(fix, step(SQL, "GRANT SELECT ON %s TO %s", relation(name), ident(f.database.role)))
+	}
+	return fix
+}

@@ -1,0 +1,132 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// bytesPerSubject is the server memory that a subject takes. Measured with nats-server 2.15: 230 to 245 bytes.
+const bytesPerSubject = 240
+
+// checkSubjects estimates how many subjects each outbox's rows produce.
+func checkSubjects(ctx context.Context, f *Facts) []Finding {
+	var all []Finding
+	for i, o := range f.outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || !t.exists {
+			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(o.Table.Name))
+			continue
+		}
+		all = append(all, f.subjects(ctx, i, o, t).of(o.Table.Name))
+	}
+	return all
+}
+
+func (f *Facts) subjects(ctx context.Context, i int, o relay.Examined, t *table) Finding {
+	template := f.config.Outboxes[i].Subject
+	columns, known := f.columnsOf(template, i, t)
+	if len(columns) == 0 && known == 0 {
+		return ok("one subject: %s", template)
+	}
+	count, err := f.distinct(ctx, o.Table.Name, columns, t)
+	if err != nil {
+		fix := f.letRead(o.Table.Name, t)
+		if t.rowSecurity {
+			fix = append(fix, seeEverything(f.database.role))
+		}
+		return unseen("how many subjects its rows produce", err, fix...)
+	}
+	count *= math.Max(known, 1)
+	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, slotmonitor.Size(slotmonitor.Number(count*bytesPerSubject)))
+	if count > f.options.maxSubjects() {
+		return found(Warn, seen+": above a million, the server no longer saves its subject index, and reads the whole stream when it restarts",
+			step(Config, "outboxes[%d].subject: %q", i, fewer(template, o.Table.Collection)))
+	}
+	return ok("%s", seen)
+}
+
+// fewer returns a template with a bounded number of subjects: all aggregates share 1024 partitions.
+func fewer(template, collection string) string {
+	prefix, _, _ := strings.Cut(template, "{")
+	if collection != "" {
+		return prefix + "{collection}.{partition:1024}"
+	}
+	return prefix + "{aggregate_type}.{partition:1024}"
+}
+
+// columnsOf returns the columns that a template's tokens stand for, and the N of {partition:N}, or 0.
+func (f *Facts) columnsOf(template string, i int, t *table) (columns []string, known float64) {
+	c := f.config.Outboxes[i].Columns
+	or := func(given string, defaults ...string) string {
+		for _, name := range append([]string{given}, defaults...) {
+			if name != "" && t.has(name) {
+				return name
+			}
+		}
+		return ""
+	}
+	for token, column := range map[string]string{
+		"{aggregate_type}": or(c.AggregateType, "aggregate_type", "aggregatetype"),
+		"{aggregate_id}":   or(c.AggregateID, "aggregate_id", "aggregateid"),
+		"{event_type}":     or(c.EventType, "event_type", "type"),
+		"{feature_id}":     or(c.FeatureID, "feature_id"),
+		"{routing_key}":    or(c.RoutingKey, "routing_key"),
+		"{h3}":             or(c.FeatureID, "feature_id"), // a feature has one cell at a time
+	} {
+		if column != "" && strings.Contains(template, token) {
+			columns = append(columns, column)
+		}
+	}
+	if _, rest, ok := strings.Cut(template, "{partition:"); ok {
+		_, _ = fmt.Sscanf(rest, "%f", &known)
+	}
+	return columns, known
+}
+
+// distinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
+// most two seconds.
+func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *table) (float64, error) {
+	if len(columns) == 0 {
+		return 1, nil
+	}
+	planned, err := f.planned(ctx, name, columns, t)
+	if err != nil || planned > 0 {
+		return planned, err
+	}
+	quoted := make([]string, len(columns))
+	for i, c := range columns {
+		quoted[i] = ident(c)
+	}
+	tx, err := f.sql.Begin(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = tx.Rollback(ctx) }()
+	if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '2s'; SET LOCAL row_security = off"); err != nil {
+		return 0, err
+	}
+	var n float64
+	err = tx.QueryRow(ctx, fmt.Sprintf("SELECT count(*)::float8 FROM (SELECT DISTINCT %s FROM %s) d", strings.Join(quoted, ", "), relation(name))).Scan(&n)
+	return n, err
+}
+
+// planned returns the planner's estimate of distinct values, or 0 if a column has no statistics.
+func (f *Facts) planned(ctx context.Context, name string, columns []string, t *table) (float64, error) {
+	const query = `SELECT count(*)::int, coalesce(exp(sum(ln(greatest(CASE WHEN n_distinct < 0 THEN -n_distinct * greatest($4::float8, 1) ELSE n_distinct END, 1)))), 0)::float8
+		FROM pg_stats WHERE schemaname = $1 AND tablename = $2 AND attname = ANY($3::text[]) AND NOT inherited`
+	schema, table, _ := strings.Cut(name, ".")
+	var have int
+	var product float64
+	if err := f.sql.QueryRow(ctx, query, schema, table, columns, t.rows).Scan(&have, &product); err != nil {
+		return 0, err
+	}
+	if have < len(columns) {
+		return 0, nil
+	}
+	return math.Min(product, math.Max(t.rows, 1)), nil
+}

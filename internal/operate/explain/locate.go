@@ -1,0 +1,207 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// locate determines where the row is. The stream takes precedence over the parked rows. If neither has the row, locate waits a
+// few seconds for a running bridge that may be about to publish it.
+func (x *explaining) locate(ctx context.Context) error {
+	if x.Polls() {
+		return x.locatePolled(ctx)
+	}
+	var visible string // an LSN after the row's commit
+	if err := x.sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&visible); err != nil {
+		return err
+	}
+	behind, err := decoder.ParseLSN(visible)
+	if err != nil {
+		return err
+	}
+	for began := time.Now(); ; {
+		srv, err := slot.Inspect(ctx, x.sql, x.Slot) // read before the stream is searched, which then has every row that was confirmed
+		if err != nil {
+			return err
+		}
+		known, err := x.find(ctx)
+		if err != nil || known {
+			return err
+		}
+		confirmed := srv.Slot != nil && srv.Slot.Confirmed >= behind
+		if !x.out.InTable || confirmed || srv.Slot == nil || srv.Slot.ActivePID == 0 || time.Since(began) >= confirmPatience {
+			x.conclude(srv, confirmed)
+			return nil
+		}
+		if err := retry.Sleep(ctx, confirmStep); err != nil {
+			return err
+		}
+	}
+}
+
+// locatePolled does the same for a polling source, whose table shows whether a row is published.
+func (x *explaining) locatePolled(ctx context.Context) error {
+	known, err := x.find(ctx)
+	switch {
+	case err != nil || known:
+		return err
+	case !x.out.InTable:
+		x.conclude(nil, false)
+	case x.marked:
+		x.out.State = StateGone
+		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand"
+	default:
+		x.out.State, x.out.Detail = StateWaiting, "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
+	}
+	return nil
+}
+
+const (
+	confirmStep     = 250 * time.Millisecond
+	confirmPatience = 3 * time.Second // a little longer than a checkpoint and a status update take
+)
+
+// find looks for the row in the stream and among the parked rows.
+func (x *explaining) find(ctx context.Context) (known bool, err error) {
+	x.out.Notes = nil
+	if err := x.findCopies(ctx); err != nil {
+		return false, err
+	}
+	if err := x.findParked(ctx); err != nil {
+		return false, err
+	}
+	switch {
+	case len(x.out.Copies) > 0:
+		first := x.out.Copies[0]
+		x.out.MsgID = first.MsgID()
+		x.out.State = StatePublished
+		x.out.Detail = fmt.Sprintf("stream %s has it at sequence %d, stored at %s", first.Stream, first.Seq, first.At.UTC().Format(time.RFC3339))
+	case x.out.Parked != nil:
+		x.out.State = string(x.out.Parked.State)
+		x.out.Detail = x.out.Parked.Reason
+		if x.out.Parked.State == parking.Waiting {
+			x.out.Detail = "it waits behind a parked row of its aggregate"
+		}
+	default:
+		return false, nil
+	}
+	return true, nil
+}
+
+// findCopies searches the row's present subject, and then all subjects of the outbox: the feature may have moved, or the
+// configuration changed. Repeated searches only read what was stored since the last one.
+func (x *explaining) findCopies(ctx context.Context) error {
+	subjects := []string{x.outbox.Route.Subjects()}
+	if x.out.Message != nil && x.out.Message.Subject != subjects[0] {
+		subjects = append([]string{x.out.Message.Subject}, subjects...)
+	}
+	for _, subject := range subjects {
+		err := x.search(ctx, subject)
+		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
+			x.out.Notes = append(x.out.Notes, "there is no stream "+x.out.Stream)
+			return nil
+		}
+		if err != nil || len(x.out.Copies) > 0 {
+			return errorpolicy.FromNATS(err)
+		}
+		x.seen[subject] = x.state.Last
+	}
+	return nil
+}
+
+// search looks for the row's messages under a subject, which may have wildcards.
+func (x *explaining) search(ctx context.Context, subject string) error {
+	x.out.Copies, x.state = nil, publish.State{}
+	stream, err := x.conn.OpenStream(ctx, x.out.Stream, []string{subject})
+	if err != nil {
+		return err
+	}
+	stream.ReadOnly([]string{subject})
+	if x.state, err = stream.Info(ctx); err != nil {
+		return err
+	}
+	after := x.seen[subject]
+	if after > x.state.Last { // the stream was deleted and created again
+		after = 0
+	}
+	for m, err := range stream.Read(ctx, max(x.state.First, 1, after+1)-1, x.state.Last) {
+		if err != nil {
+			return err
+		}
+		if x.isCopy(m) {
+			x.out.Copies = append(x.out.Copies, m)
+		}
+	}
+	return nil
+}
+
+// isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
+// have had too.
+func (x *explaining) isCopy(m *publish.Message) bool {
+	id, ok := m.ID(x.Config.Source.Name)
+	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
+		(x.event.Key == nil || backfill.IsOf(m, id.Key, &x.event))
+}
+
+// findParked looks for the row in the bucket of parked rows.
+func (x *explaining) findParked(ctx context.Context) error {
+	rows, err := parking.List(ctx, x.conn, x.Config.Source.Name)
+	if err != nil {
+		x.out.Notes = append(x.out.Notes, "cannot read the parked rows: "+err.Error())
+		return nil //nolint:nilerr // the note says so
+	}
+	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
+		return r.State == parking.Released || x.event.Key != nil && r.Key != string(x.event.Key)
+	})
+	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
+	if errors.Is(err, parking.ErrAmbiguous) {
+		x.out.Notes = append(x.out.Notes, err.Error())
+		return nil
+	}
+	return err
+}
+
+// conclude sets the state of a row that is neither in the stream nor among the parked rows.
+func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
+	begins := ""
+	if x.state.First > 1 {
+		begins = fmt.Sprintf("; stream %s begins at sequence %d, stored at %s", x.out.Stream, x.state.First, x.state.FirstAt.UTC().Format(time.RFC3339))
+	}
+	switch {
+	case !x.out.InTable:
+		x.out.State, x.out.Detail = StateNowhere, "found neither in "+x.out.Table+", nor in stream "+x.out.Stream+", nor among the parked rows"
+	case confirmed:
+		x.out.State = StateGone
+		x.out.Detail = "the slot is confirmed past it, but stream " + x.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +
+			"or it was skipped: at the first start (slot.snapshot: skip), or by tidegate accept" + begins
+	case begins != "" && !x.event.CreatedAt.IsZero() && x.event.CreatedAt.Before(x.state.FirstAt):
+		x.out.State = StateUnknown
+		x.out.Detail = "it is older than the stream's first message: it was removed from the stream, or is not published yet: " + notConfirmed(srv) + begins
+	default:
+		x.out.State, x.out.Detail = StateWaiting, "it is not published yet: "+notConfirmed(srv)
+	}
+}
+
+// notConfirmed returns why a row is not published yet.
+func notConfirmed(srv *slot.Server) string {
+	switch {
+	case srv.Slot == nil:
+		return "the slot does not exist: no bridge has started yet, or the slot was dropped"
+	case srv.Slot.ActivePID == 0:
+		return fmt.Sprintf("no bridge is running; the slot is confirmed up to %s", srv.Slot.Confirmed)
+	default:
+		return fmt.Sprintf("the bridge (walsender pid %d) has confirmed only up to %s; its log and /readyz say what it is waiting for", srv.Slot.ActivePID, srv.Slot.Confirmed)
+	}
+}

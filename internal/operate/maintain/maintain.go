@@ -1,0 +1,185 @@
+// Package maintain deletes old rows from outbox tables, and creates and drops partitions. A row is deleted only if it is older
+// than retention.keep and the bridge has no more work with it: it is published, discarded, or was never to be published.
+package maintain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Maintainer maintains the outboxes of a source. Only one goroutine may use it.
+type Maintainer struct {
+	*source.Source
+	DryRun   bool                    // report what would be done, and change nothing
+	Timeout  time.Duration           // how long to wait until everything that is committed now is published
+	Progress func(doing, far string) // receives the progress; may be nil
+
+	change *pgx.Conn // deletes rows, creates and drops partitions
+	look   *pgx.Conn // proves what is published, also while change has an open transaction
+	now    time.Time // the server's time at the beginning of the run
+}
+
+// Result is what a run has done with one outbox, or would do, and what the outbox looks like afterwards.
+type Result struct {
+	Table   string   `json:"table"`
+	Deleted int64    `json:"deleted_rows"`
+	Created []string `json:"created_partitions"`
+	Dropped []string `json:"dropped_partitions"`
+	Kept    string   `json:"kept,omitempty"` // why no row is deleted
+
+	Ahead      *int  `json:"partitions_ahead,omitempty"` // that begin in the future; nil: the table is not partitioned by time
+	Bytes      int64 `json:"table_bytes"`
+	IndexBytes int64 `json:"index_bytes"`
+	DeadRows   int64 `json:"dead_rows"`
+}
+
+// Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
+func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	if m.change, err = slot.ConnectSQL(ctx, m.Slot, "maintain"); err != nil {
+		return nil, err
+	}
+	defer source.CloseSQL(ctx, m.change)
+	if m.look, err = slot.ConnectSQL(ctx, m.Slot, "maintain_look"); err != nil {
+		return nil, err
+	}
+	defer source.CloseSQL(ctx, m.look)
+	if err := m.look.QueryRow(ctx, "SELECT now()").Scan(&m.now); err != nil {
+		return nil, fmt.Errorf("read the server's time: %w", err)
+	}
+	var tables []*table
+	var failed []error
+	for i, o := range m.Outboxes {
+		t, err := m.open(ctx, o, m.Config.Outboxes[i].Rows)
+		if err == nil {
+			tables, results = append(tables, t), append(results, &t.Result)
+			err = m.createAhead(ctx, t) // needs no proof, and must not wait for one
+		}
+		failed = append(failed, err)
+	}
+	failed = append(failed, m.clean(ctx, tables))
+	for _, t := range tables {
+		failed = append(failed, m.measure(ctx, t))
+	}
+	return results, errors.Join(failed...)
+}
+
+// clean deletes what is published and old enough.
+func (m *Maintainer) clean(ctx context.Context, tables []*table) error {
+	var due []*table
+	for _, t := range tables {
+		if t.Kept == "" {
+			due = append(due, t)
+		}
+	}
+	if len(due) == 0 {
+		return nil
+	}
+	p, err := m.prove(ctx)
+	if err != nil {
+		return fmt.Errorf("no row is deleted: %w", err)
+	}
+	var failed []error
+	for _, t := range due {
+		var expired []string
+		for _, part := range t.partitions {
+			if part.Name == t.needed || part.To != nil && part.To.After(m.cutoff()) {
+				continue
+			}
+			switch err := m.requireSent(ctx, t, part.Name); {
+			case err != nil:
+				failed = append(failed, err)
+			case part.To != nil:
+				expired = append(expired, part.Name)
+			default:
+				failed = append(failed, m.deleteRows(ctx, t, part.Name, p))
+			}
+		}
+		for names := range slices.Chunk(expired, droppedAtOnce) {
+			failed = append(failed, m.drop(ctx, t, names, p))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// cutoff returns the time before which a row must have been created to be deleted.
+func (m *Maintainer) cutoff() time.Time { return m.now.Add(-m.Config.Retention.Keep) }
+
+func (m *Maintainer) showProgress(doing string, far any) {
+	if m.Progress != nil {
+		m.Progress(doing, fmt.Sprint(far))
+	}
+}
+
+// table is an outbox as it is in the database.
+type table struct {
+	Result
+	name               string // quoted for SQL
+	id, created, order string // columns; order defines the order of the rows, and is "" if none does
+	partitions         []partition
+	needed             string // the partition from which pg_partman continues; it is not dropped
+}
+
+// partition is a table with rows: a partition of an outbox, or the outbox itself.
+type partition struct {
+	Name     string     // quoted for SQL
+	From, To *time.Time // the range of created_at; nil: it may have rows of any time
+	Options  string     // storage parameters
+}
+
+// open reads the columns and partitions of an outbox.
+func (m *Maintainer) open(ctx context.Context, o *source.Outbox, rows string) (*table, error) {
+	columns, err := source.TableColumns(ctx, m.look, o.Table.Name)
+	if err != nil {
+		return nil, fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
+	}
+	binding, err := o.Table.BindColumns(columns)
+	if err != nil {
+		return nil, err
+	}
+	t := &table{name: o.QuotedName(), id: binding.IDColumn(), created: binding.CreatedAtColumn()}
+	if order, err := o.Rows().Order(binding); err == nil {
+		t.order = order
+	}
+	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}}
+	switch {
+	case m.Config.Retention.Keep == 0:
+		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"
+	case rows == "deleted":
+		t.Kept = "the application deletes its rows (rows: deleted)"
+	case m.Polls() && m.Config.Poll.Published == "delete":
+		t.Kept = "the bridge deletes published rows itself (poll.published: delete)"
+	case binding.CreatedAtColumn() == "":
+		return nil, &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("maintain %s: no column shows when a row was created", o.Table.Name),
+			Hint: "map one as outboxes[].columns.created_at",
+		}
+	}
+	t.partitions, err = m.partitionsOf(ctx, t)
+	return t, err
+}
+
+func quote(column string) string { return pgx.Identifier{column}.Sanitize() }
+
+func quoteTable(name string) string { return pgx.Identifier(strings.SplitN(name, ".", 2)).Sanitize() }
+
+// measure reads the size of an outbox with its partitions.
+func (m *Maintainer) measure(ctx context.Context, t *table) error {
+	const query = `SELECT sum(pg_table_size(relid)), sum(pg_indexes_size(relid)), sum(pg_stat_get_dead_tuples(relid))::bigint
+		FROM (SELECT relid FROM pg_partition_tree($1::text::regclass) UNION SELECT $1::text::regclass) AS tables`
+	if err := m.look.QueryRow(ctx, query, t.name).Scan(&t.Bytes, &t.IndexBytes, &t.DeadRows); err != nil {
+		return fmt.Errorf("read size of %s: %w", t.Table, err)
+	}
+	return nil
+}

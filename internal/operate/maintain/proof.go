@@ -1,0 +1,199 @@
+package maintain
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// proof holds what shows that rows are published. published and missing are SQL conditions on a row t of an outbox.
+type proof struct {
+	published string
+	// missing is true for unpublished rows. It is valid only if the table was locked against writes before the proof was made:
+	// with a slot every row is published then, and missing only detects another server.
+	missing string
+	// parked holds the ids of the rows that are still to be published from the bucket of parked rows, by table.
+	parked map[string][]string
+}
+
+// prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
+// longer than m.Timeout.
+func (m *Maintainer) prove(ctx context.Context) (*proof, error) {
+	if m.Polls() {
+		return &proof{published: "t." + source.PublishedAt + " IS NOT NULL", missing: "t." + source.PublishedAt + " IS NULL"}, nil
+	}
+	if _, err := m.inspectSlot(ctx); err != nil {
+		return nil, err
+	}
+	// Without NATS the slot does not advance, so the connection comes before the wait for it.
+	conn, err := m.DialNATS(ctx, publish.Hooks{})
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	defer conn.Close()
+	// The server takes the snapshot before it reads the LSN. So the commits of all transactions before the snapshot's xmin lie before
+	// the LSN, those of their subtransactions too.
+	var (
+		horizon     int64
+		lsn, server string
+	)
+	const query = `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_wal_insert_lsn()::text, pg_postmaster_start_time()::text`
+	if err := m.look.QueryRow(ctx, query).Scan(&horizon, &lsn, &server); err != nil {
+		return nil, fmt.Errorf("read current snapshot and LSN: %w", err)
+	}
+	upto, err := decoder.ParseLSN(lsn)
+	if err != nil {
+		return nil, err
+	}
+	srv, err := m.awaitConfirmed(ctx, upto)
+	if err != nil {
+		return nil, err
+	}
+	// A pooler may lead to another server after a failover, where the same ids can belong to other transactions.
+	p := &proof{missing: fmt.Sprintf("pg_postmaster_start_time() <> '%s'", server)}
+	// xmin has 32 bits. It is extended to the latest transaction id with these bits that the statement can see. An old row whose
+	// xmin has been used again since may seem recent for a while, and then waits for a later run.
+	const latest = "(SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint)"
+	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %[2]s - ((%[2]s - t.xmin::text::bigint) & 4294967295) < %[3]d", server, latest, horizon)
+	p.parked, err = m.readNATS(ctx, conn, srv, upto)
+	return p, err
+}
+
+// inspectSlot reads the state of the slot. It returns an error if there is none, or if it cannot be used.
+func (m *Maintainer) inspectSlot(ctx context.Context) (*slot.Server, error) {
+	srv, err := slot.Inspect(ctx, m.look, m.Slot)
+	if err == nil {
+		err = srv.Check(m.Slot)
+	}
+	if err == nil && srv.Slot == nil {
+		err = &slot.MissingSlotError{Slot: m.Slot.Slot}
+	}
+	return srv, err
+}
+
+// confirmedEvery is how often the slot is read while its confirmed LSN is awaited.
+const confirmedEvery = 100 * time.Millisecond
+
+// awaitConfirmed returns when the slot is confirmed up to an LSN.
+func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slot.Server, error) {
+	for began, asked := time.Now(), false; ; {
+		srv, err := m.inspectSlot(ctx)
+		switch {
+		case err != nil:
+			return nil, err
+		case srv.Slot.Confirmed >= upto:
+			return srv, nil
+		case time.Since(began) > m.Timeout:
+			hint := "tidegate status shows what delays the bridge; --timeout waits longer"
+			if srv.Slot.ActivePID == 0 {
+				hint = "start the bridge: tidegate run"
+			}
+			return nil, &exitcode.Error{
+				Code: exitcode.Found, Hint: hint,
+				Err: fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be proven published", m.Slot.Slot, srv.Slot.Confirmed, m.Timeout, upto),
+			}
+		}
+		if !asked && srv.Slot.ActivePID != 0 { // an idle bridge confirms at once when there is a new transaction
+			asked = true
+			if _, err := m.look.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.maintain', '')"); err != nil {
+				m.Log.Debug("cannot write a message into the WAL", "error", err)
+			}
+		}
+		m.showProgress("waiting for slot "+m.Slot.Slot, fmt.Sprintf("%s of %s", srv.Slot.Confirmed, upto))
+		if err := retry.Sleep(ctx, confirmedEvery); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// readNATS checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
+// rows before it may not be published yet. It returns the ids of unresolved parked rows, by table.
+func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (map[string][]string, error) {
+	name := m.Config.Source.Name
+	cp, err := conn.ReadCheckpoint(ctx, name)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	if err := format1.RequireUpgraded(cp); err != nil {
+		return nil, err
+	}
+	unproven := func(why, hint string) error {
+		return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", name, why), Hint: hint}
+	}
+	if cp == nil {
+		return nil, unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
+	}
+	here := publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: m.Slot.Slot}
+	if here.SystemID == "" { // the role may not read it
+		here.SystemID = cp.Identity.SystemID
+	}
+	switch {
+	case !cp.Identity.SameSlot(here):
+		return nil, history.OfAnother(cp, here)
+	case cp.Phase != "":
+		return nil, unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
+	case m.now.Sub(cp.AcceptedAt) < m.Config.Retention.Keep:
+		return nil, unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
+			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
+	case cp.Confirmable < upto:
+		return nil, unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), history.AcceptHint)
+	}
+	var verified slot.Catalog // the tables whose rows the bridge has received
+	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
+		return nil, unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
+	}
+	for _, o := range m.Outboxes {
+		if !slices.Contains(verified.Names(), o.Table.Name) {
+			return nil, unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
+		}
+		const margin = 24 * time.Hour // as in the configuration, which may name another max_age than an existing stream has
+		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Config.Retention.Keep < age+margin {
+			return nil, &exitcode.Error{
+				Code: exitcode.Usage, Err: fmt.Errorf("retention.keep is %v, but stream %s keeps messages for %v", m.Config.Retention.Keep, o.StreamName, age),
+				Hint: fmt.Sprintf("set retention.keep to at least %v: rows are needed to compare them with the stream", age+margin),
+			}
+		}
+	}
+	rows, err := parkedRows(ctx, conn, name, cp)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	parked := map[string][]string{}
+	for _, r := range rows {
+		switch {
+		case !r.State.Unresolved():
+		case r.Key == "" && r.ID != "":
+			return nil, unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
+		default:
+			parked[r.Table] = append(parked[r.Table], event.KeyID(r.Key))
+		}
+	}
+	return parked, nil
+}
+
+// parkedRows returns the rows in the bucket. It fails if the bucket lacks rows that the checkpoint counts.
+func parkedRows(ctx context.Context, conn *publish.Conn, source string, cp *publish.Checkpoint) ([]*parking.Row, error) {
+	bucket, err := conn.OpenParkedBucket(ctx, parking.Prefixes(source)...)
+	if lost := (*publish.LostError)(nil); errors.As(err, &lost) && cp.Parked.Rows == 0 {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return parking.ReadRows(ctx, conn, bucket, source, cp)
+}

@@ -1,0 +1,101 @@
+// Package status reads how a bridge and its source are doing, whether or not both can be reached.
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Status is the state of a bridge and of its slot.
+type Status struct {
+	Summary
+	Bridge        *slotmonitor.Bridge `json:"bridge"` // null if no bridge answers
+	BridgeUnknown string              `json:"bridge_unknown,omitempty"`
+	Slot          *slotmonitor.Report `json:"slot"` // null if the server cannot be inspected
+	SlotUnknown   string              `json:"slot_unknown,omitempty"`
+	Err           error               `json:"-"` // the error behind SlotUnknown
+}
+
+// BetweenLooks is the time between the two measurements that a single report needs to compute growth.
+const BetweenLooks = time.Second
+
+// Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
+func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
+	st := &Status{}
+	defer st.summarize()
+	st.addCaptures(ctx, cfg)
+	answer, err := Ask(ctx, cfg, listen)
+	if err != nil {
+		st.BridgeUnknown = err.Error()
+	} else {
+		st.Bridge = &answer.Bridge
+		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
+			st.Slot = r
+			return st
+		}
+	}
+	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
+	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
+	reports, err := slotmonitor.Once(ctx, o, BetweenLooks)
+	if err != nil {
+		st.SlotUnknown, st.Err = err.Error(), err
+		return st
+	}
+	st.Slot = &reports[0]
+	return st
+}
+
+// Ask returns what the bridge at an address reports. If it is not the configured bridge, Ask returns an error.
+func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status, error) {
+	st, err := relay.Ask(ctx, listen)
+	if err != nil {
+		return nil, err
+	}
+	b := st.Bridge
+	if (b.Slot == cfg.Slot.Name || cfg.Polls() && b.Slot == "") && b.Source == cfg.Source.Name {
+		return st, nil
+	}
+	text := fmt.Sprintf("%s serves the bridge of source %s", listen, b.Source)
+	if !cfg.Polls() {
+		text += ", slot " + b.Slot
+	}
+	return nil, errors.New(text)
+}
+
+// Polled is the state of a bridge and of the tables that it polls.
+type Polled struct {
+	Summary
+	Bridge         *slotmonitor.Bridge  `json:"bridge"` // null if no bridge answers
+	BridgeUnknown  string               `json:"bridge_unknown,omitempty"`
+	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read
+	BacklogUnknown string               `json:"backlog_unknown,omitempty"`
+	Err            error                `json:"-"` // the error behind BacklogUnknown
+}
+
+// ReadPolled returns the status of a source without a slot.
+func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
+	st := &Polled{}
+	defer st.summarize(src.Config)
+	st.addCaptures(ctx, src.Config)
+	if answer, err := Ask(ctx, src.Config, listen); err != nil {
+		st.BridgeUnknown = err.Error()
+	} else {
+		st.Bridge = &answer.Bridge
+	}
+	backlog, err := poller.Unpublished(ctx, src)
+	if err != nil {
+		st.BacklogUnknown, st.Err = err.Error(), err
+		return st
+	}
+	st.Backlog = &backlog
+	return st
+}

@@ -1,0 +1,216 @@
+// Package verify compares outboxes with their streams, and publishes rows that are missing or requested again.
+package verify
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Verifier compares the outboxes of a source with their streams. The caller closes it.
+type Verifier struct {
+	*source.Source
+	conn *publish.Conn // nil until needed
+}
+
+// New returns a Verifier for a configuration. Nothing is connected yet.
+func New(cfg *config.Config, log *slog.Logger) (*Verifier, error) {
+	src, err := source.New(cfg, log)
+	return &Verifier{Source: src}, err
+}
+
+// Close closes the connection to NATS.
+func (v *Verifier) Close() {
+	if v.conn != nil {
+		v.conn.Close()
+	}
+}
+
+func (v *Verifier) dialNATS(ctx context.Context) (err error) {
+	if v.conn == nil {
+		if v.conn, err = v.DialNATS(ctx, publish.Hooks{}); err == nil && v.Polls() {
+			return v.CheckPolledFormat(ctx, v.conn)
+		}
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+// Options select what to verify, and how.
+type Options struct {
+	Window backfill.Window
+	// Timeout is how long to wait until everything that is committed now is confirmed to PostgreSQL.
+	Timeout  time.Duration
+	Each     func(*backfill.Finding)
+	Progress func(backfill.Progress)
+
+	gap    bool                        // compare only rows that a lost slot may not have delivered
+	attend func(context.Context) error // makes sure that a bridge is running; nil: nothing does
+}
+
+// verifying is one comparison of the outboxes with their streams.
+type verifying struct {
+	*Verifier
+	o    Options
+	read *pgx.Conn // holds the snapshot
+	now  *pgx.Conn // sees what is committed later
+}
+
+// Verify compares the outboxes with their streams, whether or not a bridge is running. It waits for rows that the slot has yet to
+// send, and writes nothing but a message into the WAL, which lets the confirmed LSN advance. Rows that a polling source has yet to
+// publish are not missing. Errors are *exitcode.Error. The caller closes the result.
+func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	if err := v.RequireKeptRows("verify"); err != nil {
+		return nil, err
+	}
+	c := verifying{Verifier: v, o: o}
+	if c.read, err = slot.ConnectSQL(ctx, v.Slot, "verify"); err != nil {
+		return nil, err
+	}
+	defer source.CloseSQL(ctx, c.read)
+	if c.now, err = slot.ConnectSQL(ctx, v.Slot, "verify_now"); err != nil {
+		return nil, err
+	}
+	defer source.CloseSQL(ctx, c.now)
+	if err := v.dialNATS(ctx); err != nil {
+		return nil, err
+	}
+	tx, upto, err := backfill.Look(ctx, c.read)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	if !v.Polls() { // otherwise the table shows which rows are unpublished
+		if err := c.wait(ctx, upto); err != nil {
+			return nil, err
+		}
+	}
+	return c.compare(ctx, tx, upto)
+}
+
+// How wait polls the slot.
+const (
+	verifyEvery = 100 * time.Millisecond
+	// verifyIdle is how long the slot must be free before it counts as unused: an instance may just be taking over.
+	verifyIdle = 5 * time.Second
+)
+
+// wait returns when the slot is confirmed up to an LSN. A slot that is lost or missing never gets there, so wait returns at once:
+// rows that the stream does not have by then are missing.
+func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
+	began := time.Now()
+	held := began
+	for nudged := false; ; {
+		srv, err := slot.Inspect(ctx, v.now, v.Slot)
+		if err != nil {
+			return err
+		}
+		now := time.Now()
+		switch {
+		case srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Confirmed >= upto:
+			return nil
+		case srv.Slot.ActivePID != 0:
+			held = now
+		case v.o.attend == nil && now.Sub(held) > verifyIdle:
+			return &exitcode.Error{
+				Code: exitcode.Found,
+				Err:  fmt.Errorf("wait for slot %s: no bridge holds it, and it is confirmed only up to %s: rows committed after that, up to %s, cannot be checked", v.Slot.Slot, srv.Slot.Confirmed, upto),
+				Hint: "start the bridge: tidegate run; tidegate verify --repair runs one itself",
+			}
+		}
+		if now.Sub(began) > v.o.Timeout {
+			return &exitcode.Error{
+				Code: exitcode.Found,
+				Err:  fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be checked", v.Slot.Slot, srv.Slot.Confirmed, v.o.Timeout, upto),
+				Hint: "tidegate status shows what delays the bridge; --timeout waits longer",
+			}
+		}
+		if v.o.attend != nil {
+			if err := v.o.attend(ctx); err != nil {
+				return err
+			}
+		}
+		if !nudged && srv.Slot.ActivePID != 0 {
+			nudged = true
+			v.nudge(ctx)
+		}
+		v.report(backfill.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
+		if err := retry.Sleep(ctx, verifyEvery); err != nil {
+			return err
+		}
+	}
+}
+
+// nudge writes a transaction, which lets the confirmed LSN of an idle bridge advance at once.
+// If it fails, the next heartbeat has the same effect.
+func (v *verifying) nudge(ctx context.Context) {
+	if _, err := v.now.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.verify', '')"); err != nil {
+		v.Log.Debug("cannot write a message into the WAL", "error", err)
+	}
+}
+
+func (v *verifying) report(p backfill.Progress) {
+	if v.o.Progress != nil {
+		v.o.Progress(p)
+	}
+}
+
+func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*backfill.Found, error) {
+	cp, err := v.conn.ReadCheckpoint(ctx, v.Config.Source.Name)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	inTable, err := (&format1.State{Source: v.Source, SQL: v.now, NATS: v.conn, Checkpoint: cp}).Parked(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inBucket, err := v.ParkedRows(ctx, v.conn)
+	if err != nil {
+		return nil, err
+	}
+	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
+	sides, err := v.Sides(ctx, v.conn, cp)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	c := backfill.Comparison{
+		Source: v.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
+		Window: v.o.Window, Parked: parked, Each: v.o.Each, Progress: v.o.Progress,
+		Begun:         v.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
+		DeletedBefore: v.DeletedBefore(time.Now()),
+	}
+	if v.Polls() {
+		if c.Discarded, err = v.DiscardedRows(ctx, v.conn); err != nil {
+			return nil, err
+		}
+	}
+	if v.o.gap {
+		c.NotBefore = source.GapStart(cp)
+		for _, s := range sides {
+			if err := backfill.Check(ctx, tx, s, v.o.Window); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return backfill.Compare(ctx, c)
+}
+
+// Missing returns the rows that a replay would publish, as the tables are now. Errors are *exitcode.Error.
+func (v *Verifier) Missing(ctx context.Context, o Options) (*backfill.Found, error) {
+	o.gap = true
+	return v.Verify(ctx, o)
+}

@@ -1,0 +1,261 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// publisher requests that rows of the outboxes are published. The bridge that holds the slot does so, or one in this process if
+// the slot is free. With a polling source, any instance does so. Only one command per source can do this at a time. What it has
+// requested is published even if the command is killed.
+type publisher struct {
+	verifier *Verifier
+	conn     *pgx.Conn
+	last     *parking.Asked
+	own      *ownBridge
+	looked   time.Time // when the holder of the slot was last read
+	free     time.Time // since when the slot has been free; zero if it is held
+}
+
+// Published is the progress of publishing.
+type Published struct {
+	Rows    int64             // published so far
+	Given   int64             // requested so far
+	Refused map[string]string // why rows cannot be published, by "schema.table:id"
+}
+
+// wanted is a row to publish.
+type wanted struct{ table, key string }
+
+const (
+	publishedAtOnce = 2000 // rows per request
+	attendEvery     = time.Second
+)
+
+// publisher returns a publisher, after waiting for the requests of an earlier command. The caller closes it. Errors are
+// *exitcode.Error.
+func (v *Verifier) publisher(ctx context.Context) (p *publisher, err error) {
+	p = &publisher{verifier: v}
+	defer func() {
+		if err != nil {
+			err, p = errors.Join(errorpolicy.ToExit(err), p.close()), nil
+		}
+	}()
+	if p.conn, err = slot.ConnectSQL(ctx, v.Slot, "publish"); err != nil {
+		return p, err
+	}
+	if err := v.dialNATS(ctx); err != nil {
+		return p, err
+	}
+	if _, err := v.conn.EnsureParkedBucket(ctx, v.Replicas(), false, parking.Prefixes(v.Config.Source.Name)...); err != nil {
+		return p, errorpolicy.FromNATS(err)
+	}
+	if p.last, err = parking.Publishing(ctx, v.conn, v.Config.Source.Name); err != nil {
+		return p, errorpolicy.FromNATS(err)
+	}
+	if err := p.attend(ctx); err != nil {
+		return p, err
+	}
+	if err := p.wait(ctx, func() {}); err != nil {
+		return p, err
+	}
+	if p.last.More {
+		v.Log.Info("another repair or replay may be running; waiting for its next request")
+	}
+	return p, busyError(p.last.WaitForNext(ctx))
+}
+
+// busyError returns the error of a command whose request could not be written or waited for.
+func busyError(err error) error {
+	if !errors.Is(err, parking.ErrBusy) {
+		return errorpolicy.FromNATS(err)
+	}
+	return &exitcode.Error{Code: exitcode.Usage, Err: parking.ErrBusy, Hint: "wait until it is done; rows that it has requested are published even if it is stopped"}
+}
+
+// close stops the bridge in this process, if there is one, and returns its error.
+func (p *publisher) close() error {
+	if p.conn != nil {
+		source.CloseSQL(context.Background(), p.conn)
+	}
+	return errorpolicy.ToExit(p.own.stop())
+}
+
+// attend starts a bridge in this process if no other has held the slot for verifyIdle. If that
+// bridge has ended by itself, attend returns its error.
+func (p *publisher) attend(ctx context.Context) (err error) {
+	if err := p.own.ended(); err != nil {
+		return err
+	}
+	now := time.Now()
+	if p.own != nil || now.Sub(p.looked) < attendEvery {
+		return nil
+	}
+	p.looked = now
+	if p.verifier.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
+		if p.free.IsZero() {
+			p.free = now
+		}
+		if now.Sub(p.free) > verifyIdle {
+			p.own, err = startOwn(ctx, p.verifier)
+		}
+		return err
+	}
+	srv, err := slot.Inspect(ctx, p.conn, p.verifier.Slot)
+	if err != nil {
+		return err
+	}
+	switch {
+	case srv.Slot != nil && srv.Slot.ActivePID != 0:
+		p.free = time.Time{}
+	case p.free.IsZero():
+		p.free = now
+	case now.Sub(p.free) > verifyIdle:
+		p.own, err = startOwn(ctx, p.verifier)
+	}
+	return err
+}
+
+// wait returns when the bridge has finished the last request.
+func (p *publisher) wait(ctx context.Context, each func()) error {
+	if p.verifier.Polls() {
+		p.free = time.Time{}
+	}
+	for !p.last.Done {
+		if err := p.attend(ctx); err != nil {
+			return err
+		}
+		part, cancel := context.WithTimeout(ctx, attendEvery)
+		err := p.last.Wait(part, each)
+		cancel()
+		if err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	return nil
+}
+
+// publish publishes rows in their order, at most rate a second (0 is unlimited), and waits until they are stored or refused.
+func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], r parking.Request, rate float64, onPublished func(Published)) (done Published, err error) {
+	defer func() { err = errorpolicy.ToExit(err) }()
+	done.Refused = map[string]string{}
+	var after string
+	if err := p.conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&after); err != nil {
+		return done, err
+	}
+	most := publishedAtOnce
+	if rate > 0 {
+		most = max(1, min(most, int(rate)))
+	}
+	began := time.Now()
+	send := func(table string, keys []string, more bool) error {
+		if len(keys) == 0 && done.Given == 0 {
+			return nil
+		}
+		if err := retry.AtRate(ctx, began, done.Given, rate); err != nil {
+			return err
+		}
+		r.Action, r.Table, r.Keys, r.After, r.More = parking.Publish, table, keys, after, more
+		if err := p.last.Next(ctx, r); err != nil {
+			return busyError(err)
+		}
+		given := done.Given
+		done.Given += int64(len(keys))
+		progress := func() {
+			done.Rows = given + int64(p.last.Finished) - int64(len(done.Refused)+len(p.last.Refused))
+			if onPublished != nil {
+				onPublished(done)
+			}
+		}
+		if err := p.wait(ctx, progress); err != nil {
+			return err
+		}
+		progress()
+		for i, why := range p.last.Refused {
+			done.Refused[table+":"+event.KeyID(keys[i])] = why
+		}
+		return nil
+	}
+	var table string
+	var keys []string
+	for row, err := range rows {
+		if err != nil {
+			return done, err
+		}
+		if len(keys) > 0 && (row.table != table || len(keys) >= most) {
+			if err := send(table, keys, true); err != nil {
+				return done, err
+			}
+			keys = keys[:0:0]
+		}
+		table, keys = row.table, append(keys, row.key)
+	}
+	return done, send(table, keys, false)
+}
+
+// ownBridge is a bridge in this process, which runs because no other held the slot.
+type ownBridge struct {
+	leave    context.CancelFunc
+	done     chan error
+	reported bool // ended has returned its error
+}
+
+func startOwn(ctx context.Context, like *Verifier) (*ownBridge, error) {
+	b, err := relay.New(like.Config, like.Log)
+	if err != nil {
+		return nil, err
+	}
+	if like.Polls() {
+		like.Log.Info("no bridge answers; running one in this process")
+	} else {
+		like.Log.Info("no bridge holds the slot; running one in this process", "slot", like.Slot.Slot)
+	}
+	ctx, leave := context.WithCancel(context.WithoutCancel(ctx))
+	o := &ownBridge{leave: leave, done: make(chan error, 1)}
+	go func() { o.done <- b.RunOnce(ctx) }()
+	return o, nil
+}
+
+// ended returns an error if the bridge has ended without being stopped.
+func (o *ownBridge) ended() error {
+	if o == nil {
+		return nil
+	}
+	select {
+	case err := <-o.done:
+		o.done <- err
+		o.reported = true
+		if err == nil {
+			err = errors.New("the bridge in this process stopped unexpectedly")
+		}
+		return err
+	default:
+		return nil
+	}
+}
+
+func (o *ownBridge) stop() error {
+	if o == nil {
+		return nil
+	}
+	o.leave()
+	err := <-o.done
+	o.done <- err
+	if o.reported {
+		err = nil
+	}
+	return err
+}

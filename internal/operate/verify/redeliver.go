@@ -1,0 +1,93 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Redelivery selects the rows to publish again, even if the streams have them.
+type Redelivery struct {
+	Window      backfill.Window
+	Unordered   bool   // as in RepairOptions
+	Run         string // name of this redelivery, at the end of the message ids
+	Rate        float64
+	OnPublished func(Published)
+}
+
+// Redeliver publishes the rows of a window again, in the order of the tables, under message ids of their own and marked
+// Tidegate-Late: replay. Errors are *exitcode.Error.
+func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published, err error) {
+	if err := v.RequireKeptRows("replay"); err != nil {
+		return done, err
+	}
+	p, err := v.publisher(ctx)
+	if err != nil {
+		return done, err
+	}
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := v.RequireOrder(ctx, p.conn, r.Unordered); err != nil {
+		return done, errorpolicy.ToExit(err)
+	}
+	return p.publish(ctx, v.chosen(ctx, r), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
+}
+
+// Count counts the rows of a window.
+func (v *Verifier) Count(ctx context.Context, w backfill.Window) (n int64, err error) {
+	for _, err := range v.chosen(ctx, Redelivery{Window: w}) {
+		if err != nil {
+			return n, errorpolicy.ToExit(err)
+		}
+		n++
+	}
+	return n, nil
+}
+
+// chosen yields the rows of a window, read in one snapshot.
+func (v *Verifier) chosen(ctx context.Context, r Redelivery) iter.Seq2[wanted, error] {
+	return func(yield func(wanted, error) bool) {
+		err := v.eachChosen(ctx, r, func(w wanted) error {
+			if !yield(w, nil) {
+				return errEnough
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errEnough) {
+			yield(wanted{}, err)
+		}
+	}
+}
+
+var errEnough = errors.New("enough")
+
+func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wanted) error) error {
+	conn, err := slot.ConnectSQL(ctx, v.Slot, "replay")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, conn)
+	tx, _, err := backfill.Look(ctx, conn)
+	if err != nil {
+		return err
+	}
+	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
+	for _, o := range v.Outboxes {
+		table := o.Rows()
+		err := backfill.Select(ctx, tx, table, r.Window, func(key string) error {
+			return each(wanted{table.Name, key})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

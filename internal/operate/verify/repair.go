@@ -1,0 +1,82 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+)
+
+// RepairOptions select what to repair, and how.
+type RepairOptions struct {
+	Options
+	Unordered   bool    // publish rows by created_at if the table has no order column
+	Late        string  // value of Tidegate-Late in the messages
+	Rate        float64 // rows a second at most; 0 is unlimited
+	OnPublished func(Published)
+}
+
+// Repaired is the result of a repair. The caller closes it.
+type Repaired struct {
+	Before    *backfill.Found // the comparison before the repair
+	Published Published
+	After     *backfill.Found // the comparison after it; the same as Before if nothing was missing
+}
+
+// Close removes the temporary files of the comparisons.
+func (r *Repaired) Close() error {
+	err := r.Before.Close()
+	if r.After != r.Before {
+		err = errors.Join(err, r.After.Close())
+	}
+	return err
+}
+
+// Repair verifies, publishes the missing rows in their order, marked Tidegate-Late, and verifies again. It first waits for the
+// requests of an earlier command, whose rows would otherwise seem to be missing. Errors are *exitcode.Error.
+func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, err error) {
+	if err := v.RequireKeptRows("repair"); err != nil {
+		return nil, err
+	}
+	p, err := v.publisher(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := v.RequireOrder(ctx, p.conn, o.Unordered); err != nil {
+		return nil, errorpolicy.ToExit(err)
+	}
+	o.attend = p.attend
+	r = &Repaired{}
+	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
+		return nil, err
+	}
+	if r.After = r.Before; r.Before.Missing() == 0 {
+		return r, nil
+	}
+	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
+		o.Each = nil
+		r.After, err = v.Verify(ctx, o.Options)
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Before.Close())
+	}
+	return r, nil
+}
+
+// missingOf yields the missing rows of all tables, in the order of each table.
+func missingOf(f *backfill.Found) iter.Seq2[wanted, error] {
+	return func(yield func(wanted, error) bool) {
+		for i := range f.Tables {
+			table := f.Tables[i].Table
+			for row, err := range f.MissingOf(table) {
+				if !yield(wanted{table, row.Key}, err) {
+					return
+				}
+			}
+		}
+	}
+}

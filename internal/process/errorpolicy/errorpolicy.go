@@ -1,0 +1,240 @@
+// Package errorpolicy decides what an error means for the process: retry with another session, or end with an exit code and a hint.
+package errorpolicy
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+	"github.com/tidegate-cdc/tidegate/slot/wire"
+)
+
+// These errors end a session. The next session resolves them.
+var (
+	// ErrShutdown means that PostgreSQL is shutting down.
+	ErrShutdown = errors.New("postgres is shutting down")
+	// ErrConcurrentStart means that another instance has created or dropped the slot, or
+	// written the checkpoint, since this one inspected them.
+	ErrConcurrentStart = errors.New("another instance is starting this source")
+	// ErrStalled means that this process did not run for a while: a signal stopped it, or its machine was suspended. PostgreSQL
+	// may have given the slot to another instance, which may have published what is still in this process's buffers.
+	ErrStalled = errors.New("this process did not run for a while; another instance may have taken over")
+	// ErrPublicationGrew means that rows have arrived from a table that was added to a publication after the session began.
+	ErrPublicationGrew = errors.New("a table was added to a publication since the session began")
+	// ErrSlotPassed means that the slot has passed the LSN at which the features' publication
+	// was created. The next session reads that publication.
+	ErrSlotPassed = errors.New("the slot has passed the creation of the features' publication")
+)
+
+// restarts lists the errors that the next session resolves.
+var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent}
+
+// Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
+func Fatal(err error) error {
+	if IsCoded(err) {
+		return err
+	}
+	for _, classify := range []func(error) (int, string, bool){classifyTable, classifySlot, classifyNATS} {
+		switch code, hint, known := classify(err); {
+		case !known:
+		case code == transient:
+			return nil
+		default:
+			return &exitcode.Error{Code: code, Err: err, Hint: hint}
+		}
+	}
+	if slot.Transient(err) {
+		return nil
+	}
+	hint := slot.Explain(err)
+	if hint != "" || is[*pgconn.PgError](err) {
+		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
+	}
+	return &exitcode.Error{Code: exitcode.Unexpected, Err: err}
+}
+
+// ToExit returns the error with which a command ends. A command does not retry, so transient errors get an exit code too.
+func ToExit(err error) error {
+	if err == nil || errors.Is(err, context.Canceled) {
+		return err
+	}
+	if fatal := Fatal(err); fatal != nil {
+		return fatal
+	}
+	code := exitcode.Postgres
+	if is[NATSError](err) {
+		code = exitcode.NATS
+	}
+	return &exitcode.Error{Code: code, Err: err, Hint: "try again"}
+}
+
+// Policy is Fatal for consecutive sessions. It allows one retry after errors that may be accidental: malformed bytes may have
+// been damaged in transit, and a walsender that does not hold the slot may have ended while it was inspected.
+type Policy struct{ doubtful bool }
+
+// Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process.
+func (p *Policy) Fatal(err error) error {
+	again := p.doubtful
+	p.doubtful = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
+	if p.doubtful && !again {
+		return nil
+	}
+	return Fatal(err)
+}
+
+// The values of the label side of tidegate_reconnects_total.
+const (
+	SidePostgres = "postgres"
+	SideNATS     = "nats"
+)
+
+// Reason returns why a session ended, as the labels of tidegate_reconnects_total.
+func Reason(err error) (side, reason string) {
+	switch {
+	case errors.Is(err, ErrShutdown):
+		return SidePostgres, "shutdown"
+	case errors.Is(err, slot.ErrSilent):
+		return SidePostgres, "silent"
+	case errors.Is(err, ErrStalled):
+		return SidePostgres, "frozen"
+	case errors.Is(err, ErrConcurrentStart), is[*slot.ActiveError](err), IsConflict(err):
+		return SidePostgres, "taken"
+	case is[NATSError](err):
+		_, reason = publish.Classify(err)
+		return SideNATS, reason
+	}
+	return SidePostgres, "lost"
+}
+
+// transient means that there is no exit code: the bridge retries.
+const transient = -1
+
+func classifyTable(err error) (code int, hint string, known bool) {
+	var (
+		schema    *event.SchemaError
+		unordered *backfill.OrderError
+		window    *backfill.WindowError
+		tempFile  *backfill.TempFileError
+	)
+	switch {
+	case errors.As(err, &schema):
+		return exitcode.Drift, "set outboxes[].columns to the table's columns, or revert the table if no row was written since; " +
+			"rows written before the change are published, and nothing after it is confirmed", true
+	case errors.As(err, &unordered):
+		return exitcode.Usage, unordered.Hint() + "; or publish them in the order of created_at: tidegate replay and verify --repair accept --unordered", true
+	case errors.As(err, &window):
+		return exitcode.Usage, window.Hint(), true
+	case errors.As(err, &tempFile):
+		return exitcode.Usage, tempFile.Hint(), true
+	}
+	return 0, "", false
+}
+
+func classifySlot(err error) (code int, hint string, known bool) {
+	for _, restart := range restarts {
+		if errors.Is(err, restart) {
+			return transient, "", true
+		}
+	}
+	var (
+		refused *slot.RefusedError
+		missing *slot.MissingSlotError
+		lost    *slot.LostError
+		drift   *slot.DriftError
+	)
+	switch {
+	case is[*slot.ActiveError](err):
+		return transient, "", true
+	case errors.As(err, &refused):
+		return exitcode.Postgres, refused.Hint(), true
+	case errors.As(err, &missing):
+		return exitcode.SlotLost, missing.Hint(), true
+	case errors.As(err, &lost):
+		return exitcode.SlotLost, lost.Hint(), true
+	case errors.As(err, &drift):
+		return exitcode.Drift, drift.Hint(), true
+	case is[*slot.CreateTimeoutError](err):
+		return exitcode.Postgres, slot.Explain(err), true
+	}
+	return 0, "", false
+}
+
+// NATSError marks an error as coming from NATS, so that publish.Classify is applied to it.
+type NATSError struct{ error }
+
+// Unwrap returns the marked error.
+func (e NATSError) Unwrap() error { return e.error }
+
+// FromNATS marks an error as coming from NATS. It returns nil for nil.
+func FromNATS(err error) error {
+	if err == nil {
+		return nil
+	}
+	return NATSError{err}
+}
+
+func classifyNATS(err error) (code int, hint string, known bool) {
+	var (
+		refused *publish.RefusedError
+		covered *publish.NotCoveredError
+		parted  *history.DivergedError
+	)
+	switch {
+	case errors.As(err, &parted):
+		return exitcode.Drift, parted.Hint(), true
+	case errors.As(err, &covered):
+		return exitcode.Drift, covered.Hint(), true
+	case IsConflict(err): // another instance has taken over the source: stand by
+		return transient, "", true
+	case errors.As(err, &refused): // the client has stopped reconnecting, even if the cause looks transient
+		return exitcode.NATS, refused.Hint(), true
+	case !is[NATSError](err):
+		return 0, "", false
+	}
+	if class, _ := publish.Classify(err); class == publish.Transient {
+		return transient, "", true
+	}
+	return exitcode.NATS, publish.Explain(err), true
+}
+
+// is reports whether err's chain has an error of type T.
+func is[T error](err error) bool {
+	if err == nil { // most rows have none, and t would be allocated for each
+		return false
+	}
+	var t T
+	return errors.As(err, &t)
+}
+
+// IsCoded reports whether err carries an exit code.
+func IsCoded(err error) bool { return is[*exitcode.Error](err) }
+
+// IsDrift reports whether err means that the publication or a table has changed so that rows may be missing. Every error with
+// exit code Drift counts.
+func IsDrift(err error) bool {
+	return is[*slot.DriftError](err) || IsCoded(err) && exitcode.Code(err) == exitcode.Drift
+}
+
+// IsConflict reports whether another instance has written the checkpoint.
+func IsConflict(err error) bool { return is[*publish.ConflictError](err) }
+
+// IsSchema reports whether a table cannot be read as configured.
+func IsSchema(err error) bool { return is[*event.SchemaError](err) }
+
+// IsMissingSlot reports whether the slot does not exist.
+func IsMissingSlot(err error) bool { return is[*slot.MissingSlotError](err) }
+
+// IsNotCovered reports whether a stream does not accept a subject of an outbox.
+func IsNotCovered(err error) bool { return is[*publish.NotCoveredError](err) }
+
+// IsLost reports whether NATS has lost what it acknowledged, or an acknowledgement was
+// forged. Then nothing more may be confirmed to PostgreSQL.
+func IsLost(err error) bool { return publish.IsLoss(err) }

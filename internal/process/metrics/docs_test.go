@@ -1,0 +1,171 @@
+package metrics
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+//go:generate go test . -run TestMetricsPageIsFresh -update
+
+var update = flag.Bool("update", false, "write docs/metrics.md")
+
+func TestMetricsPageIsFresh(t *testing.T) {
+	const page = "../../../docs/metrics.md"
+	want := metricsPage(families(t))
+	if *update {
+		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Error("docs/metrics.md is stale: run go generate ./internal/process/metrics")
+	}
+}
+
+// TestMetricsFollowTheConventions runs the linter of Prometheus: base units, _total on counters, help on everything.
+func TestMetricsFollowTheConventions(t *testing.T) {
+	problems, err := promlint.NewWithMetricFamilies(families(t)).Lint()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range problems {
+		t.Errorf("%s: %s", p.Metric, p.Text)
+	}
+}
+
+func TestSlotMetricsNameTheSlot(t *testing.T) {
+	for _, f := range families(t) {
+		if of := strings.TrimPrefix(f.GetName(), "tidegate_"); strings.HasPrefix(of, "slot_") || strings.HasSuffix(of, "_lsn") {
+			if !slices.Contains(labels(f), "slot") {
+				t.Errorf("%s has no label slot", f.GetName())
+			}
+		}
+	}
+}
+
+// TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type, which is capped.
+func TestEveryLabelHasFewValues(t *testing.T) {
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table"}
+	for _, f := range families(t) {
+		for _, l := range labels(f) {
+			if !slices.Contains(bounded, l) {
+				t.Errorf("%s has the label %s, which is not known to have few values", f.GetName(), l)
+			}
+		}
+	}
+}
+
+func TestEventTypesAreCapped(t *testing.T) {
+	m := New("tidegate")
+	for i := range 3 * maxEventTypes {
+		m.EventType(fmt.Appendf(nil, "type-%d", i)).Inc()
+	}
+	all, err := m.Registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range all {
+		if f.GetName() == "outbox_rows_relayed_total" && len(f.GetMetric()) == maxEventTypes+1 {
+			return
+		}
+	}
+	t.Errorf("outbox_rows_relayed_total does not have %d event types and other", maxEventTypes)
+}
+
+// sampled returns the metrics of a bridge and of tidegate maintain with one sample in each, because a vector without samples is not
+// exported.
+func sampled() *Metrics {
+	m := New("tidegate")
+	for _, v := range []*prometheus.CounterVec{m.relayed, m.retries, m.LookupRows, m.DirectChanges} {
+		v.WithLabelValues("x")
+	}
+	m.Reconnects.WithLabelValues("x", "x")
+	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
+	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	return m
+}
+
+var described = regexp.MustCompile(`fqName: "([^"]+)"`)
+
+// families returns the bridge's own metrics. The test fails if one of them has no sample.
+func families(t *testing.T) []*dto.MetricFamily {
+	t.Helper()
+	m := sampled()
+	all, err := m.Registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all = slices.DeleteFunc(all, func(f *dto.MetricFamily) bool { return foreign(f.GetName()) })
+	descriptions := make(chan *prometheus.Desc)
+	go func() {
+		defer close(descriptions)
+		m.Registry.Describe(descriptions)
+	}()
+	for d := range descriptions {
+		name := described.FindStringSubmatch(d.String())[1]
+		known := slices.ContainsFunc(all, func(f *dto.MetricFamily) bool { return f.GetName() == name })
+		if !known && !foreign(name) {
+			t.Errorf("%s has no sample: add one to sampled, so that it is documented", name)
+		}
+	}
+	return all
+}
+
+// foreign reports whether a metric is one of the Go runtime or of the process.
+func foreign(name string) bool {
+	return strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_")
+}
+
+func labels(f *dto.MetricFamily) []string {
+	var names []string
+	for _, l := range f.GetMetric()[0].GetLabel() {
+		names = append(names, l.GetName())
+	}
+	return names
+}
+
+const metricsHead = `<!-- Generated from internal/process/metrics/metrics.go by "go generate ./internal/process/metrics": do not edit. -->
+
+# Metrics
+
+| Served by | At | Metrics |
+|---|---|---|
+| ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…`" + ` |
+| ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_build_info`" + ` |
+| ` + "`tidegate maintain --every` | `/metrics` of `http.listen` | `tidegate_maintain_…`" + ` |
+
+Times are in seconds, sizes in bytes, LSNs in bytes of WAL. All three also serve the usual ` + "`go_…` and `process_…`" + ` metrics.
+
+| Name | Type | Labels | Meaning |
+|---|---|---|---|
+`
+
+func metricsPage(families []*dto.MetricFamily) string {
+	var b strings.Builder
+	b.WriteString(metricsHead)
+	for _, f := range families {
+		names := labels(f)
+		for i := range names {
+			names[i] = "`" + names[i] + "`"
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.GetName(), strings.ToLower(f.GetType().String()), strings.Join(names, ", "),
+			strings.ReplaceAll(f.GetHelp(), "|", `\|`))
+	}
+	return b.String()
+}

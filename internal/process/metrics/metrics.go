@@ -1,0 +1,219 @@
+package metrics
+
+import (
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// maxEventTypes bounds the values of the label event_type, because an application may put ids there and flood Prometheus.
+const maxEventTypes = 200
+
+// Metrics holds the metrics of a bridge and their registry.
+type Metrics struct {
+	Registry *prometheus.Registry
+
+	relayed          *prometheus.CounterVec
+	eventTypes       map[string]prometheus.Counter
+	lastType         string
+	lastCounter      prometheus.Counter
+	retryCounts      map[string]*Follower
+	Confirmed        prometheus.Gauge
+	Received         prometheus.Gauge
+	Active           prometheus.Gauge
+	RowsInFlight     prometheus.Gauge
+	BytesInFlight    prometheus.Gauge
+	Publish          prometheus.Histogram
+	CommitToAck      prometheus.Histogram
+	retries          *prometheus.CounterVec
+	Duplicates       prometheus.Counter
+	Skipped          prometheus.Counter
+	Checkpoint       atomic.Int64 // when the checkpoint was last written, in Unix nanoseconds
+	Lookup           prometheus.Histogram
+	LookupRows       *prometheus.CounterVec
+	LookupFallbacks  prometheus.Counter
+	DirectChanges    *prometheus.CounterVec
+	LookupsByPrimary prometheus.Counter
+	Reconnects       *prometheus.CounterVec
+	Statuses         *Follower
+
+	parkedRows   prometheus.Gauge
+	parkedOldest atomic.Int64 // when the oldest row was parked, in Unix nanoseconds; 0 if none is
+
+	Slot              *slotmonitor.Metrics
+	Heartbeat         *slotmonitor.Heartbeat
+	HeartbeatFailures prometheus.Counter
+}
+
+// fastBuckets are for durations from a tenth of a millisecond to a minute, in seconds.
+var fastBuckets = []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60}
+
+// New creates and registers the metrics of one bridge. Those about the slot have the label slot.
+func New(slot string) *Metrics {
+	m := &Metrics{Registry: health.NewRegistry(), eventTypes: map[string]prometheus.Counter{}, retryCounts: map[string]*Follower{}}
+	f := factory{m.Registry, prometheus.Labels{"slot": slot}}
+
+	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
+	m.Confirmed = f.slotGauge("tidegate_confirmed_lsn", "LSN confirmed to PostgreSQL, in bytes of WAL.")
+	m.Received = f.slotGauge("tidegate_received_lsn", "LSN received from PostgreSQL, in bytes of WAL.")
+	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot, 0 while it is a standby.")
+	m.RowsInFlight = f.gauge("tidegate_in_flight_events", "Rows received that are not stored yet, or that follow such a row.")
+	m.BytesInFlight = f.gauge("tidegate_in_flight_bytes", "Memory used by rows in flight.")
+	m.Publish = f.histogram("tidegate_publish_seconds", "From sending a message to its PubAck.")
+	m.CommitToAck = f.histogram("tidegate_commit_to_ack_seconds", "From the commit in PostgreSQL to the PubAck (two clocks).")
+	m.retries = f.counterVec("tidegate_publish_retries_total", "Messages that have to be sent again, by reason.", "reason")
+	m.Duplicates = f.counter("tidegate_publish_duplicates_total", "Messages that the stream already had.")
+	m.Skipped = f.counter("tidegate_skipped_stored_total", "Rows that the slot sent again although they were already stored.")
+	f.gaugeFunc("tidegate_checkpoint_age_seconds", "Time since the checkpoint was last written; 0 before the first.", m.CheckpointAge)
+	m.Lookup = f.histogram("tidegate_lookup_seconds", "One batch of geometry look-ups.")
+	m.LookupRows = f.counterVec("tidegate_lookup_rows_total", "Looked-up rows, by geometry status.", "status")
+	m.LookupFallbacks = f.counter("tidegate_lookup_fallbacks_total", "Events of outboxes with geometry: wal whose geometry was looked up, because their transaction did not contain it or changed too much.")
+	m.DirectChanges = f.counterVec("tidegate_unannounced_changes_total", "Feature changes by transactions without a feature event, by kind (created, changed, removed), with geometry: wal. Changes that are read again are counted again.", "kind")
+	for _, kind := range features.ChangeKinds { // exported from the start, so that the first import shows as an increase
+		m.DirectChanges.WithLabelValues(kind)
+	}
+	m.LookupsByPrimary = f.counter("tidegate_lookup_primary_rows_total", "Looked-up rows that the primary answered instead of the server of `postgres.lookup_url`.")
+	m.parkedRows = f.gauge("tidegate_parked_rows", "Rows that are parked, or wait behind one that is.")
+	f.gaugeFunc("tidegate_parked_oldest_age_seconds", "Time since the oldest parked row was parked; 0 if there is none.", m.parkedAge)
+	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
+	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
+
+	m.Slot = slotmonitor.NewMetrics(m.Registry, true)
+	m.Heartbeat = slotmonitor.NewHeartbeat()
+	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "tidegate_heartbeat_seconds", ConstLabels: f.slot,
+		Help: "Time from writing a heartbeat to receiving it from the slot: of the last one, or the age of a pending one if that is longer; NaN before the first.",
+	}, func() float64 { return float64(m.Heartbeat.Seconds(time.Now())) }))
+	m.HeartbeatFailures = f.counter("tidegate_heartbeat_failures_total", "Heartbeats that could not be written.")
+	return m
+}
+
+// EventType returns the counter of an event type. It avoids a look-up by label for each row. Only one goroutine may call it.
+func (m *Metrics) EventType(name []byte) prometheus.Counter {
+	if m.lastCounter != nil && string(name) == m.lastType { // most rows have the same type as the one before
+		return m.lastCounter
+	}
+	c := m.findEventType(name)
+	m.lastType, m.lastCounter = string(name), c
+	return c
+}
+
+func (m *Metrics) findEventType(name []byte) prometheus.Counter {
+	if c, ok := m.eventTypes[string(name)]; ok {
+		return c
+	}
+	t := strings.ToValidUTF8(string(name), "\uFFFD")
+	if len(m.eventTypes) >= maxEventTypes {
+		return m.relayed.WithLabelValues("other")
+	}
+	c := m.relayed.WithLabelValues(t)
+	m.eventTypes[t] = c
+	return c
+}
+
+// NewSession prepares the Followers for counts that start at zero again. The loop's goroutine calls it.
+func (m *Metrics) NewSession() {
+	m.Statuses.last = 0
+	for _, f := range m.retryCounts {
+		f.last = 0
+	}
+}
+
+// SetRetries updates the counters of retries to what the publisher has counted in this session.
+func (m *Metrics) SetRetries(counts map[string]uint64) {
+	for reason, n := range counts {
+		f := m.retryCounts[reason]
+		if f == nil {
+			f = &Follower{Counter: m.retries.WithLabelValues(reason)}
+			m.retryCounts[reason] = f
+		}
+		f.Set(n)
+	}
+}
+
+// AddRetries adds to the counter of retries for a reason. It is safe for concurrent use.
+func (m *Metrics) AddRetries(reason string, n uint64) {
+	m.retries.WithLabelValues(reason).Add(float64(n))
+}
+
+// Follower is a counter that follows a count kept elsewhere. That count starts at zero in each session.
+type Follower struct {
+	prometheus.Counter
+	last uint64
+}
+
+func (f *Follower) Set(n uint64) {
+	f.Add(float64(n - f.last))
+	f.last = n
+}
+
+func (m *Metrics) CheckpointAge() float64 { return since(&m.Checkpoint) }
+
+func (m *Metrics) parkedAge() float64 { return since(&m.parkedOldest) }
+
+// since returns the seconds since a time in Unix nanoseconds, 0 if there is none.
+func since(at *atomic.Int64) float64 {
+	if at.Load() == 0 {
+		return 0
+	}
+	return time.Since(time.Unix(0, at.Load())).Seconds()
+}
+
+// SetParked sets how many rows are parked or wait behind one, and when the oldest was parked.
+func (m *Metrics) SetParked(rows int, oldest time.Time) {
+	m.parkedRows.Set(float64(rows))
+	m.parkedOldest.Store(0)
+	if !oldest.IsZero() {
+		m.parkedOldest.Store(oldest.UnixNano())
+	}
+}
+
+// factory creates metrics and registers them.
+type factory struct {
+	registry *prometheus.Registry
+	slot     prometheus.Labels
+}
+
+func (f factory) counter(name, help string) prometheus.Counter {
+	c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+	f.registry.MustRegister(c)
+	return c
+}
+
+func (f factory) Follower(name, help string) *Follower {
+	return &Follower{Counter: f.counter(name, help)}
+}
+
+func (f factory) counterVec(name, help string, labels ...string) *prometheus.CounterVec {
+	c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
+	f.registry.MustRegister(c)
+	return c
+}
+
+func (f factory) gauge(name, help string) prometheus.Gauge {
+	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+	f.registry.MustRegister(g)
+	return g
+}
+
+func (f factory) gaugeFunc(name, help string, value func() float64) {
+	f.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
+}
+
+func (f factory) slotGauge(name, help string) prometheus.Gauge {
+	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: f.slot})
+	f.registry.MustRegister(g)
+	return g
+}
+
+func (f factory) histogram(name, help string) prometheus.Histogram {
+	h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: fastBuckets})
+	f.registry.MustRegister(h)
+	return h
+}

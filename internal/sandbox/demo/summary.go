@@ -1,0 +1,108 @@
+package demo
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// Summary is the result of the demo: outbox rows compared with the messages of the whole stream, without deduplication.
+type Summary struct {
+	Committed  int `json:"committed"`
+	Published  int `json:"published"`
+	RolledBack int `json:"rolled_back"`
+	Missing    int `json:"missing"`
+	Unexpected int `json:"unexpected"` // messages of rows that were never committed
+	Duplicates int `json:"duplicates"`
+	OutOfOrder int `json:"out_of_order"`
+	Misplaced  int `json:"misplaced"` // messages published under another aggregate than their row's
+
+	P50    Milliseconds `json:"commit_to_stream_p50_ms"`
+	P99    Milliseconds `json:"commit_to_stream_p99_ms"`
+	Folder string       `json:"folder,omitempty"` // of the kept data
+
+	// Examples name some of the faulty rows.
+	Examples []string `json:"examples,omitempty"`
+}
+
+// Milliseconds is a duration that is written to JSON in milliseconds, with three decimals.
+type Milliseconds time.Duration
+
+// MarshalJSON returns a number with three decimals.
+func (m Milliseconds) MarshalJSON() ([]byte, error) {
+	return fmt.Appendf(nil, "%.3f", time.Duration(m).Seconds()*1000), nil
+}
+
+// UnmarshalJSON parses the output of MarshalJSON.
+func (m *Milliseconds) UnmarshalJSON(text []byte) error {
+	var number float64
+	if err := json.Unmarshal(text, &number); err != nil {
+		return err
+	}
+	*m = Milliseconds(number * float64(time.Millisecond))
+	return nil
+}
+
+func (m Milliseconds) String() string { return fmt.Sprintf("%.1f ms", time.Duration(m).Seconds()*1000) }
+
+// print writes the summary as text.
+func (s *Summary) print(w io.Writer) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "\n%-17s %d outbox rows\n%-17s %d messages\n", "committed", s.Committed, "published", s.Published)
+	fmt.Fprintf(&b, "%-17s %d rows, on purpose\n", "rolled back", s.RolledBack)
+	for _, c := range s.faults() {
+		fmt.Fprintf(&b, "%-17s %d\n", c.name, c.count)
+	}
+	fmt.Fprintf(&b, "%-17s p50 %v, p99 %v\n", "commit to stream", s.P50, s.P99)
+	for _, example := range s.Examples {
+		fmt.Fprintf(&b, "  %s\n", example)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+func (s *Summary) printJSON(w io.Writer) error {
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(s)
+}
+
+type fault struct {
+	name  string
+	count int
+}
+
+func (s *Summary) faults() []fault {
+	return []fault{
+		{"missing", s.Missing},
+		{"unexpected", s.Unexpected},
+		{"duplicates", s.Duplicates},
+		{"out of order", s.OutOfOrder},
+		{"misplaced", s.Misplaced},
+	}
+}
+
+// verdict returns nil if the stream holds every committed row once and in order, and nothing else.
+func (s *Summary) verdict() error {
+	var wrong []string
+	for _, f := range s.faults() {
+		if f.count != 0 {
+			wrong = append(wrong, fmt.Sprintf("%s %d", f.name, f.count))
+		}
+	}
+	if s.Committed == 0 {
+		wrong = append(wrong, "nothing was committed")
+	}
+	if wrong == nil {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Found, Err: errors.New("compare outbox and stream: " + strings.Join(wrong, ", ")),
+		Hint: "run it again with --keep and read the bridge's log",
+	}
+}
