@@ -162,13 +162,16 @@ func (e *sameRowsEnv) released() map[string]string {
 
 // repaired requests all rows as tidegate verify --repair does, until the stream has forgotten their ids.
 func (e *sameRowsEnv) repaired() map[string]string {
+	e.run()
+	// Before the first message: a server that holds ids already may keep its timer for the old window.
+	e.editStream(func(c *jetstream.StreamConfig) { c.Duplicates = 100 * time.Millisecond })
+	testkit.Exec(e.t, e.url, sameRows)
 	keys := map[string][]string{}
-	for text := range e.live() {
+	for text := range e.await("", func() {}) {
 		if id, _ := event.ParseMsgID(text); !id.Left {
 			keys[id.Table] = append(keys[id.Table], id.Key)
 		}
 	}
-	e.editStream(func(c *jetstream.StreamConfig) { c.Duplicates = 100 * time.Millisecond })
 	conn, err := publish.Connect(e.t.Context(), publish.Config{Name: "operator", URL: e.nats.URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
 	e.check(err)
 	defer conn.Close()
