@@ -24,6 +24,8 @@ type Config struct {
 	H3Resolution int          // of {h3} and of computed routing keys: 0 to 15
 	Tiles        Tiles        // the map tiles listed in a feature's message
 	MaxSubject   int          // the longest subject in bytes; 0 is DefaultMaxSubject
+	// Format is "cloudevents" for CloudEvents in binary mode. "" and "tidegate" mean the bridge's own headers alone.
+	Format string
 }
 
 // Tiles selects the map tiles that a feature's message lists. These are the tiles of its bounding box at each of the

@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -47,8 +48,22 @@ var vocabulary = []struct {
 
 const (
 	partitionPrefix = "partition:"
+	columnPrefix    = "column:"
+	dotsSuffix      = "..."
 	maxPartitions   = 1 << 20
 )
+
+// Columns returns the columns that a subject template names, each once. They belong in event.Table.Carried.
+func Columns(template string) []string {
+	var columns []string
+	for _, rest := range strings.Split(template, "{"+columnPrefix)[1:] {
+		name, _, closed := strings.Cut(rest, "}")
+		if name = strings.TrimSuffix(name, dotsSuffix); closed && name != "" && !slices.Contains(columns, name) {
+			columns = append(columns, name)
+		}
+	}
+	return columns
+}
 
 // parseTemplate parses a subject template for an outbox of this kind.
 func parseTemplate(s string, kind event.Kind) ([]element, error) {
