@@ -46,12 +46,6 @@ func (r *Row) Fill(b *event.Binding, values decoder.Tuple) {
 	}
 }
 
-// SetUnreadable marks the row as one whose table cannot be read as configured. It is parked with all columns that are there.
-func (r *Row) SetUnreadable(why error, b *event.Binding, columns []event.Column, values decoder.Tuple) {
-	_ = b.Fill(&r.Event, values) // the columns that can be read identify the row
-	r.Unpublishable, r.whole = why, wholeOf(columns, values)
-}
-
 // Departure returns the buffer for the message to subscribers of the place that the feature has left.
 func (r *Row) Departure() *event.Message {
 	if r.left == nil {

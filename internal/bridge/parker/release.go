@@ -320,13 +320,11 @@ func (b resources) fromBucket(ctx context.Context, table *lazySQL, p *parking.Ro
 	if err != nil {
 		return nil, err
 	}
-	r := b.NewRow()
-	r.Outbox = o
-	r.Pub.Position, r.Pub.OutOfOrder, r.Pub.Missing = p.Position, true, p.Late != event.LateParked && p.Run == ""
-	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = p.Position, p.Content.CommittedAt, 0, p.Late, p.Run
-	run := r.Event.Run
-	r.Unpublishable = binding.Fill(&r.Event, values)
-	r.Event.Run = run
+	r := b.NewRow(inflight.Record{
+		Outbox: o, Binding: binding, Values: values,
+		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
+	})
+	r.Pub.OutOfOrder, r.Pub.Missing = true, p.Late != event.LateParked && p.Run == ""
 	return r, nil
 }
 

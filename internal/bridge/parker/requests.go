@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -254,11 +253,8 @@ func (b resources) readRequested(ctx context.Context, a *parking.Request, keys [
 		if err != nil {
 			return nil, nil, err
 		}
-		r := b.NewRow()
-		r.Outbox = o
+		r := b.NewRow(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
 		r.Pub.OutOfOrder, r.Pub.Missing = true, a.Run == ""
-		r.Fill(binding, values)
-		r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = event.Position{}, time.Time{}, 0, a.Late, a.Run
 		size += r.Event.Size()
 		rows, refused = append(rows, r), append(refused, "")
 	}

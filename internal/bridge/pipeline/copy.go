@@ -3,9 +3,7 @@ package pipeline
 import (
 	"context"
 	"errors"
-	"time"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -30,15 +28,13 @@ func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) err
 	return nil
 }
 
-// NewOldRow returns an empty row, to be filled with one that is older than the slot. It blocks while the rows in memory reach
+// NewOldRow returns the row of a record that is older than the slot. It blocks while the rows in memory reach
 // their limit, or while many wait for the transformer.
-func (s *Session) NewOldRow(ctx context.Context) (*inflight.Row, error) {
+func (s *Session) NewOldRow(ctx context.Context, rec inflight.Record) (*inflight.Row, error) {
 	if err := s.budget.Wait(ctx, s.in); err != nil {
 		return nil, err
 	}
-	r := s.Resources.pool.Get()
-	r.Event.Position, r.Event.CommittedAt, r.Event.XID = event.Position{}, time.Time{}, 0
-	return r, nil
+	return s.Resources.NewRow(rec), nil
 }
 
 // PublishOld passes a row from NewOldRow to the transformer.

@@ -43,13 +43,13 @@ type ParkedStats struct {
 
 // A Parker uses the methods below.
 
-// NewRow returns an empty row.
-func (r *Resources) NewRow() *inflight.Row { return r.pool.Get() }
+// NewRow returns the row of a record.
+func (r *Resources) NewRow(rec inflight.Record) *inflight.Row { return r.pool.Row(rec) }
 
 // ReserveBucketWrite returns a row for writing to the bucket of parked rows. No checkpoint covers what is published after it
 // until it is sent and stored. Writes with the same lane are stored in order.
 func (s *Session) ReserveBucketWrite(lane []byte) *inflight.Row {
-	r := s.Resources.NewRow()
+	r := s.Resources.pool.Get()
 	r.Pub.OutOfOrder, r.Pub.Stream, r.Pub.Varies = true, s.bucket, true
 	r.Pub.Aggregate = append(r.Pub.Aggregate[:0], lane...)
 	s.budget.AddInLoop([]inflight.Item{{Row: r}})

@@ -106,12 +106,11 @@ func (s *receiver) Oversize(e *slot.TooLargeError) error {
 	if err != nil || !isEvent || at.Compare(s.storedUpTo) <= 0 {
 		return err
 	}
-	r := s.newRow(b.outbox, at)
-	_ = b.binding.Fill(&r.Event, partOf(e)) // the columns that were read identify the row
-	if r.Unpublishable = e; b.drift != nil {
-		r.Unpublishable = fmt.Errorf("%w; %w", b.drift, e)
+	rec := s.record(b, at, partOf(e))
+	if rec.Unreadable = e; b.drift != nil {
+		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
 	}
-	s.add(r)
+	s.add(s.pool.Row(rec))
 	return nil
 }
 
@@ -198,23 +197,18 @@ func (s *receiver) insert(m *decoder.Message) error {
 			return nil
 		}
 	}
-	r := s.newRow(b.outbox, at)
+	r := s.pool.Row(s.record(b, at, m.New))
 	r.Pub.Done = stored
-	if b.drift != nil {
-		r.SetUnreadable(b.drift, b.binding, event.ColumnsOf(b.relation), m.New)
-	} else {
-		r.Fill(b.binding, m.New)
-	}
 	s.add(r)
 	return nil
 }
 
-// newRow returns a row of the open transaction.
-func (s *receiver) newRow(o *source.Outbox, at event.Position) *inflight.Row {
-	r := s.pool.Get()
-	r.Outbox, r.Pub.Position = o, at
-	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late = at, s.begin.CommitTime, s.begin.XID, ""
-	return r
+// record returns the record of an insert in the open transaction.
+func (s *receiver) record(b *tableBinding, at event.Position, values decoder.Tuple) inflight.Record {
+	return inflight.Record{
+		Outbox: b.outbox, Binding: b.binding, Values: values, Unreadable: b.drift,
+		Origin: inflight.Origin{Position: at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID},
+	}
 }
 
 func (s *receiver) add(r *inflight.Row) { s.pending = s.geometry.Add(s.pending, r) }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -22,16 +21,13 @@ type Transformer struct {
 	budget     *inflight.Budget
 	tails      map[*publish.Stream]*publish.Tail
 	lookup     *lookup.Lookup
-	maxPayload int // of the NATS server when the session began
+	builder    inflight.Builder
 	source     string
 	metrics    *metrics.Metrics
 
-	readLimits func(ctx context.Context, known inflight.Limits) inflight.Limits
-	limits     map[*publish.Stream]inflight.Limits // read for the current chunk
-
 	lookingUp atomic.Bool // true during a look-up
 
-	batch   []*lookup.Row
+	batch   []*inflight.Row
 	largest int64 // the largest geometry of recent look-ups, in bytes; it decays slowly
 	key     []byte
 }
@@ -46,11 +42,12 @@ const (
 // NewTransformer returns a transformer for the source's rows. l may be nil if no outbox looks geometries up. A source without a slot
 // uses it through Prepare alone.
 func (r *Resources) NewTransformer(budget *inflight.Budget, l *lookup.Lookup) *Transformer {
-	return &Transformer{
+	g := &Transformer{
 		in: inflight.NewQueue(), outOfOrder: inflight.NewQueue(), out: inflight.NewQueue(), budget: budget, tails: map[*publish.Stream]*publish.Tail{},
-		lookup: l, maxPayload: r.Conn.MaxPayload(), source: r.Config.Source.Name, metrics: r.Metrics,
-		readLimits: r.readLimits, limits: map[*publish.Stream]inflight.Limits{},
+		lookup: l, source: r.Config.Source.Name, metrics: r.Metrics,
 	}
+	g.builder = inflight.Builder{LookUp: g.lookUpBatch, MaxPayload: r.Conn.MaxPayload(), ReadLimits: r.readLimits}
+	return g
 }
 
 // SetTail sets the rows that a stream holds already, which Prepare then skips. nil means none.
@@ -140,32 +137,30 @@ func (g *Transformer) ChunkSize(items []inflight.Item) (n int, features bool) {
 // Prepare fills the message of each row, unless it is stored already (Done) or cannot be published (Unpublishable).
 func (g *Transformer) Prepare(ctx context.Context, items []inflight.Item) error {
 	g.batch = g.batch[:0]
-	clear(g.limits)
+	defer func() { clear(g.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
 	for _, it := range items {
 		if r := it.Row; r != nil && r.Outbox != nil {
 			g.identify(r)
-			if !g.skipStored(r) && r.Unpublishable == nil {
+			if !g.skipStored(r) && r.Unpublishable == nil && !r.Pub.Done {
 				if r.Geometry == nil && r.Outbox.FeatureTable != nil && r.Event.XID != 0 {
 					g.metrics.LookupFallbacks.Inc()
 				}
-				g.batch = r.AddLookups(g.batch)
+				g.batch = append(g.batch, r)
 			}
 		}
 	}
-	if len(g.batch) > 0 {
-		if err := g.lookUpBatch(ctx); err != nil {
-			return err
+	err := g.builder.Build(ctx, g.batch)
+	for _, r := range g.batch {
+		g.budget.Grow(r)
+		if r.Pub.First == nil {
+			continue
+		}
+		if tail := g.tails[r.Pub.Stream]; tail != nil { // the stream may have the message for the previous place already
+			_, r.Pub.Begun = tail.Began(&r.Pub.Row)
 		}
 	}
-	for _, it := range items {
-		if r := it.Row; r != nil && r.Unpublishable == nil && !r.Pub.Done {
-			if err := g.route(ctx, r); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return err
 }
 
 // identify sets the row's stream, and the aggregate in whose order the row is stored. A row whose aggregate is unknown has none.
@@ -206,76 +201,21 @@ func (g *Transformer) skipStored(r *inflight.Row) bool {
 }
 
 // lookUpBatch looks up the geometries of the batch.
-func (g *Transformer) lookUpBatch(ctx context.Context) error {
+func (g *Transformer) lookUpBatch(ctx context.Context, batch []*lookup.Row) error {
 	start := time.Now()
 	g.lookingUp.Store(true)
 	defer g.lookingUp.Store(false)
-	if err := g.lookup.Batch(ctx, g.batch); err != nil {
+	if err := g.lookup.Batch(ctx, batch); err != nil {
 		return err
 	}
 	g.metrics.Lookup.Observe(time.Since(start).Seconds())
 	g.metrics.LookupsByPrimary.Add(float64(g.lookup.ByPrimary()))
 	g.largest -= g.largest / 64
-	for _, l := range g.batch {
+	for _, l := range batch {
 		if !l.Given || l.Version != nil { // not a previous geometry
 			g.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
 		g.largest = max(g.largest, int64(len(l.Feature.JSON)))
 	}
 	return nil
-}
-
-// route fills the row's message and checks it against the limits of the stream and the server. A row that exceeds them cannot be
-// published. A subject that the stream does not cover is not the row's fault, and ends the session.
-func (g *Transformer) route(ctx context.Context, r *inflight.Row) error {
-	feature := r.LookedUp()
-	r.Unpublishable = r.Outbox.Route.Fill(&r.Pub.Msg, &r.Event, feature)
-	if r.Unpublishable == nil && (r.Event.PreviousKey != nil || feature != nil && feature.Previous != nil) {
-		r.Unpublishable = g.addDeparture(r, feature)
-	}
-	if feature != nil && feature.Previous != nil && feature.Previous.Status != "" { // only this is kept of a geometry if the row is parked
-		r.Event.PreviousKey = r.Outbox.Route.PreviousKey(&r.Event)
-	}
-	if r.Unpublishable == nil {
-		return g.check(ctx, r)
-	}
-	return nil
-}
-
-// addDeparture adds a message in front of the row's own if the feature has moved. It goes to subscribers of the place that the
-// feature has left. It is not sent if the stream has it already.
-func (g *Transformer) addDeparture(r *inflight.Row, feature *geometry.Feature) error {
-	left := r.Departure()
-	moved, err := r.Outbox.Route.Left(left, &r.Pub.Msg, &r.Event, feature)
-	if err != nil || !moved {
-		return err
-	}
-	r.Pub.First = left
-	if tail := g.tails[r.Pub.Stream]; tail != nil {
-		_, r.Pub.Begun = tail.Began(&r.Pub.Row)
-	}
-	return nil
-}
-
-// check marks a row as unpublishable if a message exceeds a limit. The limit may have been raised since the session began, so it
-// is read again first, at most once for each chunk and stream.
-func (g *Transformer) check(ctx context.Context, r *inflight.Row) error {
-	g.budget.Grow(r)
-	known := inflight.Limits{Stream: r.Outbox.Stream, MaxPayload: g.maxPayload}
-	err := known.Check(r)
-	if err == nil {
-		return nil
-	}
-	if inflight.IsLimit(err) {
-		now, read := g.limits[known.Stream]
-		if !read {
-			now = g.readLimits(ctx, known)
-			g.limits[known.Stream] = now
-		}
-		err = now.Check(r)
-	}
-	if inflight.IsLimit(err) || err != nil && r.Pub.OutOfOrder { // a late row does not end the session
-		r.Unpublishable, err = err, nil
-	}
-	return err
 }

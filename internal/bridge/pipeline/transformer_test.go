@@ -34,13 +34,17 @@ func newTestPipeline(t *testing.T) *testPipeline {
 	}
 	o.Stream = &publish.Stream{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 4096}
 	out := inflight.NewQueue()
-	return &testPipeline{f, &Transformer{
+	g := &Transformer{
 		in: f.receiver.out, outOfOrder: inflight.NewQueue(), out: out, budget: f.budget, tails: map[*publish.Stream]*publish.Tail{},
-		maxPayload: 1 << 20, source: "app", metrics: f.metrics, limits: map[*publish.Stream]inflight.Limits{},
-		readLimits: func(_ context.Context, known inflight.Limits) inflight.Limits {
+		source: "app", metrics: f.metrics,
+	}
+	g.builder = inflight.Builder{
+		LookUp: g.lookUpBatch, MaxPayload: 1 << 20,
+		ReadLimits: func(_ context.Context, known inflight.Limits) inflight.Limits {
 			return inflight.Limits{Stream: known.Stream, MaxPayload: 1 << 20}
 		},
-	}, out}
+	}
+	return &testPipeline{f, g, out}
 }
 
 // transform sends the rows that the receiver passed on through the transformer.
@@ -95,7 +99,7 @@ func TestFinishedRowsReturnTheirMemoryToTheBudget(t *testing.T) {
 
 func TestRaisedMaxPayloadAppliesDuringASession(t *testing.T) {
 	l := newTestPipeline(t)
-	l.transformer.maxPayload = 1000
+	l.transformer.builder.MaxPayload = 1000
 	l.begin()
 	l.row("a", "o", `"`+strings.Repeat("x", 2000)+`"`)
 	l.commit()

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -65,12 +66,10 @@ type copier struct {
 }
 
 func (c *copier) publish(ctx context.Context, o *source.Outbox, b *event.Binding, values decoder.Tuple) error {
-	r, err := c.session.NewOldRow(ctx)
+	r, err := c.session.NewOldRow(ctx, inflight.Record{Outbox: o, Binding: b, Values: values, Origin: inflight.Origin{Late: c.late}})
 	if err != nil {
 		return err
 	}
-	r.Outbox, r.Event.Late = o, c.late
-	r.Fill(b, values)
 	if r.Event.ID == nil {
 		r.Unnamed = c.nameOf(o, values)
 	}

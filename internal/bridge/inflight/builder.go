@@ -1,0 +1,92 @@
+package inflight
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Builder makes the messages of rows. It writes nothing to PostgreSQL or NATS. It is not safe for concurrent use.
+type Builder struct {
+	// LookUp looks geometries up. It is called only if a row needs that.
+	LookUp func(ctx context.Context, batch []*lookup.Row) error
+	// MaxPayload is max_payload of the NATS server.
+	MaxPayload int
+	// ReadLimits returns the current limits, which may have been raised. It is called before a row is refused for its size, at most
+	// once for each stream in a Build. It may be nil.
+	ReadLimits func(ctx context.Context, known Limits) Limits
+
+	batch  []*lookup.Row
+	limits map[*publish.Stream]Limits // from ReadLimits
+}
+
+// Build fills subject, headers and body of rows that are not Unpublishable, and checks them against Pub.Stream unless that is nil.
+// A row that can never be published becomes Unpublishable. An error is not the fault of a row.
+func (b *Builder) Build(ctx context.Context, rows []*Row) error {
+	b.batch, b.limits = b.batch[:0], nil
+	for _, r := range rows {
+		if r.Unpublishable == nil {
+			b.batch = r.AddLookups(b.batch)
+		}
+	}
+	if len(b.batch) > 0 {
+		if err := b.LookUp(ctx, b.batch); err != nil {
+			return err
+		}
+	}
+	for _, r := range rows {
+		if r.Unpublishable == nil {
+			r.Unpublishable = r.route()
+		}
+		if r.Unpublishable == nil && r.Pub.Stream != nil {
+			if err := b.check(ctx, r); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
+func (r *Row) route() error {
+	route, feature := r.Outbox.Route, r.LookedUp()
+	hasPrevious := feature != nil && feature.Previous != nil
+	err := route.Fill(&r.Pub.Msg, &r.Event, feature)
+	if err == nil && (r.Event.PreviousKey != nil || hasPrevious) {
+		var moved bool
+		if moved, err = route.Left(r.Departure(), &r.Pub.Msg, &r.Event, feature); err == nil && moved {
+			r.Pub.First = r.left
+		}
+	}
+	if hasPrevious && feature.Previous.Status != "" { // only this is kept of a geometry if the row is parked
+		r.Event.PreviousKey = route.PreviousKey(&r.Event)
+	}
+	return err
+}
+
+// check marks a row as unpublishable if a message exceeds a limit. A subject that the stream does not cover is not the row's fault.
+func (b *Builder) check(ctx context.Context, r *Row) error {
+	known := Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload}
+	err := known.Check(r)
+	if err == nil {
+		return nil
+	}
+	if IsLimit(err) && b.ReadLimits != nil {
+		err = b.current(ctx, known).Check(r)
+	}
+	if IsLimit(err) || r.Pub.OutOfOrder { // a late row does not end the session
+		r.Unpublishable, err = err, nil
+	}
+	return err
+}
+
+func (b *Builder) current(ctx context.Context, known Limits) Limits {
+	if b.limits == nil {
+		b.limits = map[*publish.Stream]Limits{}
+	}
+	if _, read := b.limits[known.Stream]; !read {
+		b.limits[known.Stream] = b.ReadLimits(ctx, known)
+	}
+	return b.limits[known.Stream]
+}

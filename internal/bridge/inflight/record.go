@@ -1,0 +1,43 @@
+package inflight
+
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Record is what an outbox yields: the values of one row, from the slot, from its table or from the bucket of parked rows.
+type Record struct {
+	Outbox  *source.Outbox
+	Binding *event.Binding
+	Values  decoder.Tuple // in the order of the binding's columns
+	Origin  Origin
+	// Unreadable is why the values cannot be read as configured, or nil. Those that can be read still identify the row.
+	Unreadable error
+}
+
+// Origin holds what is known of a row besides its values: see event.Event. It is zero for a polled row.
+type Origin struct {
+	Position    event.Position
+	CommittedAt time.Time
+	XID         uint32
+	Late, Run   string
+}
+
+// Row returns the row of a record. It copies the values, never blocks, and may be called concurrently. A row that cannot be read is
+// Unpublishable and keeps all columns, because a corrected mapping may need others.
+func (p *Pool) Row(rec Record) *Row {
+	r := p.Get()
+	ev, from := &r.Event, &rec.Origin
+	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
+	if r.Unpublishable = rec.Binding.Fill(ev, rec.Values); rec.Unreadable != nil {
+		r.Unpublishable = rec.Unreadable
+	}
+	if r.Unpublishable != nil {
+		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
+	}
+	ev.Position, ev.CommittedAt, ev.XID, ev.Late, ev.Run = from.Position, from.CommittedAt, from.XID, from.Late, from.Run
+	return r
+}
