@@ -48,6 +48,7 @@ type Event struct {
 	Version       []byte    // kind feature: the feature's version
 	CreatedAt     time.Time // zero if NULL, infinite or not mapped
 	Traceparent   []byte
+	Tracestate    []byte // only from Java properties in the column of Traceparent
 	Headers       []byte // the row's own headers: a JSON object of strings
 
 	Payload     []byte // kind event
@@ -65,4 +66,5 @@ type Event struct {
 	from    *Binding
 	created []byte // created_at as text, unchanged
 	buf     []byte
+	extra   [][]byte // the values of Table.Headers, then of Table.Carried
 }

@@ -88,6 +88,21 @@ type Table struct {
 	Collection string
 	// Zone is the time zone of created_at if its column has none; nil means UTC.
 	Zone *time.Location
+
+	// Fields overrides Columns, by configuration key, such as "aggregate_id". The id, created_at and the parts that only kind feature
+	// has must be whole columns.
+	Fields map[string]Field
+	// Headers are added to each message. They are sorted by name.
+	Headers []HeaderField
+	// Carried lists the columns that Event.Column returns.
+	Carried []string
+	// Only restricts the outbox to the rows in which each of these columns has one of its values: see Binding.Selects.
+	Only map[string][]string
+	// Optional lists those of aggregate_type, aggregate_id, event_type and created_at whose names are only defaults. They are
+	// unmapped if the table lacks them, unless it looks as if it had lost them: it has two of the first three, or lacks just one.
+	Optional []string
+	// Sparse allows the table to lack just one of Optional.
+	Sparse bool
 }
 
 // Column is a column of a table that is read by SQL, with values as text. TypeOID is its type, or for a domain the

@@ -26,6 +26,10 @@ func (l *loader) checkStreams(c *Config) {
 		l.require(l.isUsed(c, s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
 		l.require(s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
 		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
+		for _, subject := range s.Subjects {
+			l.require(matches(`^[^\s.*>$][^\s.*>]*(\.([^\s.*>]+|\*))*(\.>)?$`, subject) && !strings.HasPrefix(subject, "_INBOX"), path+"subjects",
+				"has a subject that is malformed, or begins with a wildcard, $ or _INBOX", "write them like [shop.>, billing.*]")
+		}
 
 		const least = 100 * time.Millisecond
 		l.require(s.MaxAge == 0 || s.MaxAge >= least, path+"max_age", "is shorter than 100ms", "write a longer time, or 0 for no limit")
@@ -61,6 +65,7 @@ func (l *loader) checkOutboxes(c *Config) {
 		l.checkOutboxStream(c, path+"stream", o.Stream)
 		l.checkSubject(path+"subject", o)
 		l.checkColumns(path+"columns", o)
+		l.checkMapping(path, o)
 		l.require(o.Rows != "deleted" || c.Slot.OnLost != "replay", "slot.on_lost",
 			"is replay, and "+path+"rows is deleted: there is nothing to replay from", "write slot.on_lost: stop")
 		if o.Kind == "feature" {
@@ -111,12 +116,13 @@ func (l *loader) checkColumns(path string, o Outbox) {
 	if o.Columns == (Columns{}) { // they are recognized by the names in the table
 		return
 	}
-	required := []string{"id", "event_type", "aggregate_type", "aggregate_id", "payload"}
+	required := []string{"id", "payload"}
 	if o.Kind == "feature" {
 		required = []string{"id", "event_type", "feature_id", "feature_version"}
 	}
 	eachKey(reflect.ValueOf(o.Columns), path, func(column string, name reflect.Value) {
-		l.require(name.Len() > 0 || !slices.Contains(required, last(column)), column,
+		_, isField := o.fields[last(column)]
+		l.require(name.Len() > 0 || isField || !slices.Contains(required, last(column)), column,
 			"is unmapped, but outboxes of kind "+o.Kind+" need it", "write the column's name, or remove the key for "+last(column))
 		l.require(name.Len() <= 63, column, "is longer than 63 bytes", "write the column's name as it is stored")
 	})

@@ -6,10 +6,12 @@ package config
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 // Config is a whole configuration. If Load returned it without an error, it is complete, with defaults filled in, and
@@ -86,24 +88,39 @@ type Stream struct {
 	MaxBytes        int64         `key:"max_bytes"` // 0: not given
 	DuplicateWindow time.Duration `key:"duplicate_window"`
 	Batches         bool          `key:"batches"`
+	Subjects        []string      `key:"subjects"` // empty: derived from the outboxes
 }
 
 // Outbox is an outbox table and where its rows go. Feature, Geometry, the H3 fields and Tiles apply only to kind feature.
 type Outbox struct {
-	Table        string  `key:"table"` // schema.table
-	Kind         string  `key:"kind"`  // event or feature
-	Stream       string  `key:"stream"`
-	Subject      string  `key:"subject"`
-	Columns      Columns `key:"columns"`
-	OrderBy      string  `key:"order_by"`
-	Rows         string  `key:"rows"`
-	Feature      Feature `key:"feature"`
-	Geometry     string  `key:"geometry"`
-	H3Resolution int     `key:"h3_resolution"`
-	H3Point      string  `key:"h3_point"`
-	Tiles        Tiles   `key:"tiles"`
+	Table        string   `key:"table"` // schema.table
+	Kind         string   `key:"kind"`  // event or feature
+	Stream       string   `key:"stream"`
+	Subject      string   `key:"subject"`
+	Columns      Columns  `key:"columns"`
+	OrderBy      []string `key:"order_by"`
+	Rows         string   `key:"rows"`
+	Feature      Feature  `key:"feature"`
+	Geometry     string   `key:"geometry"`
+	H3Resolution int      `key:"h3_resolution"`
+	H3Point      string   `key:"h3_point"`
+	Tiles        Tiles    `key:"tiles"`
 
-	named []string // see event.Table.Named
+	Format    string                 `key:"format"` // tidegate or cloudevents
+	Headers   map[string]event.Field `key:"headers"`
+	Only      map[string][]string    `key:"only"`
+	Published Published              `key:"published"`
+
+	named, optional []string               // see event.Table
+	fields          map[string]event.Field // the keys of Columns that are more than a name
+}
+
+// Published is how a table says that a row is published. Column is "" if that is not configured.
+type Published struct {
+	Column  string   `key:"column"`
+	Pending []string `key:"pending"`
+	Done    string   `key:"done"`
+	At      string   `key:"at"`
 }
 
 // EventKind returns Kind as the event package defines it.
@@ -116,8 +133,13 @@ func (o Outbox) EventKind() event.Kind {
 
 // EventTable returns the outbox in the form that the event package binds.
 func (o Outbox) EventTable() *event.Table {
+	var headers []event.HeaderField
+	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
+		headers = append(headers, event.HeaderField{Name: name, Field: o.Headers[name]})
+	}
 	return &event.Table{
 		Name: o.Table, Kind: o.EventKind(), Columns: event.Columns(o.Columns), Named: o.named, Collection: o.Feature.Collection,
+		Fields: o.fields, Headers: headers, Carried: router.Columns(o.Subject), Only: o.Only, Optional: o.optional, Sparse: o.isSparse(),
 	}
 }
 

@@ -39,7 +39,19 @@ func (l *loader) set(path string, field reflect.Value) {
 	if path == passwordCommand {
 		given.raw = asArguments(given.raw)
 	}
+	if literalPath.MatchString(path) {
+		given.raw = asText(given.raw)
+	}
 	l.values[path] = given
+	switch _, isGroup := given.raw.(map[string]any); {
+	case field.Kind() == reflect.Map:
+		l.setEntries(path, field)
+		return
+	case isGroup && key.isField(): // see setFields
+		return
+	case key.Path == orderBy && given.raw == "":
+		return
+	}
 	if err := parseValue(field, given.raw); err != nil {
 		l.problem(path, err.reason, err.hint)
 		_ = parseValue(field, key.Default) // so that its relations to other values are still checked
@@ -109,7 +121,9 @@ func (l *loader) derive(cfg *Config) {
 			l.setDefault(path+"feature.collection", &o.Feature.Collection, name, "default, the table's name")
 		}
 		l.setDefault(path+"subject", &o.Subject, subject, "default")
+		l.setFields(o, path+"columns")
 		l.completeColumns(o, path+"columns")
+		l.setOptional(o, path+"columns")
 		l.dropOtherKind(o, path)
 	}
 }

@@ -76,7 +76,7 @@ func TestDraftLoadsWithTheValuesItWasGiven(t *testing.T) {
 		Notes: []string{strings.Repeat("a long note ", 20)},
 	}))
 	a, b := c.Outboxes[0], c.Outboxes[1]
-	if c.Source.Name != "no" || a.Table != "shop.Outbox: events" || a.Columns.AggregateType != "true" || a.OrderBy != "123" || a.Columns.Payload != "payload" {
+	if c.Source.Name != "no" || a.Table != "shop.Outbox: events" || a.Columns.AggregateType != "true" || a.OrderBy[0] != "123" || a.Columns.Payload != "payload" {
 		t.Errorf("the first outbox is %+v of source %q", a, c.Source.Name)
 	}
 	if b.Kind != "feature" || b.Feature.Table != "geo.parcels" || b.Feature.AssumeSRID != 25832 || b.Columns.ID != "#id" {

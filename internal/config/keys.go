@@ -34,6 +34,8 @@ const (
 	envPrefix  = "TIDEGATE_"
 	fileSuffix = "_file" // suffix of a key that names the file with a secret
 
+	orderBy = "outboxes[].order_by"
+
 	eventSubject   = "outbox.{aggregate_type}.{aggregate_id}"
 	featureSubject = "geo.{collection}.{event_type}.{h3}"
 )
@@ -78,6 +80,8 @@ func Keys() []Key {
 
 		{Path: "streams[].name", Doc: "The JetStream stream. Required."},
 		{Path: "streams[].create", Default: "true", Doc: "Create the stream if it does not exist, and add missing subjects. Subjects are never removed, and the stream is never deleted."},
+		{Path: "streams[].subjects", Default: "[]", Doc: "" +
+			"The stream's subjects, such as `[shop.>]`. Required if a subject template begins with a placeholder. Default: derived from the templates."},
 		{Path: "streams[].replicas", Default: "1", Doc: "Replicas of a stream that tidegate creates: 1 to 5."},
 		{Path: "streams[].max_age", Default: "168h", Doc: "How long a stream that tidegate creates keeps messages. 0: no limit."},
 		{Path: "streams[].max_bytes", Doc: "The size of a stream that tidegate creates. While it is full, events wait in PostgreSQL. Default: no limit, or up to 1GiB if the account requires a size."},
@@ -89,7 +93,13 @@ func Keys() []Key {
 			"The kind of rows: `event` rows carry their payload, `feature` rows refer to a PostGIS row by id and version."},
 		{Path: "outboxes[].stream", Doc: "The stream that the rows are published to. Default: the only stream, if there is just one."},
 		{Path: "outboxes[].subject", Doc: "The subject template. Default: `" + eventSubject + "`, for kind feature `" + featureSubject + "`."},
-		{Path: "outboxes[].order_by", Doc: "A column that increases with every insert, used to read the table in order. Default: `seq`, or an integer `id`."},
+		{Path: orderBy, Doc: "" +
+			"The column, or list of columns, by which the table is read in order. With a time, the order is approximate. Default: `seq`, or an integer `id`."},
+		{Path: "outboxes[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages. `cloudevents` is CloudEvents in binary mode."},
+		{Path: "outboxes[].headers", Default: "{}", Doc: "" +
+			"Headers to add, each a field: `{Tenant: tenant_id, Content-Type: {value: application/json}}`. NULL or a missing member leaves the header out."},
+		{Path: "outboxes[].only", Default: "{}", Doc: "" +
+			"Publish only the rows with these values, such as `{queue: [orders, billing]}`. Other rows are never marked, deleted or reported as missing."},
 		{Path: "outboxes[].rows", Default: "kept", Values: []string{"kept", "deleted"}, Doc: "Whether the application leaves rows in the table (`kept`) or deletes them at once (`deleted`)."},
 		{Path: "outboxes[].geometry", Kind: "feature", Default: "lookup", Values: []string{"lookup", "wal", "none"}, Doc: "" +
 			"Kind feature: where the geometry comes from. `lookup`: the feature table, read when the event is published. `wal`: the event's own " +
@@ -102,17 +112,17 @@ func Keys() []Key {
 		{Path: "outboxes[].columns.id", Doc: "" +
 			"The row's id. Without `columns`, Debezium's column names are recognised too. With `columns`, a key that is not given has its default " +
 			"name, such as `event_type`. A column that is named must exist; `\"\"` unmaps an optional one."},
-		{Path: "outboxes[].columns.aggregate_type", Kind: "event", Doc: "Kind event: the type of the aggregate."},
-		{Path: "outboxes[].columns.aggregate_id", Kind: "event", Doc: "Kind event: rows of one aggregate are published in order."},
-		{Path: "outboxes[].columns.event_type", Doc: "The type of the event."},
+		{Path: "outboxes[].columns.aggregate_type", Kind: "event", Doc: "Kind event: the type of the aggregate. Unmapped: the table's name."},
+		{Path: "outboxes[].columns.aggregate_id", Kind: "event", Doc: "Kind event: rows of one aggregate are published in order. Unmapped: `all`."},
+		{Path: "outboxes[].columns.event_type", Doc: "The type of the event. Unmapped: `event`."},
 		{Path: "outboxes[].columns.payload", Kind: "event", Doc: "Kind event: the body of the message."},
-		{Path: "outboxes[].columns.created_at", Doc: "When the row was written."},
+		{Path: "outboxes[].columns.created_at", Doc: "When the row was written: a timestamp, or a bigint of milliseconds since 1970."},
 		{Path: "outboxes[].columns.version", Kind: "event", Doc: "" +
 			"Kind event: the aggregate's version, for the header `Tidegate-Version`. Default: `aggregate_version`, if the table has it."},
 		{Path: "outboxes[].columns.headers", Kind: "event", Doc: "" +
-			"Kind event: a JSON object of strings that become headers. Default: `headers`, if the table has it as json or jsonb. A row with " +
+			"Kind event: a JSON object whose members become headers. Default: `headers`, if the table has it as json or jsonb. A row with " +
 			"any other JSON in it is parked: write `\"\"` if the column is not meant for consumers."},
-		{Path: "outboxes[].columns.traceparent", Doc: "W3C trace context. Default: `traceparent`, if the table has it."},
+		{Path: "outboxes[].columns.traceparent", Doc: "W3C trace context, also as Java properties (Debezium's `tracingspancontext`). Default: `traceparent`, if the table has it."},
 		{Path: "outboxes[].columns.feature_id", Kind: "feature", Doc: "Kind feature: the feature's id."},
 		{Path: "outboxes[].columns.feature_version", Kind: "feature", Doc: "Kind feature: the version that the event describes."},
 		{Path: "outboxes[].columns.routing_key", Kind: "feature", Doc: "Kind feature: the H3 cell; computed from the geometry if it is null."},
@@ -124,6 +134,13 @@ func Keys() []Key {
 			"`{srid,x,y,xmin,ymin,xmax,ymax}`. The bridge computes the H3 cell before the event and the map tiles from it. Default: " +
 			"`previous_place`, if the table has it."},
 		{Path: "outboxes[].columns.schema_version", Kind: "feature", Doc: "Kind feature: the schema version, which is copied into the message."},
+
+		{Path: "outboxes[].published.column", Doc: "" +
+			"The column that says whether a row is published, for polling and the first copy. A timestamp or boolean needs no values. " +
+			"`published: name` is short for this key. Default with polling: `published_at`."},
+		{Path: "outboxes[].published.pending", Default: "[]", Doc: "The value, or values, of rows that are not yet published."},
+		{Path: "outboxes[].published.done", Doc: "The value that polling sets."},
+		{Path: "outboxes[].published.at", Doc: "A timestamp column that polling sets too."},
 
 		{Path: "outboxes[].feature.table", Kind: "feature", Doc: "Kind feature: the feature table as `schema.table`. Required."},
 		{Path: "outboxes[].feature.collection", Kind: "feature", Doc: "The aggregate type. Default: the table's name without its schema."},
@@ -164,7 +181,7 @@ func Keys() []Key {
 		{Path: "publish.max_row", Default: "16MiB", Doc: "The size of the largest row that can be published; at most `publish.max_in_flight_bytes`."},
 
 		{Path: "poll.published", Default: "mark", Values: []string{"mark", "delete"}, Doc: "" +
-			"With `source.kind: poll`: what happens to a row after its event is stored. `mark` sets its column `published_at`, `delete` deletes the row."},
+			"With `source.kind: poll`: what happens to a row after its event is stored. `mark` sets its column `published_at` or `outboxes[].published`, `delete` deletes the row."},
 		{Path: "poll.batch", Default: "1000", Doc: "With `source.kind: poll`: the maximum number of rows in a batch, 1 to 10000. Each batch is one transaction."},
 		{Path: "poll.min_delay", Default: "50ms", Doc: "With `source.kind: poll`: how long to wait after a batch that found few rows. After a full batch the next one begins at once."},
 		{Path: "poll.max_delay", Default: "1s", Doc: "With `source.kind: poll`: the longest wait between two batches. While no rows are found, the wait doubles up to this."},

@@ -66,6 +66,12 @@ and ` + "`tidegate config check`" + ` lists all problems.
 - **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes`" + ` there is one
   outbox, ` + "`public.outbox`" + ` of kind event.
 - **Columns.** ` + "`outboxes[].columns`" + ` needs only the columns whose names differ from the defaults. ` + "`\"\"`" + ` unmaps a column.
+  Only ` + "`id`" + ` and ` + "`payload`" + ` are required: name both if the table lacks the others. If it seems to have lost a column with a default name,
+  that is an error until you unmap it.
+- **Fields.** A column's name, ` + "`{value: order}`" + `, or ` + "`{column: body, path: order.id}`" + ` for JSON in json, jsonb, text or bytea. A path can
+  have indexes and quoted names: ` + "`'items[0].\"app.id\"'`" + `. A string gives its text, also as the payload; other members give their JSON
+  unchanged. ` + "`before: \"-\"`" + ` or ` + "`after: \"-\"`" + ` cuts at the first separator. ` + "`default: x`" + ` replaces NULL or a missing value.
+  ` + "`payload: {columns: [a, b]}`" + ` is a JSON object of these columns.
 `
 
 func docsGroup(path string) string {
@@ -87,6 +93,9 @@ func docsDefault(k Key) string {
 
 func docsForm(k Key, t reflect.Type) string {
 	form := typeName(t)
+	if k.isField() && !k.isWholeColumn() {
+		form = "field"
+	}
 	if len(k.Values) > 0 {
 		form = "`" + strings.Join(k.Values, "`, `") + "`"
 		form = strings.ReplaceAll(form, "``", "empty")
@@ -107,6 +116,9 @@ func docsMeaning(k Key) string {
 
 // typeName returns how the page describes the form of a value.
 func typeName(t reflect.Type) string {
+	if t.Kind() == reflect.Map {
+		return "map"
+	}
 	switch reflect.Zero(t).Interface().(type) {
 	case string:
 		return "text"

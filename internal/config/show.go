@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // WriteYAML writes the configuration as YAML that Load can read, with the origin of each value as a comment. Secrets are
@@ -47,8 +50,15 @@ func WriteJSON(w io.Writer, c *Config, o *Origins) error {
 func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 	keys, t := keysByPath(), tree{"": {Kind: yaml.MappingNode}}
 	eachKey(reflect.ValueOf(c).Elem(), "", func(path string, v reflect.Value) {
-		if o.Of(path) == "" {
+		if o.Of(path) == "" || o.Of(path) == ifPresent && !typed { // in a file, the name would be required
 			return
+		}
+		if general(path) == orderBy && v.Len() == 0 {
+			v = reflect.ValueOf("")
+		}
+		if group, isGroup := o.values[path].raw.(map[string]any); isGroup && keys[general(path)].isField() {
+			f, _ := parseField(group) // Load has accepted it
+			v = reflect.ValueOf(f)
 		}
 		if key := keys[general(path)]; key.Secret || path == passwordCommand && v.Len() > 0 {
 			v = reflect.ValueOf(maskSecret(key, v.String()))
@@ -61,6 +71,9 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 }
 
 func yamlValue(v reflect.Value, typed bool) *yaml.Node {
+	if f, ok := v.Interface().(event.Field); ok {
+		return yamlField(f)
+	}
 	if names, ok := v.Interface().([]string); ok && len(names) == 1 {
 		v = v.Index(0)
 	}
@@ -70,6 +83,11 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
 		for i := range v.Len() {
 			n.Content = append(n.Content, yamlValue(v.Index(i), typed))
+		}
+	case reflect.Map:
+		n.Kind, n.Style = yaml.MappingNode, yaml.FlowStyle
+		for _, name := range slices.SortedFunc(v.Seq(), func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) }) {
+			n.Content = append(n.Content, yamlValue(name, typed), yamlValue(reflect.ValueOf(v.MapIndex(name).Interface()), typed))
 		}
 	case reflect.String:
 		n.SetString(v.String())

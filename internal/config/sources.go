@@ -119,6 +119,15 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 	switch {
 	case wantsList && !isList:
 		l.problem(path, "is not a list", "write one item per line, each after a dash")
+	case isKey && key.field.Kind() == reflect.Map:
+		l.require(isGroup, path, "is not a group of names with values", "write it like {name: value}")
+		for name, entry := range group {
+			child := path + "." + shorten(name)
+			l.values[child] = value{entry, origin(child), l.source}
+		}
+	case key.isField() && isGroup:
+	case general(path) == "outboxes[].published" && !isGroup:
+		l.add(path+".column", raw, origin)
 	case isKey && key.field.Kind() != reflect.Slice && (isGroup || isList):
 		l.problem(path, "takes one value", "write the value after the key")
 	case isKey:

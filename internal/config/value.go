@@ -70,6 +70,10 @@ func parseItems(field reflect.Value, raw any) bool {
 	if !isList && raw != "[]" { // the default of a list
 		items = []any{raw}
 	}
+	if len(items) == 0 && field.Type().Elem().Kind() == reflect.String {
+		field.SetZero()
+		return true
+	}
 	field.Set(reflect.MakeSlice(field.Type(), len(items), len(items)))
 	for i, item := range items {
 		if parseValue(field.Index(i), item) != nil {

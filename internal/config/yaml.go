@@ -48,6 +48,8 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
 	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):
 		return errors.New("has " + noBreakSpace)
+	case n.Kind == yaml.ScalarNode && n.Tag != "!!null" && literalPath.MatchString(path):
+		n.Tag = "!!str"
 	case n.Tag == "!!int" && leadingZeros.MatchString(n.Value):
 		n.Value, o.padded = leadingZeros.ReplaceAllString(n.Value, "$1$2"), append(o.padded, path)
 	}

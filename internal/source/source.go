@@ -33,6 +33,7 @@ type Source struct {
 
 // Outbox is a configured table, with the stream and subjects to which its rows are published.
 type Outbox struct {
+	Config       *config.Outbox
 	Table        *event.Table
 	Route        *router.Route
 	StreamName   string
@@ -77,8 +78,11 @@ func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 
 func (s *Source) newOutbox(c *config.Outbox) (*Outbox, error) {
 	o := &Outbox{
-		Table:   c.EventTable(),
-		OrderBy: c.OrderBy, StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
+		Config: c, Table: c.EventTable(),
+		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
+	}
+	if len(c.OrderBy) > 0 {
+		o.OrderBy = c.OrderBy[0]
 	}
 	if s.Polls() && s.Config.Poll.Published == "mark" {
 		o.PublishedAt = PublishedAt
@@ -90,6 +94,7 @@ func (s *Source) newOutbox(c *config.Outbox) (*Outbox, error) {
 	var err error
 	o.Route, err = router.New(router.Config{
 		Source: s.Config.Source.Name, Table: o.Table, Subject: c.Subject, H3Resolution: c.H3Resolution, Tiles: router.Tiles(c.Tiles),
+		Format: c.Format,
 	})
 	return o, err
 }

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -161,7 +162,7 @@ func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
 		if created == "" {
 			created = "created_at"
 		}
-		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, ID: c.Columns.ID, OrderBy: c.OrderBy, CreatedAt: created})
+		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, ID: c.Columns.ID, OrderBy: cmp.Or(c.OrderBy...), CreatedAt: created})
 	}
 	return o
 }

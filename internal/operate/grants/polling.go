@@ -40,7 +40,7 @@ func (s *script) polling() {
 		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.")
 	for i := range s.cfg.Outboxes {
 		o := &s.cfg.Outboxes[i]
-		orders := roworder.Candidates(o.OrderBy, cmp.Or(o.Columns.ID, event.DefaultColumns(o.EventKind()).ID))
+		orders := roworder.Candidates(cmp.Or(o.OrderBy...), cmp.Or(o.Columns.ID, event.DefaultColumns(o.EventKind()).ID))
 		s.do("%s", poller.IndexBlock(o.Table, aggregateColumn(o), orders, marks))
 	}
 }

@@ -1,0 +1,52 @@
+package event
+
+import (
+	"errors"
+	"slices"
+)
+
+// Field says where a value comes from: Column, Columns or, without either, the constant Value.
+type Field struct {
+	Column string
+	// Path names a member of the JSON in Column, such as order.items[0].id or headers."app.tenant".
+	Path  string
+	Value string
+	// Before and After select the text up to, or after, the first occurrence of a separator. If the text has none, Before selects
+	// all of it, and After finds no value.
+	Before, After string
+	// Default replaces NULL and a missing value.
+	Default *string
+	// Columns become the members of a JSON object.
+	Columns []string
+}
+
+// HeaderField is a header that the configuration adds to each message.
+type HeaderField struct {
+	Name string
+	Field
+}
+
+// IsColumn reports whether the value is that of Column, unchanged.
+func (f Field) IsColumn() bool { return f.Column != "" && !f.converts() }
+
+func (f Field) converts() bool {
+	return f.Path != "" || f.Before != "" || f.After != "" || f.Default != nil
+}
+
+// Validate returns what is wrong with f in any table.
+func (f Field) Validate() error {
+	switch column, columns, value := f.Column != "", len(f.Columns) > 0, f.Value != ""; {
+	case !column && !columns && !value:
+		return errors.New("needs a column or a value")
+	case column && columns, value && (column || columns):
+		return errors.New("has more than one of column, columns and value")
+	case !column && f.converts():
+		return errors.New("has path, default, before or after without column")
+	case f.Before != "" && f.After != "":
+		return errors.New("has both before and after")
+	case slices.Contains(f.Columns, "") || len(slices.Compact(slices.Sorted(slices.Values(f.Columns)))) < len(f.Columns):
+		return errors.New("has an empty or repeated name in columns")
+	}
+	_, err := parsePath(f.Path)
+	return err
+}

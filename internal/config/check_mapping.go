@@ -1,0 +1,47 @@
+package config
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+func (l *loader) checkMapping(path string, o Outbox) {
+	for i, name := range o.OrderBy {
+		l.checkColumnName(path+"order_by", name)
+		l.require(!slices.Contains(o.OrderBy[:i], name), path+"order_by", "names a column twice", "keep the first")
+	}
+	seen := map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
+		child, lower := path+"headers."+shorten(name), strings.ToLower(name)
+		l.require(matches("^[\\w!#$%&'*+.^`|~-]+$", name), child, "is not a valid header name", "use letters, digits, _ and -")
+		l.require(!matches(`^(nats|tidegate)-`, lower), child, "is reserved", "write a name that does not begin with Nats- or Tidegate-")
+		l.require(!seen[lower], child, "differs from another header only in case", "keep one of the two")
+		seen[lower] = true
+	}
+	l.checkPublished(path+"published.", o)
+}
+
+func (l *loader) checkColumnName(path, name string) {
+	l.require(name != "" && len(name) <= 63, path, "has a column name that is empty or longer than 63 bytes", "write the column's name as it is stored")
+}
+
+func (l *loader) checkPublished(path string, o Outbox) {
+	p := o.Published
+	if p.Column == "" {
+		for key, given := range map[string]bool{"pending": len(p.Pending) > 0, "done": p.Done != "", "at": p.At != ""} {
+			l.require(!given, path+key, "is given without published.column", "name the column that says whether a row is published")
+		}
+		return
+	}
+	l.require(p.Done == "" || !slices.Contains(p.Pending, p.Done), path+"done", "is also a value of pending", "write the value that only published rows have")
+	l.require(p.At != p.Column, path+"at", "is the same as published.column", "remove it")
+	for key, name := range map[string]string{"column": p.Column, "at": p.At} {
+		if name != "" {
+			l.checkColumnName(path+key, name)
+			identity := []string{cmp.Or(o.Columns.ID, "id"), o.Columns.CreatedAt, o.Columns.AggregateType, o.Columns.AggregateID, o.Columns.Payload}
+			l.require(!slices.Contains(identity, name), path+key, "is also a part of the event, which marking would overwrite", "name a column of its own")
+		}
+	}
+}

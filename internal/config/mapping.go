@@ -1,0 +1,163 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+const fieldForm = "write a column's name, {value: text} or {column: name, path: member.of.json}"
+
+// literalPath matches the keys whose numbers, booleans and dates are taken as they are written.
+var literalPath = regexp.MustCompile(`^outboxes\[\d+\]\.(only|headers|published|columns\.\w+)\.`)
+
+// isField reports whether the key takes an event.Field as well as a column's name.
+func (k Key) isField() bool { return strings.HasPrefix(k.Path, "outboxes[].columns.") }
+
+// isWholeColumn reports whether the key's field must be a column as it is, because SQL reads it too.
+func (k Key) isWholeColumn() bool {
+	return k.Kind == "feature" || last(k.Path) == "id" || last(k.Path) == "created_at"
+}
+
+// asText turns the numbers and booleans in raw into text.
+func asText(raw any) any {
+	switch v := raw.(type) {
+	case bool, int, json.Number:
+		return fmt.Sprint(v)
+	case []any:
+		return asArguments(v)
+	}
+	return raw
+}
+
+// parseField reads a column's name, or a group of keys.
+func parseField(raw any) (f event.Field, wrong *valueError) {
+	group, isGroup := raw.(map[string]any)
+	if !isGroup {
+		group = map[string]any{"column": raw}
+	}
+	if group["default"] != nil {
+		f.Default = new(string)
+	}
+	targets := fieldKeys(&f)
+	for _, name := range slices.Sorted(maps.Keys(group)) {
+		switch {
+		case targets[name] == nil:
+			return f, &valueError{"has the unknown key " + shorten(name), "write " + alternatives(slices.Sorted(maps.Keys(targets)))}
+		case group[name] == nil || group[name] == "" && name != "default":
+			return f, &valueError{"has an empty " + name, fieldForm}
+		}
+		if err := parseValue(reflect.ValueOf(targets[name]).Elem(), asText(group[name])); err != nil {
+			return f, &valueError{name + " " + err.reason, err.hint}
+		}
+	}
+	if err := f.Validate(); err != nil {
+		return f, &valueError{err.Error(), fieldForm}
+	}
+	return f, nil
+}
+
+// fieldKeys returns pointers to the parts of f, by their keys.
+func fieldKeys(f *event.Field) map[string]any {
+	return map[string]any{
+		"column": &f.Column, "columns": &f.Columns, "value": &f.Value, "path": &f.Path, "before": &f.Before, "after": &f.After, "default": f.Default,
+	}
+}
+
+// yamlField returns f as parseField reads it.
+func yamlField(f event.Field) *yaml.Node {
+	if f.IsColumn() {
+		return yamlValue(reflect.ValueOf(f.Column), false)
+	}
+	group := map[string]any{}
+	for name, target := range fieldKeys(&f) {
+		if v := reflect.ValueOf(target).Elem(); v.IsValid() && (v.Len() > 0 || name == "default") {
+			group[name] = v.Interface()
+		}
+	}
+	return yamlValue(reflect.ValueOf(group), false)
+}
+
+// setEntries sets outboxes[].only or outboxes[].headers, whose keys the user chooses.
+func (l *loader) setEntries(path string, field reflect.Value) {
+	group, _ := l.values[path].raw.(map[string]any)
+	if len(group) > 0 {
+		field.Set(reflect.MakeMap(field.Type()))
+	}
+	for name, raw := range group {
+		child := path + "." + shorten(name)
+		switch entries := field.Interface().(type) {
+		case map[string]event.Field:
+			var err *valueError
+			if entries[name], err = parseField(raw); err != nil {
+				l.problem(child, err.reason, err.hint)
+			}
+		case map[string][]string:
+			var values []string
+			l.require(parseItems(reflect.ValueOf(&values).Elem(), asText(raw)) && len(values) > 0, child,
+				"is neither a value nor a list of values", "write it like v1, or like [v1, v2]; NULL cannot be selected")
+			l.checkColumnName(child, name)
+			entries[name] = values
+		}
+	}
+}
+
+// setFields reads the keys of columns that are more than a name.
+func (l *loader) setFields(o *Outbox, path string) {
+	eachKey(reflect.ValueOf(&o.Columns).Elem(), path, func(child string, column reflect.Value) {
+		group, isGroup := l.values[child].raw.(map[string]any)
+		if !isGroup {
+			return
+		}
+		f, err := parseField(group)
+		column.SetString(f.Column)
+		switch key, kind := last(child), l.keys[general(child)].Kind; {
+		case err != nil:
+			l.problem(child, err.reason, err.hint)
+		case f.IsColumn():
+		case kind != "" && kind != o.Kind:
+			l.problem(child, "is not for kind "+o.Kind, "remove it")
+		case l.keys[general(child)].isWholeColumn():
+			l.problem(child, "must be a whole column", "write the column's name")
+		case f.Columns != nil && key != "payload" && key != "headers":
+			l.problem(child, "has columns, which only payload and headers can have", fieldForm)
+		case o.fields == nil:
+			o.fields = map[string]event.Field{key: f}
+		default:
+			o.fields[key] = f
+		}
+	})
+}
+
+// ifPresent is the origin of a default column name that the table need not have.
+const ifPresent = "default, if the table has it"
+
+// setOptional notes the default column names that the table need not have: see event.Table.Optional.
+func (l *loader) setOptional(o *Outbox, path string) {
+	if o.Kind != "event" || !o.isSparse() && (!l.isGiven(path+".id") || !l.isGiven(path+".payload")) {
+		return
+	}
+	for _, key := range []string{"aggregate_type", "aggregate_id", "event_type", "created_at"} {
+		if child := join(path, key); !l.isGiven(child) {
+			o.optional = append(o.optional, key)
+			if _, shown := l.values[child]; shown {
+				l.values[child] = value{origin: ifPresent}
+			}
+		}
+	}
+}
+
+// isSparse reports whether the outbox uses a key for tables of other shapes: see event.Table.Sparse.
+func (o Outbox) isSparse() bool {
+	c := o.Columns
+	return len(o.fields)+len(o.Headers)+len(o.Only) > 0 || o.Published.Column != "" || len(o.OrderBy) > 1 ||
+		strings.Contains(o.Subject, "{column:") || o.Kind == "event" && c.ID != "" && (c.AggregateType == "" || c.AggregateID == "" || c.EventType == "")
+}
