@@ -33,12 +33,12 @@ func isSet(name string) (set bool) {
 // fault is one way to break the bridge, PostgreSQL, NATS or the network.
 type fault struct {
 	name        string
-	description string // one sentence for the reader of the report
+	description string // one sentence for the reader of the log
 	// short is the number of rounds in `make test-long`; 0: this fault is only part of `make faults`.
 	short int
 	// quick holds the modes in which `make test` runs the fault too.
 	quick []env.Mode
-	// except holds the modes to which the fault cannot apply, with the reason for the report.
+	// except holds the modes to which the fault cannot apply, with the reason.
 	except map[env.Mode]string
 	// In the long form, manyRounds runs 3 to 20 rounds, and oneRound a single one.
 	manyRounds, oneRound bool
@@ -150,6 +150,7 @@ func TestFaultsLoseNothing(t *testing.T) {
 			for _, x := range all() {
 				if rounds := f.roundsOf(x, mode); rounds > 0 {
 					t.Run(x.name+"/"+mode.String(), func(t *testing.T) {
+						t.Log(x.description)
 						page.set(x, mode, "**did not finish**")
 						if !x.alone || f.rounds < 2 {
 							t.Parallel()

@@ -5,13 +5,10 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -24,9 +21,11 @@ const reportPath = "../../docs/faults.md"
 type page struct {
 	settings
 
-	mu    sync.Mutex
-	began time.Time
-	cells map[cell]string
+	mu       sync.Mutex
+	cells    map[cell]string
+	rows     map[string]int           // by fault
+	recovery map[string]time.Duration // by fault
+	peak     int64
 }
 
 type cell struct {
@@ -35,7 +34,7 @@ type cell struct {
 }
 
 func newPage(f settings) *page {
-	return &page{settings: f, began: time.Now(), cells: map[cell]string{}}
+	return &page{settings: f, cells: map[cell]string{}, rows: map[string]int{}, recovery: map[string]time.Duration{}}
 }
 
 func (p *page) set(x fault, mode env.Mode, text string) {
@@ -50,11 +49,15 @@ func (p *page) write(t *testing.T, x fault, mode env.Mode, o result) {
 	r := o.report
 	t.Logf("%s, %s: rounds %d, committed %d, missing %d, extra %d, duplicate %d, out of order %d, late %d, longest recovery %.1f s, peak memory %d MiB",
 		x.name, mode, o.rounds, r.Committed, r.Missing, r.Extra, r.Duplicate, r.OutOfOrder, r.Late, o.recovery.Seconds(), o.peak>>20)
-	text := fmt.Sprintf("%d/%d/%d/%d of %d, %.1f s, %d MiB", r.Missing, r.Extra, r.Duplicate, r.OutOfOrder, r.Committed, o.recovery.Seconds(), o.peak>>20)
+	text := fmt.Sprintf("%d/%d/%d/%d", r.Missing, r.Extra, r.Duplicate, r.OutOfOrder)
 	if t.Failed() {
 		text = "**failed**: " + text
 	}
 	p.set(x, mode, text)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rows[x.name] += r.Committed
+	p.recovery[x.name], p.peak = max(p.recovery[x.name], o.recovery), max(p.peak, o.peak)
 }
 
 // finish writes the report to the path in FAULTS_DOC if that is set.
@@ -71,17 +74,17 @@ func (p *page) finish(t *testing.T) {
 
 func (p *page) table() string {
 	var out strings.Builder
-	out.WriteString("| Fault | What happens | Slot | Polling, `mark` | Polling, `delete` |\n|---|---|---|---|---|\n")
+	out.WriteString("|Fault|Slot|Polling, `mark`|Polling, `delete`|Rows|Recovery, s|\n|---|---|---|---|--:|--:|\n")
 	for _, x := range all() {
-		fmt.Fprintf(&out, "| %s | %s |", x.name, x.description)
+		fmt.Fprintf(&out, "|%s|", x.name)
 		for _, mode := range env.Modes() {
 			text := cmp.Or(p.cells[cell{x.name, mode}], "not run")
-			if why := x.except[mode]; why != "" {
-				text = "does not apply: " + why
+			if x.except[mode] != "" {
+				text = "-"
 			}
-			fmt.Fprintf(&out, " %s |", text)
+			fmt.Fprintf(&out, " %s|", text)
 		}
-		out.WriteString("\n")
+		fmt.Fprintf(&out, " %d| %.1f|\n", p.rows[x.name], p.recovery[x.name].Seconds())
 	}
 	return out.String()
 }
@@ -89,28 +92,32 @@ func (p *page) table() string {
 // pageText has ´ in place of backquotes.
 const pageText = `# What was broken, and what was lost
 
-tidegate is tested by breaking the bridge, PostgreSQL, NATS and the network at random moments. Meanwhile, several connections commit, roll
-back, and keep transactions open. Outages last longer than the stream's duplicate window of 2 s, so JetStream's deduplication cannot hide a
-mistake. Afterwards, every committed row is compared with the whole stream.
+The bridge, PostgreSQL, NATS and the network are broken at random moments, under load. Outages outlast the stream's duplicate window, so
+JetStream cannot hide a mistake. Afterwards, every committed row is compared with the whole stream.
 
 ## One fault at a time
 
-Each result shows the events that are **missing/invented/stored twice/out of order**, the committed rows, the longest time from the fault's end to
-the next message, and the bridge's peak memory. Where a stream or bucket is deleted or purged, its content counts as stored. A row that is published
-again and marked ´Tidegate-Late´ may follow later ones. Where a size is a range, ´ROUNDS=1´ uses the smallest and ´ROUNDS=3´ the largest.
+A result counts the events that are **missing/invented/stored twice/out of order**. A dash means that the fault cannot apply. Rows are summed over
+the runs. Recovery is the longest time from the fault's end to the next message. R3 is a cluster of three servers.
 
-Made by ´make faults ROUNDS=%d SEED=%d´ on %s, in %s, with PostgreSQL %s, nats-server %s, nats.go %s, %s.
+After exit code 6, the bridge continues with ´tidegate accept´. What a deleted or purged stream held counts as stored, and a repaired row may follow
+later ones. [The tests](../test/faults) describe each fault.
+
+Made by ´make faults ROUNDS=%d SEED=%d´ with PostgreSQL %s and nats-server %s. A bridge used at most %d MiB.
 
 %s
 ## Overlapping faults
 
-´make chaos´ runs 20 seeds with a slot and 20 with polling, on one nats-server and on three. For 25 s, two bridges are killed and frozen, their
-connections are cut or silent, and PostgreSQL and NATS are killed. Meanwhile, parked rows are retried and discarded, and ´tidegate maintain´ and an
-inbox run. Every committed row that was not discarded must then be in the stream and in the consumer's table, once and in order. NATS is
-not killed during a change of the stream's settings: nats-server can lose the stream then, which ends the bridge with exit code 6.
+In ´make chaos´, two bridges are killed, frozen and disconnected, and PostgreSQL and NATS are killed. Meanwhile, parked rows are retried and discarded,
+and ´tidegate maintain´ and an inbox run. Every other row must reach the stream and the consumer's table, once and in order. NATS is not killed
+while a stream's settings change: it can lose the stream then.
 
-The same seeds run in a hosted profile: no superuser, TLS, a password that changes every 3 s, PgBouncer in transaction mode, and a NATS account with
-[limits](providers.md#hosted-nats) behind a leaf node. An application that shares the pool must never see its settings change.
+Each variant runs with a slot and with polling:
+
+- ´own´: tidegate's table.
+- ´hosted´: no superuser, TLS, changing passwords, PgBouncer, and a [limited NATS account](providers.md#hosted-nats) behind a leaf node.
+- ´mapped´: text ids, a status column, JSON paths, dotted topics, rows outside ´only´, and invalid JSON. Where polling orders by time, rows of the
+  same time may change places.
 `
 
 // text returns the whole page.
@@ -118,8 +125,7 @@ func (p *page) text(t *testing.T) string {
 	t.Helper()
 	postgres := testkit.Value[string](t, testkit.SharedPostgres(t).URL("postgres"), "SELECT split_part(current_setting('server_version'), ' ', 1)")
 	server := testkit.NATS(t).Connect(t).ConnectedServerVersion()
-	return fmt.Sprintf(strings.ReplaceAll(pageText, "´", "`"), p.rounds, p.seed, time.Now().UTC().Format(time.DateOnly), time.Since(p.began).Round(time.Second),
-		postgres, server, nats.Version, runtime.Version(), p.table())
+	return fmt.Sprintf(strings.ReplaceAll(pageText, "´", "`"), p.rounds, p.seed, postgres, server, p.peak>>20, p.table())
 }
 
 // TestEveryFaultIsInTheReport checks that the report names exactly the faults that exist.
@@ -129,7 +135,7 @@ func TestEveryFaultIsInTheReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	reported := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\| ([^|]+) \|`).FindAllStringSubmatch(string(text), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^\|(\w[^|]*)\|`).FindAllStringSubmatch(string(text), -1) {
 		reported[m[1]] = true
 	}
 	delete(reported, "Fault") // the heading
