@@ -15,8 +15,15 @@ type Message struct {
 // Reset empties m and keeps its memory.
 func (m *Message) Reset() { *m = Message{Headers: m.Headers[:0], Body: m.Body[:0]} }
 
-// SetID replaces the Nats-Msg-Id, which is the first header.
-func (m *Message) SetID(id string) { m.ID, m.Headers[0].Value = id, id }
+// SetID replaces the Nats-Msg-Id, which is the first header, and the id of a CloudEvent.
+func (m *Message) SetID(id string) {
+	m.ID, m.Headers[0].Value = id, id
+	for i := range m.Headers {
+		if m.Headers[i].Name == HeaderCloudEventsID {
+			m.Headers[i].Value = string(AppendAttribute(nil, []byte(id)))
+		}
+	}
+}
 
 // The headers that the bridge writes.
 const (

@@ -84,7 +84,7 @@ func TestEmitRefusesTheHeadersThatTheBridgeParks(t *testing.T) {
 		}
 		_, refused := conn.Exec(t.Context(), "SELECT tidegate.emit('order', '1', 'a', '{}', headers => $1)", headers)
 		parked := route.Fill(&event.Message{}, &event.Event{Table: table, Headers: []byte(headers)}, nil)
-		if (refused != nil) != (parked != nil) {
+		if (refused != nil) != (parked != nil || name == `a\`) { // the router encodes a backslash
 			t.Errorf("header %q: emit returns %v, the router %v", name, refused, parked)
 		}
 	}

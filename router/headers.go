@@ -1,6 +1,8 @@
 package router
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -8,6 +10,8 @@ import (
 
 // timeLayout is RFC 3339 in UTC with microseconds. Its length is fixed, so times can be compared as text.
 const timeLayout = "2006-01-02T15:04:05.000000Z"
+
+const headerTracestate = "tracestate"
 
 // field is a header whose name and value may be parts of Route.text.
 type field struct {
@@ -63,11 +67,40 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	if ev.Traceparent != nil {
 		r.addValue(event.HeaderTraceparent, ev.Traceparent)
 	}
+	if ev.Tracestate != nil {
+		r.addValue(headerTracestate, ev.Tracestate)
+	}
 	if r.config.Table.Kind == event.KindFeature {
 		r.addConstant(event.HeaderContentType, "application/json")
 	} else {
 		r.addConstant(event.HeaderContentType, ev.ContentType)
 	}
+}
+
+// mappedHeaders adds those of Table.Headers that have a value. Each replaces all others of its name, in any case.
+func (r *Route) mappedHeaders(ev *event.Event) {
+	for i := range r.config.Table.Headers {
+		value := ev.HeaderValue(i)
+		if value == nil {
+			continue
+		}
+		name := r.config.Table.Headers[i].Name
+		for _, standard := range [...]string{event.HeaderContentType, event.HeaderTraceparent, headerTracestate} {
+			if strings.EqualFold(name, standard) {
+				name = standard
+			}
+		}
+		r.fields = slices.DeleteFunc(r.fields, func(f field) bool { return r.isNamed(f, name) })
+		r.addValue(name, value)
+	}
+}
+
+// isNamed reports whether f has this name, in any case.
+func (r *Route) isNamed(f field, name string) bool {
+	if f.name != "" {
+		return strings.EqualFold(f.name, name)
+	}
+	return f.nameTo-f.nameFrom == len(name) && strings.EqualFold(string(r.text[f.nameFrom:f.nameTo]), name)
 }
 
 // add adds a header whose value is r.text from start to the end.

@@ -44,6 +44,14 @@ func TestHeadersOfTheRowAreAdded(t *testing.T) {
 		{`{"content-type":"text/csv"}`, event.HeaderContentType, "text/csv"},
 		{`{"traceparent":"00-1-2-01"}`, event.HeaderTraceparent, "00-1-2-01"},
 		{`{"natsy":"x","cell":"y"}`, "cell", "y"},
+		{`{"a": 12345678901234567890.50 }`, "a", "12345678901234567890.50"},
+		{`{"a":true,"b":"null"}`, "b", "null"},
+		{`{"a":{"b": ["}\",", 1]},"c":false}`, "a", `{"b": ["}\",", 1]}`},
+		{`{"a":[{}],"c":false}`, "c", "false"},
+		{`{"X-Message-Stamp-App\\Stamp":"[{}]"}`, "X-Message-Stamp-App%5CStamp", "[{}]"},
+		{`{"Content-Type":"application\/xml"}`, event.HeaderContentType, "application/xml"},
+		{`{"Content-Type":null,"no name":null}`, event.HeaderContentType, "application/json"},
+		{` [ ] `, event.HeaderContentType, "application/json"},
 		{`{}`, event.HeaderContentType, "application/json"},
 		{`null`, event.HeaderContentType, "application/json"},
 		{``, event.HeaderContentType, "application/json"},
@@ -70,13 +78,12 @@ func TestReservedOrInvalidHeadersArePoison(t *testing.T) {
 		{`{"":"x"}`, `"" is not a valid header name`},
 		{`{"ä":"x"}`, `"ä" is not a valid header name`},
 		{`{"a\r\nNats-Rollup":"x"}`, `"a\r\nNats-Rollup" is not a valid header name`},
-		{`{"a":1}`, `the value of "a" is not a string`},
-		{`{"a":"1","b":null}`, `the value of "b" is not a string`},
-		{`{"a":{"b":"c"}}`, `the value of "a" is not a string`},
+		{`{"Nats-TTL":1}`, `"Nats-TTL" is not allowed`},
+		{`[]x`, "not a JSON object"},
 		{`{"a":"1","b":"2","a":"3"}`, `"a" occurs twice`},
-		{`["a"]`, "not a JSON object of strings"},
-		{`"a"`, "not a JSON object of strings"},
-		{`{"a":"1"`, "not a JSON object of strings"},
+		{`["a"]`, "not a JSON object"},
+		{`"a"`, "not a JSON object"},
+		{`{"a":"1"`, "not a JSON object"},
 		{`{"a":"` + strings.Repeat("x", 65536) + `"}`, "longer than 65535 bytes"},
 	} {
 		for column, table := range map[string]*event.Table{"headers": outbox, "meta": &mapped} {
@@ -99,6 +106,7 @@ func FuzzRowHeaders(f *testing.F) {
 	f.Add([]byte(`{"tenant":"blue","content-type":"x/y"}`))
 	f.Add([]byte(`{"a\u0000":"\n%","Nats-Rollup":"all"}`))
 	f.Add([]byte(`null`))
+	f.Add([]byte(`{"a":[1,{"b":"]"}],"c":null,"d":-1e3}`))
 	f.Fuzz(func(t *testing.T, headers []byte) {
 		ev := order()
 		ev.Headers = headers

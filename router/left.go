@@ -34,11 +34,14 @@ func (r *Route) Left(m, now *event.Message, ev *event.Event, g *geometry.Feature
 	case subject > r.config.MaxSubject:
 		return false, r.poison(ev, "", fmt.Sprintf("the subject of its previous place has %d bytes: at most %d are allowed", subject, r.config.MaxSubject))
 	}
+	if err := r.checkPrefix(ev); err != nil {
+		return false, err
+	}
 	r.text = append(append(r.text, now.ID...), event.LeftMark...)
 	text := string(r.text)
-	m.Subject, m.ID = text[:subject], text[subject:]
+	m.Subject = text[:subject]
 	m.Headers = append(m.Headers, now.Headers...)
-	m.Headers[0].Value = m.ID
+	m.SetID(text[subject:])
 	m.Body = r.appendFeature(m.Body, ev, []byte(actionLeft), g)
 	return true, nil
 }

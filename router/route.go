@@ -49,6 +49,10 @@ type Route struct {
 	source  string // the encoded source and its slash, with which positions begin
 	usesH3  bool
 
+	open       bool         // see Open
+	openPrefix bool         // the template is open, and its first token depends on the row
+	cloud      *cloudEvents // nil unless that is the format
+
 	// State of the current message, in reused memory.
 	text   []byte // subject and headers, before they become one string
 	fields []field
@@ -79,12 +83,30 @@ func New(c Config) (*Route, error) {
 	r.source = strings.TrimSuffix(string(event.AppendMsgID(nil, c.Source, "", nil, "")), "/")
 	for _, e := range subject {
 		r.usesH3 = r.usesH3 || e.token == h3Cells
+		r.open = r.open || e.dots || e.token == column
+	}
+	r.openPrefix = r.open && (r.filter[0] == '*' || r.filter[0] == '>')
+	for _, h := range c.Table.Headers {
+		if err := CheckHeaderName(h.Name); err != nil {
+			return nil, fmt.Errorf("route outbox %s: headers: %w", c.Table.Name, err)
+		}
+	}
+	switch c.Format {
+	case "", "tidegate":
+	case "cloudevents":
+		r.cloud = newCloudEvents(c.Source, c.Table.Name)
+	default:
+		return nil, fmt.Errorf("route outbox %s: format %q: want tidegate or cloudevents", c.Table.Name, c.Format)
 	}
 	return r, nil
 }
 
 // Subjects returns the wildcard subject that covers every subject of the template, such as "outbox.*.*".
 func (r *Route) Subjects() string { return r.filter }
+
+// Open reports whether the template names a column or keeps the dots of a value. Rows then choose their destination, and a stream
+// may take only a part of Subjects.
+func (r *Route) Open() bool { return r.open }
 
 // Fill makes m the message of ev, which must belong to the outbox of r. m does not alias memory of ev or g. g is the
 // feature's geometry. If none was looked up, it is nil or has no Status, and the message does not describe it.
@@ -98,9 +120,16 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if subject > r.config.MaxSubject {
 		return r.poison(ev, "", fmt.Sprintf("its subject has %d bytes: at most %d are allowed", subject, r.config.MaxSubject))
 	}
+	if err := r.checkPrefix(ev); err != nil {
+		return err
+	}
 	r.ownHeaders(ev)
 	if err := r.rowHeaders(ev); err != nil {
 		return err
+	}
+	r.mappedHeaders(ev)
+	if r.cloud != nil {
+		r.cloudHeaders(ev)
 	}
 	text := string(r.text)
 	m.Subject = text[:subject]

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -15,8 +16,8 @@ const maxRowHeaders = 65535
 // reserved holds the prefixes of header names that a row must not use: they control the server, or are the bridge's own.
 var reserved = []string{"nats-", "tidegate-", "ce-"}
 
-// rowHeaders adds the row's own headers, a JSON object of strings, in their order. A row may override traceparent and
-// Content-Type.
+// rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text, and null is left
+// out. A row may override traceparent, tracestate and Content-Type.
 func (r *Route) rowHeaders(ev *event.Event) error {
 	rest := space(ev.Headers)
 	if len(rest) == 0 || string(bytes.TrimRight(rest, " \t\r\n")) == "null" {
@@ -25,8 +26,11 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	if len(rest) > maxRowHeaders {
 		return r.badHeaders(ev, "longer than %d bytes", maxRowHeaders)
 	}
+	if rest[0] == '[' && json.Valid(rest) && space(rest[1:])[0] == ']' { // PHP's empty object
+		return nil
+	}
 	if rest[0] != '{' || !json.Valid(rest) {
-		return r.badHeaders(ev, "not a JSON object of strings")
+		return r.badHeaders(ev, "not a JSON object")
 	}
 	own := len(r.fields)
 	for rest = space(rest[1:]); rest[0] != '}'; rest = space(rest) {
@@ -36,10 +40,11 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 		var name, value []byte
 		name, rest = quoted(rest)
 		rest = space(space(rest)[1:]) // skips the colon
-		if rest[0] != '"' {
-			return r.badHeaders(ev, "the value of %.100q is not a string", name)
+		if rest[0] == '"' {
+			value, rest = quoted(rest)
+		} else if value, rest = unquoted(rest); string(value) == "null" {
+			continue
 		}
-		value, rest = quoted(rest)
 		if err := r.addRowHeader(ev, own, name, value); err != nil {
 			return err
 		}
@@ -49,13 +54,11 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 
 // addRowHeader adds one of the row's headers. The first own fields are headers of the bridge.
 func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error {
-	if !isToken(name) {
-		return r.badHeaders(ev, "%.100q is not a valid header name", name)
+	if bytes.IndexByte(name, '\\') >= 0 { // Symfony names headers after PHP classes
+		name = bytes.ReplaceAll(name, []byte(`\`), []byte("%5C"))
 	}
-	for _, prefix := range reserved {
-		if len(name) >= len(prefix) && strings.EqualFold(string(name[:len(prefix)]), prefix) {
-			return r.badHeaders(ev, "%.100q is not allowed: names that begin with Nats-, Tidegate- or ce- are reserved", name)
-		}
+	if err := checkName(name); err != nil {
+		return r.badHeaders(ev, "%v", err)
 	}
 	f := field{nameFrom: len(r.text)}
 	r.text = append(r.text, name...)
@@ -76,11 +79,23 @@ func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error
 }
 
 func (r *Route) badHeaders(ev *event.Event, format string, args ...any) error {
-	column := r.config.Table.Columns.Headers
-	if column == "" {
-		column = "headers"
+	t := r.config.Table
+	return r.poison(ev, cmp.Or(t.Fields["headers"].Column, t.Columns.Headers, "headers"), fmt.Sprintf(format, args...))
+}
+
+// CheckHeaderName returns an error if name is invalid or reserved, and so cannot be one of event.Table.Headers.
+func CheckHeaderName(name string) error { return checkName([]byte(name)) }
+
+func checkName(name []byte) error {
+	if !isToken(name) {
+		return fmt.Errorf("%.100q is not a valid header name", name)
 	}
-	return r.poison(ev, column, fmt.Sprintf(format, args...))
+	for _, prefix := range reserved {
+		if len(name) >= len(prefix) && strings.EqualFold(string(name[:len(prefix)]), prefix) {
+			return fmt.Errorf("%.100q is not allowed: names that begin with Nats-, Tidegate- or ce- are reserved", name)
+		}
+	}
+	return nil
 }
 
 // isToken reports whether name is a valid header name. Source: RFC 9110, section 5.6.2.
@@ -119,4 +134,22 @@ func quoted(b []byte) (value, rest []byte) {
 		return nil, b[end+1:] // impossible in valid JSON
 	}
 	return []byte(s), b[end+1:]
+}
+
+// unquoted returns the text of the value at the start of b, and the rest. b is the end of a valid JSON object.
+func unquoted(b []byte) (value, rest []byte) {
+	rest = b
+	for depth := 0; depth > 0 || rest[0] != ',' && rest[0] != '}'; {
+		switch rest[0] {
+		case '"':
+			_, rest = quoted(rest)
+			continue
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		}
+		rest = rest[1:]
+	}
+	return bytes.TrimSpace(b[:len(b)-len(rest)]), rest
 }

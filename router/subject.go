@@ -1,6 +1,9 @@
 package router
 
 import (
+	"bytes"
+	"cmp"
+	"fmt"
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -45,18 +48,20 @@ func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 
 // appendSubject appends ev's subject.
 func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
-	for _, e := range r.subject {
-		switch e.token {
+	for i := range r.subject {
+		switch e := &r.subject[i]; e.token {
 		case literal:
 			dst = append(dst, e.text...)
 		case aggregateType:
-			dst = AppendToken(dst, ev.AggregateType)
+			dst = e.appendValue(dst, ev.AggregateType)
 		case aggregateID:
-			dst = AppendToken(dst, ev.AggregateID)
+			dst = e.appendValue(dst, ev.AggregateID)
 		case eventType:
-			dst = AppendToken(dst, ev.EventType)
+			dst = e.appendValue(dst, ev.EventType)
 		case routingKey:
-			dst = AppendToken(dst, r.key)
+			dst = e.appendValue(dst, r.key)
+		case column:
+			dst = e.appendValue(dst, ev.Column(e.text))
 		case h3Cells:
 			dst = geometry.AppendCellTokens(dst, r.cell, r.config.H3Resolution)
 		case partition:
@@ -64,6 +69,28 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 		}
 	}
 	return dst
+}
+
+// appendValue appends v as one token, or with e.dots as one token for each part between its dots.
+func (e *element) appendValue(dst, v []byte) []byte {
+	for e.dots {
+		part, rest, found := bytes.Cut(v, []byte("."))
+		if !found {
+			break
+		}
+		dst, v = append(AppendToken(dst, part), '.'), rest
+	}
+	return AppendToken(dst, v)
+}
+
+// checkPrefix returns an error if the row has chosen a subject that belongs to the server. r.text holds the subject, in which a
+// leading $ is encoded.
+func (r *Route) checkPrefix(ev *event.Event) error {
+	if r.openPrefix && (bytes.HasPrefix(r.text, []byte("%24")) || bytes.HasPrefix(r.text, []byte("_INBOX"))) {
+		subject, _ := event.DecodeHeaderValue(string(r.text))
+		return r.poison(ev, "", fmt.Sprintf("its subject %.200q is not allowed: subjects that begin with $ or _INBOX belong to the server", cmp.Or(subject, string(r.text))))
+	}
+	return nil
 }
 
 // hash is 64-bit FNV-1a. Subjects depend on it, so it must never change.

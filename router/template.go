@@ -14,7 +14,8 @@ import (
 // element is a part of a subject template: literal text, or a token.
 type element struct {
 	token  token
-	text   string // of a literal
+	text   string // of a literal; of a column its name
+	dots   bool   // the dots of the value separate tokens
 	modulo uint64 // of a partition
 }
 
@@ -28,6 +29,7 @@ const (
 	routingKey
 	h3Cells
 	partition
+	column
 )
 
 // vocabulary lists the tokens, in the order in which errors name them.
@@ -40,6 +42,7 @@ var vocabulary = []struct {
 	{"aggregate_id", aggregateID, false},
 	{"event_type", eventType, false},
 	{"partition:N", partition, false},
+	{"column:Name", column, false},
 	{"collection", aggregateType, true},
 	{"feature_id", aggregateID, true},
 	{"routing_key", routingKey, true},
@@ -51,6 +54,7 @@ const (
 	columnPrefix    = "column:"
 	dotsSuffix      = "..."
 	maxPartitions   = 1 << 20
+	maxColumnName   = 63
 )
 
 // Columns returns the columns that a subject template names, each once. They belong in event.Table.Carried.
@@ -83,9 +87,13 @@ func parseTemplate(s string, kind event.Kind) ([]element, error) {
 		if !closed {
 			return nil, fmt.Errorf("the { before %q is not closed", name)
 		}
+		name, dots := strings.CutSuffix(name, dotsSuffix)
 		e, err := parseToken(name, kind)
 		if err != nil {
 			return nil, err
+		}
+		if e.dots = dots; dots && (e.token == partition || e.token == h3Cells) {
+			return nil, fmt.Errorf("token {%s...} has no dots to keep; write {%s}", name, name)
 		}
 		elements = append(elements, e)
 		rest = after
@@ -94,6 +102,12 @@ func parseTemplate(s string, kind event.Kind) ([]element, error) {
 }
 
 func parseToken(name string, kind event.Kind) (element, error) {
+	if text, ok := strings.CutPrefix(name, columnPrefix); ok {
+		if text == "" || len(text) > maxColumnName || strings.Contains(text, "{") {
+			return element{}, fmt.Errorf("token {%s}: want the name of a column as it is stored, as in {column:topic}", name)
+		}
+		return element{token: column, text: text}, nil
+	}
 	if count, ok := strings.CutPrefix(name, partitionPrefix); ok {
 		n, err := strconv.ParseUint(count, 10, 64)
 		if err != nil || n < 1 || n > maxPartitions {
@@ -124,11 +138,9 @@ func checkTemplate(elements []element) error {
 	case strings.HasPrefix(probe, "$") || strings.HasPrefix(probe, "_INBOX."):
 		return errors.New("subjects that begin with $ or _INBOX belong to the server; choose another prefix")
 	}
-	for _, e := range elements {
-		for _, r := range e.text {
-			if notLiteral(r) {
-				return fmt.Errorf("%q is not allowed in a subject", r)
-			}
+	for _, r := range probe {
+		if notLiteral(r) {
+			return fmt.Errorf("%q is not allowed in a subject", r)
 		}
 	}
 	return checkH3(elements)
@@ -145,8 +157,8 @@ func checkH3(elements []element) error {
 		if e.token != h3Cells {
 			continue
 		}
-		before := i == 0 || strings.HasSuffix(elements[i-1].text, ".")
-		after := i == len(elements)-1 || strings.HasPrefix(elements[i+1].text, ".")
+		before := i == 0 || elements[i-1].token == literal && strings.HasSuffix(elements[i-1].text, ".")
+		after := i == len(elements)-1 || elements[i+1].token == literal && strings.HasPrefix(elements[i+1].text, ".")
 		if !before || !after {
 			return errors.New("{h3} expands to several tokens: put a dot before and after it")
 		}
@@ -169,6 +181,9 @@ func render(elements []element, value func(element) string) string {
 // filter returns the wildcard subject that covers every subject of the template.
 func filter(elements []element, resolution int) string {
 	wild := render(elements, func(e element) string {
+		if e.dots {
+			return ">"
+		}
 		if e.token == h3Cells {
 			return "*" + strings.Repeat(".*", resolution)
 		}
@@ -176,6 +191,9 @@ func filter(elements []element, resolution int) string {
 	})
 	tokens := strings.Split(wild, ".")
 	for i, t := range tokens {
+		if strings.Contains(t, ">") {
+			return strings.Join(append(tokens[:i], ">"), ".")
+		}
 		if strings.Contains(t, "*") {
 			tokens[i] = "*"
 		}

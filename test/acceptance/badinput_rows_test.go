@@ -40,10 +40,10 @@ func TestRowThatCannotBePublishedIsParked(t *testing.T) {
 			fix:    outboxes(`[{"table": "public.outbox", "columns": {"headers": ""}}]`),
 			reason: []string{"column headers", `"Nats-Rollup"`},
 		},
-		"headers that are no object of strings": {
-			insert: `INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, headers) VALUES ($1, 'order', 'o1', 'placed', '{"a": 1}')`,
+		"headers that are no object": {
+			insert: `INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, headers) VALUES ($1, 'order', 'o1', 'placed', '["a"]')`,
 			fix:    outboxes(`[{"table": "public.outbox", "columns": {"headers": ""}}]`),
-			reason: []string{"column headers", `"a"`},
+			reason: []string{"column headers", "not a JSON object"},
 		},
 		"an aggregate id of 10 kB": {
 			insert: "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type) VALUES ($1, 'order', repeat('a', 10000), 'placed')",

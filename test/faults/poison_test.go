@@ -118,7 +118,7 @@ var poisonKinds = []struct {
 	{wrong: map[string]string{"payload": `to_jsonb(repeat('x', 100000))`}, reason: "max_row"},  // parked without its content
 	{wrong: map[string]string{"headers": `'{"Nats-Rollup": "all"}'`}, reason: "Nats-Rollup"},   // would purge the stream
 	{wrong: map[string]string{"headers": `'{"Tidegate-Late": "x"}'`}, reason: "Tidegate-Late"}, // would mark the event as late
-	{wrong: map[string]string{"headers": `'{"a": {"b": 1}}'`}, reason: "headers"},              // not a text
+	{wrong: map[string]string{"headers": `'{"a b": "1"}'`}, reason: "headers"},                 // not a name
 	{wrong: map[string]string{"headers": `'["a"]'`}, reason: "headers"},                        // not an object
 	{id: `repeat('a', 4000)`, reason: "its subject has"},
 	{wrong: map[string]string{"aggregate_type": `NULL`}, reason: "column aggregate_type: must not be null"},
