@@ -33,6 +33,9 @@ type Config struct {
 	Domain      string // of JetStream
 	// Streams names the streams of events. A new bucket gets at least as many replicas as those of them that exist.
 	Streams []string
+	// Bounds holds, for each stream whose rows choose their subjects, the subjects that they may choose. Unless StreamConfig.Create is
+	// set, the stream may take only a part of them. A message outside either is a *LimitError.
+	Bounds map[string][]string
 	// The sizes of new buckets. 0 means no limit, or a size that fits if the account requires one.
 	CheckpointsMaxBytes, ParkedMaxBytes int64
 	// WriteTimeout is how long the server may take to accept 16 KiB before the write fails; 0 means 4 s.
@@ -70,6 +73,7 @@ type Conn struct {
 	dialed atomic.Pointer[nats.Conn] // nc, for callbacks that may run before it is set
 
 	streams                       []string // see Config
+	bounds                        map[string][]string
 	checkpointsBytes, parkedBytes int64
 
 	answered atomic.Bool            // JetStream has answered a request
@@ -88,7 +92,7 @@ type Conn struct {
 
 // Connect connects to one of the servers, without retries. The error is a *ConnectError.
 func Connect(ctx context.Context, c Config, log *slog.Logger, h Hooks) (*Conn, error) {
-	conn := &Conn{log: log, streams: c.Streams, checkpointsBytes: c.CheckpointsMaxBytes, parkedBytes: c.ParkedMaxBytes}
+	conn := &Conn{log: log, streams: c.Streams, bounds: c.Bounds, checkpointsBytes: c.CheckpointsMaxBytes, parkedBytes: c.ParkedMaxBytes}
 	conn.consuming = make(chan struct{}, 1)
 	conn.setUp()
 	opts, err := conn.options(ctx, c, h)

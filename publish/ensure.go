@@ -107,7 +107,7 @@ func mayMake(s StreamConfig, subjects []string, named bool) error {
 
 // widenStream adds the missing subjects. The rest of the configuration stays as it is, unknown settings of newer servers included.
 func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo, subjects []string) error {
-	wider, err := widened(s, info.config.Subjects, subjects)
+	wider, err := widened(s, info.config.Subjects, c.required(s, info.config.Subjects, subjects))
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,8 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 		return &LimitError{What: "the subject", Size: len(m.Subject), Limit: longest, Of: "the control line of the NATS protocol"}
 	case !literal(m.Subject):
 		return &LimitError{What: "the subject has an empty token, a wildcard or a space"}
+	case s.bounds != nil:
+		return s.checkBounds(m.Subject)
 	case !s.Covers(m.Subject):
 		return &NotCoveredError{Stream: s.Name, Subject: m.Subject}
 	}

@@ -39,7 +39,7 @@ func (c *Conn) ReviewStream(ctx context.Context, s StreamConfig, subjects []stri
 	r := &Review{Exists: true, Config: info.config, State: info.state, Now: info.now}
 	r.Unsynced = info.config.PersistMode == jetstream.AsyncPersistMode
 	if r.Refused = usable(&info.config); r.Refused == nil {
-		r.Subjects, r.Refused = widened(s, info.config.Subjects, subjects)
+		r.Subjects, r.Refused = widened(s, info.config.Subjects, c.required(s, info.config.Subjects, subjects))
 	}
 	return r, nil
 }

@@ -27,6 +27,7 @@ type Stream struct {
 
 	conn      *Conn
 	own       []string // subjects to which the bridge publishes
+	bounds    []string // see Config.Bounds
 	filter    []string // subjects from which a tail is read; nil means all
 	foreign   uint64   // see IgnoreOrderUpTo
 	unordered uint64   // see IgnoreOrderUpTo and SetLostUpTo
@@ -127,7 +128,7 @@ func (s *Stream) Recheck(ctx context.Context) error {
 
 // checkOwn returns a *NotCoveredError if the stream does not accept one of the subjects to which the bridge publishes.
 func (s *Stream) checkOwn(info *streamInfo) error {
-	for _, subject := range s.own {
+	for _, subject := range s.relied() {
 		if !coveredByAny(info.config.Subjects, subject) {
 			return &NotCoveredError{Stream: s.Name, Subject: subject}
 		}
@@ -136,7 +137,7 @@ func (s *Stream) checkOwn(info *streamInfo) error {
 }
 
 func (s *Stream) take(c *jetstream.StreamConfig) {
-	s.Subjects = c.Subjects
+	s.Subjects, s.bounds = c.Subjects, s.conn.bounds[s.Name]
 	s.MaxMsgSize = int(c.MaxMsgSize)
 	s.DuplicateWindow = c.Duplicates
 	s.Retention, s.Storage, s.Discard = c.Retention, c.Storage, c.Discard
@@ -162,14 +163,14 @@ func settingsOf(c *jetstream.StreamConfig) settings {
 	}
 }
 
-// Outdated reports whether a setting that affects publishing has changed since s was opened. The subjects and max_msg_size do not
+// Outdated reports whether a setting that affects publishing has changed since s was opened. Removed subjects and max_msg_size do not
 // count: Recheck and Reopen read those.
 func (s *Stream) Outdated(ctx context.Context) (bool, error) {
 	info, err := s.conn.streamInfo(ctx, s.Name)
 	if err != nil {
 		return false, fmt.Errorf("read configuration of stream %s: %w", s.Name, err)
 	}
-	return settingsOf(&info.config) != s.settings, nil
+	return settingsOf(&info.config) != s.settings || s.extended(info.config.Subjects), nil
 }
 
 // Domain returns the stream's JetStream domain, "" if it is in none.

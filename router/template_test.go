@@ -16,6 +16,9 @@ func TestSubjectFilterCoversTheTemplate(t *testing.T) {
 	}{
 		{outbox, "outbox.{aggregate_type}.{aggregate_id}", 8, "outbox.*.*"},
 		{outbox, "outbox.p-{partition:16}.{event_type}", 8, "outbox.*.*"},
+		{outbox, "a.{column:My Topic.*}.z", 8, "a.*.z"},
+		{outbox, "a.{aggregate_type}.v-{event_type...}.z", 8, "a.*.>"},
+		{outbox, "{column:topic...}", 8, ">"},
 		{outbox, "fixed.subject", 8, "fixed.subject"},
 		{outbox, "{aggregate_type}", 8, "*"},
 		{outbox, "a.{aggregate_type}-{event_type}.z", 8, "a.*.z"},
@@ -37,7 +40,9 @@ func TestInvalidTemplatesAreRefusedWithAHint(t *testing.T) {
 		table         *event.Table
 		subject, want string
 	}{
-		{outbox, "o.{agregate_id}", "unknown token {agregate_id}; did you mean {aggregate_id}? Available: {aggregate_type} {aggregate_id} {event_type} {partition:N}"},
+		{outbox, "o.{column:...}", "token {column:}: want the name of a column"},
+		{outbox, "o.{partition:4...}", "token {partition:4...} has no dots to keep"},
+		{outbox, "o.{agregate_id}", "unknown token {agregate_id}; did you mean {aggregate_id}? Available: {aggregate_type} {aggregate_id} {event_type} {partition:N} {column:Name}"},
 		{featureOutbox, "o.{colection}", "unknown token {colection}; did you mean {collection}?"},
 		{outbox, "o.{h3}", "token {h3} is only for an outbox of kind feature; use one of {aggregate_type} {aggregate_id} {event_type} {partition:N}"},
 		{outbox, "o.{partition}", "unknown token {partition}; did you mean {partition:N}?"},

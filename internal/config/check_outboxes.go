@@ -64,6 +64,7 @@ func (l *loader) checkOutboxes(c *Config) {
 		tables[o.Table] = i
 		l.checkOutboxStream(c, path+"stream", o.Stream)
 		l.checkSubject(path+"subject", o)
+		l.checkReach(c, path+"subject", o)
 		l.checkColumns(path+"columns", o)
 		l.checkMapping(path, o)
 		l.require(o.Rows != "deleted" || c.Slot.OnLost != "replay", "slot.on_lost",
@@ -102,7 +103,9 @@ func (l *loader) checkOutboxStream(c *Config, path, stream string) {
 
 // checkSubject lets the router parse the template, as it will when the bridge starts.
 func (l *loader) checkSubject(path string, o Outbox) {
-	_, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject})
+	table := o.EventTable()
+	table.Headers = nil // checked at their own key
+	_, err := router.New(router.Config{Source: "source", Table: table, Subject: o.Subject})
 	if err == nil {
 		return
 	}

@@ -148,7 +148,7 @@ func (s *Source) NATSConfig() publish.Config {
 		Name: "tidegate " + s.Config.Source.Name, URL: n.URL, Context: n.Context,
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
 		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain, Current: s.NATSConfig,
-		Streams: streams, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
+		Streams: streams, Bounds: s.bounds(), CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
 }
 
@@ -188,14 +188,4 @@ func (s *Source) Replicas() int {
 		n = max(n, st.Replicas)
 	}
 	return n
-}
-
-// Subjects returns the subjects, with wildcards, that the outboxes publish to a stream.
-func (s *Source) Subjects(stream string) (subjects []string) {
-	for _, o := range s.Outboxes {
-		if subject := o.Route.Subjects(); o.StreamName == stream && !slices.Contains(subjects, subject) {
-			subjects = append(subjects, subject)
-		}
-	}
-	return subjects
 }

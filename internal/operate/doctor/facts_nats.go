@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -74,10 +75,15 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 		f.readCheckpoint(ctx)
 	}
 	for _, o := range f.outboxes {
-		f.addStream(o.Stream, o.Subject)
+		for _, subject := range f.config.SubjectsWithin(o.Stream, o.Subject) {
+			f.addStream(o.Stream, subject)
+		}
 	}
 	for _, s := range f.streams {
 		f.readStream(ctx, s)
+		if r := s.review; r != nil && r.Exists && r.Refused == nil { // rows outside the stream are parked
+			s.subjects = event.IntersectSubjects(s.subjects, r.Subjects)
+		}
 	}
 	f.readAccount(ctx)
 }

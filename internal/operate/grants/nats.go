@@ -153,9 +153,11 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 		if err != nil {
 			return fmt.Errorf("outbox %s: %w", o.Table, err)
 		}
-		if subject := route.Subjects(); !slices.Contains(subjects, subject) {
-			subjects = append(subjects, subject)
-			p.publish(subject, eventsOf+o.Table)
+		for _, subject := range c.SubjectsWithin(s.Name, route.Subjects()) {
+			if !slices.Contains(subjects, subject) {
+				subjects = append(subjects, subject)
+				p.publish(subject, eventsOf+o.Table)
+			}
 		}
 	}
 	p.publish(api+"STREAM.INFO."+s.Name, "checks the stream's configuration and state")

@@ -1,0 +1,40 @@
+package config
+
+import (
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/router"
+)
+
+// NamedSubjects returns streams[].subjects of a stream.
+func (c *Config) NamedSubjects(stream string) []string {
+	for _, s := range c.Streams {
+		if s.Name == stream {
+			return s.Subjects
+		}
+	}
+	return nil
+}
+
+// SubjectsWithin returns the part of a template's wildcard subject that may be published to a stream.
+func (c *Config) SubjectsWithin(stream, filter string) []string {
+	if named := c.NamedSubjects(stream); len(named) > 0 {
+		return event.IntersectSubjects(named, []string{filter})
+	}
+	return []string{filter}
+}
+
+// checkReach requires that the subjects of an outbox's stream are known, and that its template can produce one of them.
+func (l *loader) checkReach(c *Config, path string, o Outbox) {
+	route, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject, H3Resolution: o.H3Resolution})
+	if err != nil { // reported at its own key
+		return
+	}
+	filter, named := route.Subjects(), c.NamedSubjects(o.Stream)
+	l.require(len(named) > 0 || !route.Open() || !strings.ContainsAny(filter[:1], "*>"), path,
+		"has a placeholder in its first token, so the subjects of stream "+o.Stream+" are unknown",
+		"list them in streams[].subjects, such as [shop.>], or begin the template with a prefix, such as events.")
+	l.require(len(c.SubjectsWithin(o.Stream, filter)) > 0, path,
+		"produces no subject of stream "+o.Stream+" ("+strings.Join(named, ", ")+")", "change the template or streams[].subjects")
+}
