@@ -2,6 +2,7 @@ package area
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/uber/h3-go/v4"
@@ -12,13 +13,26 @@ import (
 // template holds the filter tokens before and after the cell.
 type template struct{ before, behind []string }
 
-const cellToken = "{h3}"
+const cellToken, dottedToken = "{h3}", "{dotted}"
+
+var placeholder = regexp.MustCompile(`\{[^{}]*\}`)
+
+// plain returns a placeholder of the same kind, without dots or spaces.
+func plain(p string) string {
+	switch {
+	case p == cellToken:
+		return p
+	case strings.HasSuffix(p, "...}"):
+		return dottedToken
+	}
+	return "{}"
+}
 
 // parseTemplate parses a subject template. Placeholders become wildcards.
 func parseTemplate(subject string) (template, error) {
 	var t template
 	found := false
-	for token := range strings.SplitSeq(subject, ".") {
+	for token := range strings.SplitSeq(placeholder.ReplaceAllStringFunc(subject, plain), ".") {
 		switch {
 		case token == cellToken && !found:
 			found = true
@@ -27,6 +41,11 @@ func parseTemplate(subject string) (template, error) {
 			return t, fmt.Errorf("subject %q: {h3} occurs twice", subject)
 		case token == "" || strings.ContainsAny(token, " \t\r\n>"):
 			return t, fmt.Errorf("subject %q: %q is not a valid token", subject, token)
+		case strings.Contains(token, dottedToken) && !found:
+			return t, fmt.Errorf("subject %q: a placeholder with ... must follow {h3}, or no filter can find the cell", subject)
+		case strings.Contains(token, dottedToken):
+			t.behind = append(t.behind, "*") // filter turns it into ">"
+			return t, nil
 		case strings.Contains(token, "{"):
 			token = "*"
 		}

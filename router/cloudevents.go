@@ -1,8 +1,8 @@
 package router
 
 import (
+	"fmt"
 	"mime"
-	"net/url"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -15,7 +15,20 @@ type cloudEvents struct {
 }
 
 func newCloudEvents(source, table string) *cloudEvents {
-	return &cloudEvents{source: []byte("/" + url.PathEscape(source) + "/" + url.PathEscape(table))}
+	return &cloudEvents{source: appendSegment(appendSegment(nil, source), table)}
+}
+
+// appendSegment appends a slash, and s as a segment of a URI's path.
+func appendSegment(dst []byte, s string) []byte {
+	dst = append(dst, '/')
+	for _, b := range []byte(s) {
+		if lower := b | 0x20; lower >= 'a' && lower <= 'z' || strings.IndexByte("0123456789-._~", b) >= 0 {
+			dst = append(dst, b)
+		} else {
+			dst = fmt.Appendf(dst, "%%%02X", b)
+		}
+	}
+	return dst
 }
 
 // mediaTypeOf returns contentType without spaces between its parameters, or "" if it is no media type. Spaces would be

@@ -83,9 +83,7 @@ func (r *Route) badHeaders(ev *event.Event, format string, args ...any) error {
 	return r.poison(ev, cmp.Or(t.Fields["headers"].Column, t.Columns.Headers, "headers"), fmt.Sprintf(format, args...))
 }
 
-// CheckHeaderName returns an error if name is invalid or reserved, and so cannot be one of event.Table.Headers.
-func CheckHeaderName(name string) error { return checkName([]byte(name)) }
-
+// checkName returns an error if the name of a header is invalid or reserved.
 func checkName(name []byte) error {
 	if !isToken(name) {
 		return fmt.Errorf("%.100q is not a valid header name", name)
