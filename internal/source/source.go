@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -50,6 +51,7 @@ type Outbox struct {
 	UnreadableAggregate []byte
 	UnreadableKey       string
 
+	spec          table.Spec
 	unnamedLogged bool
 }
 
@@ -78,7 +80,7 @@ func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 
 func (s *Source) newOutbox(c *config.Outbox) (*Outbox, error) {
 	o := &Outbox{
-		Config: c, Table: c.EventTable(),
+		Config: c, Table: c.EventTable(), spec: SpecOf(s.Config, c),
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
 	if len(c.OrderBy) > 0 {

@@ -1,0 +1,22 @@
+package source
+
+import (
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// SpecOf returns the table of a configured outbox, for a caller that has no Source.
+func SpecOf(cfg *config.Config, c *config.Outbox) table.Spec {
+	p := c.Published
+	return table.Spec{
+		Table: c.EventTable(), OrderBy: c.OrderBy, Published: table.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
+		Marks: cfg.Polls() && cfg.Poll.Published == "mark", Deletes: cfg.Polls() && cfg.Poll.Published == "delete",
+	}
+}
+
+// Spec returns the outbox's table.
+func (o *Outbox) Spec() table.Spec {
+	s := o.spec
+	s.Table = o.Table
+	return s
+}

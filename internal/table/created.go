@@ -1,0 +1,50 @@
+package table
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// inServerZone converts between timestamp and timestamptz in the server's default zone, as events do.
+const inServerZone = " AT TIME ZONE (SELECT reset_val FROM pg_settings WHERE name = 'TimeZone')"
+
+// CreatedName returns the name of the column that shows when a row was created, or "".
+func (t *Table) CreatedName() string {
+	if name := t.Binding.CreatedAtColumn(); t.Has(name) {
+		return name
+	}
+	return ""
+}
+
+// CreatedInMillis reports whether that column holds milliseconds since 1970.
+func (t *Table) CreatedInMillis() bool { return isInteger(t.typeOf(t.CreatedName())) }
+
+// CreatedAt returns when a row was created, as a timestamptz. It is NULL if no column shows that.
+func (t *Table) CreatedAt() string { return t.asTime(Column(t.CreatedName())) }
+
+// Oldest returns the aggregate expression for the earliest CreatedAt. It can use an index.
+func (t *Table) Oldest() string { return t.asTime("min(" + Column(t.CreatedName()) + ")") }
+
+func (t *Table) asTime(value string) string {
+	switch {
+	case t.CreatedInMillis(): // to_timestamp fails for a value out of range
+		return "CASE WHEN " + value + " BETWEEN -62135596800000 AND 253402300799999 THEN to_timestamp(" + value + " / 1000.0) END"
+	case t.typeOf(t.CreatedName()) == pgtype.TimestampOID:
+		return "(" + value + inServerZone + ")"
+	}
+	return value + "::timestamptz"
+}
+
+// Created returns the condition that compares CreatedAt with a time. It can use an index.
+func (t *Table) Created(operator string, at time.Time) string {
+	value := Literal(at.UTC().Format(time.RFC3339Nano)) + "::timestamptz"
+	switch {
+	case t.CreatedInMillis():
+		value = strconv.FormatInt(at.UnixMilli(), 10)
+	case t.typeOf(t.CreatedName()) == pgtype.TimestampOID:
+		value = "(" + value + inServerZone + ")"
+	}
+	return Column(t.CreatedName()) + " " + operator + " " + value
+}

@@ -1,0 +1,191 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// PublishedAt is the column in which polling marks published rows, unless another is configured.
+const PublishedAt = "published_at"
+
+// Mark is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
+type Mark struct {
+	Column, Done string
+	At           string // a timestamp column that is set too
+	Pending      []string
+}
+
+func (m Mark) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
+
+// MarkColumn returns the column that shows whether a row is published, or "". Open requires it only if it is configured.
+func (s Spec) MarkColumn() string {
+	if s.Published.Column == "" && s.Marks {
+		return PublishedAt
+	}
+	return s.Published.Column
+}
+
+func (t *Table) checkMark() error {
+	m := t.Published
+	if err := t.require("published", m.Column, m.At); err != nil || m.Column == "" {
+		return err
+	}
+	wrong := func(column, reason string) error {
+		return &event.SchemaError{Table: t.Name, Column: column, Reason: reason}
+	}
+	switch {
+	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged():
+		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
+	case t.Marks && m.hasValues() && m.Done == "":
+		return wrong(m.Column, "no value to mark rows with: set published.done")
+	case m.At != "" && (m.At == m.Column || !isTime(t.typeOf(m.At))):
+		return wrong(m.At, "published.at must be a timestamp column other than published.column")
+	}
+	return nil
+}
+
+// checkValues has the server read the configured values as values of their columns, so that a wrong one is named.
+func (t *Table) checkValues(ctx context.Context, q Querier) error {
+	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
+		if _, err := t.equal(ctx, q, "only", column, t.Only[column][0], t.Only[column]); err != nil {
+			return err
+		}
+	}
+	m := t.Published
+	if !m.hasValues() {
+		return nil
+	}
+	value := m.Done
+	if value == "" {
+		value = m.Pending[0]
+	}
+	same, err := t.equal(ctx, q, "published", m.Column, value, m.Pending)
+	if same && m.Done != "" {
+		return &event.SchemaError{Table: t.Name, Column: m.Column, Reason: "published.done is also a value of published.pending"}
+	}
+	return err
+}
+
+// equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema.
+func (t *Table) equal(ctx context.Context, q Querier, key, column, value string, others []string) (bool, error) {
+	conn, ok := q.(*pgx.Conn)
+	if tx, isTx := q.(pgx.Tx); isTx {
+		conn, ok = tx.Conn(), true
+	}
+	if !ok {
+		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
+	}
+	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+list(others, Literal), ", ") + ")"
+	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.typeOf(column)}, nil, nil).Read()
+	const noOperator = "42883"
+	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == noOperator) {
+		return false, &event.SchemaError{Table: t.Name, Column: column, Reason: "a value of " + key + " does not fit: " + refusal.Message}
+	}
+	if result.Err != nil {
+		return false, fmt.Errorf("check %s of %s: %w", key, t.Name, result.Err)
+	}
+	return string(result.Rows[0][0]) == "t", nil
+}
+
+// NotOfType reports whether a statement failed because a text was not a value of its type.
+func NotOfType(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && strings.HasPrefix(refusal.Code, "22")
+}
+
+// firstUserOID is the lowest OID of a type that is not built in.
+const firstUserOID = 16384
+
+// Ours returns the condition of outboxes[].only. Like the other conditions it may be NULL: negate it with IS NOT TRUE.
+func (t *Table) Ours() string {
+	var terms []string
+	for _, name := range slices.Sorted(maps.Keys(t.Only)) {
+		in := " IN (" + list(t.Only[name], Literal) + ")"
+		terms = append(terms, Column(name)+in)
+		// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
+		if oid := t.typeOf(name); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
+			terms = append(terms, "CASE WHEN "+Column(name)+"::text"+bytewise+in+" THEN true END")
+		}
+	}
+	return And(terms...)
+}
+
+func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
+
+// isPending returns what follows the mark's column in the condition for pending rows.
+func (m Mark) isPending(flag bool) string {
+	switch {
+	case len(m.Pending) > 0:
+		return " IN (" + list(m.Pending, Literal) + ")"
+	case m.Done != "":
+		return " IS DISTINCT FROM " + Literal(m.Done)
+	case flag:
+		return " IS NOT TRUE"
+	}
+	return " IS NULL"
+}
+
+// Unpublished returns the condition for our rows that are pending. Without a mark, all are.
+func (t *Table) Unpublished() string {
+	if t.MarkColumn() == "" {
+		return t.Ours()
+	}
+	return And(Column(t.MarkColumn())+t.Published.isPending(t.flagged()), t.Ours())
+}
+
+// Done returns the condition for our rows that are marked as published. Without a mark, none is.
+func (t *Table) Done() string {
+	column := Column(t.MarkColumn())
+	switch {
+	case t.MarkColumn() == "":
+		return "false"
+	case t.Published.Done != "":
+		return And(column+" = "+Literal(t.Published.Done), t.Ours())
+	}
+	return And("NOT ("+column+t.Published.isPending(t.flagged())+")", t.Ours())
+}
+
+// Finish returns the statement that marks published rows, or deletes them. The caller adds WHERE, with Unpublished.
+func (t *Table) Finish() string {
+	if t.Deletes {
+		return "DELETE" + t.From()
+	}
+	value := "now()"
+	if t.Published.Done != "" {
+		value = Literal(t.Published.Done)
+	} else if t.flagged() {
+		value = "true"
+	}
+	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
+	if t.Published.At != "" {
+		sql += ", " + ident(t.Published.At) + " = now()"
+	}
+	return sql
+}
+
+// Lock returns a statement that takes the table locks of Finish. LOCK TABLE needs more than a privilege on one column. EXPLAIN locks the
+// table, its partitions and their indexes, and fires no trigger.
+func (t *Table) Lock() string {
+	if t.Deletes || t.Published.Column != "" { // this also fails for a value that is too long, before a row is sent
+		return "EXPLAIN " + t.Finish()
+	}
+	return "EXPLAIN UPDATE " + t.Quoted() + " SET " + PublishedAt + " = NULL"
+}
+
+// markName quotes a column of the mark, unless it is the usual one.
+func markName(column string) string {
+	if column == PublishedAt {
+		return column
+	}
+	return ident(column)
+}
