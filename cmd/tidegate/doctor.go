@@ -15,7 +15,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check PostgreSQL and NATS, and suggest fixes",
-		Long: "Checks PostgreSQL and NATS for the configured bridge, and prints one line per check. For each problem it prints why it matters,\n" +
+		Long: "Checks PostgreSQL and NATS for the configured bridge. For each problem it prints why it matters,\n" +
 			"and the SQL, command or configuration that fixes it. It changes nothing, continues after a failed check, and reports what it could\n" +
 			"not check. Exit code 3 if a check fails.",
 		Args: noArgs,
@@ -24,6 +24,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 	var o doctor.Options
 	cmd.Flags().StringVar(&o.Provider, "provider", "", "where PostgreSQL runs: "+strings.Join(doctor.Providers(), ", ")+" (default: detected)")
 	cmd.Flags().StringVar(&o.Monitor, "nats-monitor", "", "URL of nats-server's monitoring port, for settings that clients cannot read: http://HOST:8222")
+	passed := cmd.Flags().Bool("all", false, "also list the checks that passed")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Provider != "" && !slices.Contains(doctor.Providers(), o.Provider) {
@@ -44,8 +45,8 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		}
 		if *asJSON {
 			err = printJSON(cmd.OutOrStdout(), map[string]any{"findings": all})
-		} else {
-			err = doctor.Print(cmd.OutOrStdout(), all)
+		} else if err = doctor.Print(cmd.OutOrStdout(), all, *passed); err == nil {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "next:", afterDoctor(cmd, all))
 		}
 		if err == nil && doctor.Failed(all) > 0 {
 			return &exitcode.Error{Code: exitcode.Found, Err: errReported}
@@ -53,4 +54,16 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		return err
 	}
 	return cmd
+}
+
+// afterDoctor returns what to do next. It repeats no flag but --config, because others may hold passwords.
+func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
+	next := "tidegate run"
+	if doctor.Failed(all) > 0 {
+		next = "fix what failed, then tidegate doctor"
+	}
+	if file := cmd.Flag("config"); file.Changed {
+		next += " --config '" + strings.ReplaceAll(file.Value.String(), "'", `'\''`) + "'"
+	}
+	return next
 }

@@ -110,7 +110,7 @@ func TestFailoverUnderLoadLosesNothing(t *testing.T) {
 		mode, expects = testkit.Immediate, "the slot is synchronized, and waits for standby"
 	}
 	s.Role.Expect("$SYS.REQ.USER.INFO") // doctor requests this, but does not need it
-	if _, out := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"doctor"}, Config: s.Config}); !strings.Contains(out, expects) {
+	if _, out := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"doctor", "--all"}, Config: s.Config}); !strings.Contains(out, expects) {
 		t.Errorf("doctor does not print %q:\n%s", expects, out)
 	}
 	w := load.Write(t, s.URL, 100, 1)

@@ -12,7 +12,7 @@ func Markdown() string {
 	var b strings.Builder
 	b.WriteString(docsHead)
 	for _, c := range checks() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.name, cell(c.looks), cell(c.why), cell(c.fix))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", c.name, cell(c.looks), cell(c.fix))
 	}
 	return b.String()
 }
@@ -26,7 +26,6 @@ const docsHead = "<!-- Generated from internal/operate/doctor/checks.go by \"go 
 bridge does. It runs every check below, even after one has failed. Run it before the first start, and after a change of either server.
 
 ` + "```" + `
-ok       postgres-wal-level         logical
 fail     publication public.outbox  publication tidegate: it does not publish public.outbox
          why: rows that it leaves out are lost without an error; PostgreSQL 18 only warns if the publication is missing
          fix: ALTER PUBLICATION "tidegate" ADD TABLE "public"."outbox";
@@ -34,7 +33,7 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 
 | Level | Means |
 |---|---|
-| ` + "`ok`" + ` | no problem found |
+| ` + "`ok`" + ` | no problem found; listed only with ` + "`--all`" + ` |
 | ` + "`warn`" + ` | it works, but something is at risk |
 | ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
 | ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
@@ -46,6 +45,6 @@ the text of a fix can be used as it is.
 The doctor needs only the permissions that ` + "`tidegate init`" + ` prints. With ` + "`pg_monitor`" + ` it also sees what other sessions do. Only the monitoring port
 of nats-server shows ` + "`sync_interval`" + `: pass its URL with ` + "`--nats-monitor`" + `. With ` + "`source.kind: poll`" + ` the checks of slots are left out.
 
-| Check | What is checked | Why | Fix |
-|---|---|---|---|
+| Check | What is checked | Fix |
+---|---|---|
 `

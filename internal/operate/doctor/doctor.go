@@ -57,7 +57,7 @@ type Finding struct {
 // check is one check of the doctor, with its documentation.
 type check struct {
 	name string
-	// looks, why and fix are for the documentation. why is also used for findings that have none of their own.
+	// looks and fix are for the documentation. why is used for findings that have none of their own.
 	looks, why, fix string
 	needs           []need
 	run             func(context.Context, *Facts) []Finding

@@ -6,19 +6,23 @@ import (
 	"strings"
 )
 
-// Print writes a line for each finding. Below those that are not ok, it writes why they matter and how to fix them.
-// Checks that were skipped for the same reason share one line.
-func Print(w io.Writer, all []Finding) error {
-	width, unmade := 0, map[string]int{}
+// Print writes each finding that is not ok, with why it matters and how to fix it, and counts all findings. With passed, it writes
+// those that are ok too. Checks that were skipped for the same reason share one line.
+func Print(w io.Writer, all []Finding, passed bool) error {
+	width, unmade, count := 0, map[string]int{}, map[Level]int{}
+	var shown []Finding
 	for _, f := range all {
+		count[f.Level]++
+		if f.Level == OK && !passed {
+			continue
+		}
+		shown = append(shown, f)
 		width = max(width, len(f.name()))
 		if f.unmade() {
 			unmade[f.Seen]++
 		}
 	}
-	count := map[Level]int{}
-	for _, f := range all {
-		count[f.Level]++
+	for _, f := range shown {
 		name := f.name()
 		if f.unmade() {
 			switch n := unmade[f.Seen]; {
@@ -42,7 +46,10 @@ func Print(w io.Writer, all []Finding) error {
 			fmt.Fprintf(w, "         fix: %s\n", strings.ReplaceAll(s.String(), "\n", "\n              "))
 		}
 	}
-	_, err := fmt.Fprintf(w, "\n%d ok, %d warn, %d fail, %d unknown\n", count[OK], count[Warn], count[Fail], count[Unknown])
+	if len(shown) > 0 {
+		fmt.Fprintln(w)
+	}
+	_, err := fmt.Fprintf(w, "%d ok, %d warn, %d fail, %d unknown\n", count[OK], count[Warn], count[Fail], count[Unknown])
 	return err
 }
 

@@ -432,7 +432,7 @@ func (s *setup) find(all []doctor.Finding, want expected) doctor.Finding {
 		}
 	}
 	var text strings.Builder
-	_ = doctor.Print(&text, all)
+	_ = doctor.Print(&text, all, true)
 	s.Fatalf("no finding %+v in\n%s", want, text.String())
 	return doctor.Finding{}
 }
