@@ -27,6 +27,9 @@ type Row struct {
 	Missing bool
 	// Varies is set if subject and body depend on data that was looked up, and may differ when the row is sent again.
 	Varies bool
+	// VaryingHeaders are left out when the row is compared with a stored message. They come from columns that the application may
+	// update, such as a count of retries.
+	VaryingHeaders []event.HeaderField
 	// Size is the number of bytes that the row counts against MaxInFlightBytes.
 	Size int64
 

@@ -165,12 +165,12 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 }
 
 // isIn reports whether a stored message has the headers and the body of the message that r is about to send. It ignores
-// varyingHeaders, and the body if that varies.
+// headers that may differ, and the body if that varies.
 func (r *Row) isIn(stored *Message) bool {
 	m, same := r.Outgoing(), 0
 	for _, h := range m.Headers {
 		switch {
-		case varyingHeaders[h.Name]:
+		case r.mayDiffer(h.Name):
 		case !slices.Contains(stored.Header[h.Name], h.Value):
 			return false
 		default:
@@ -178,11 +178,15 @@ func (r *Row) isIn(stored *Message) bool {
 		}
 	}
 	for name, values := range stored.Header {
-		if !varyingHeaders[name] {
+		if !r.mayDiffer(name) {
 			same -= len(values)
 		}
 	}
 	return same == 0 && (r.Varies || bytes.Equal(stored.Data, m.Body))
+}
+
+func (r *Row) mayDiffer(header string) bool {
+	return varyingHeaders[header] || slices.ContainsFunc(r.VaryingHeaders, func(h event.HeaderField) bool { return strings.EqualFold(h.Name, header) })
 }
 
 // varyingHeaders holds the headers in which two messages of one row may differ. They depend on when and from where the row was

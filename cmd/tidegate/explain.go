@@ -22,7 +22,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		Long: "Shows what happened to one outbox row: its message (subject, headers and body), and whether it is published (with its stream\n" +
 			"sequence), parked, waiting behind a parked row, not published yet, or removed from the stream.\n" +
 			"\n" +
-			"ID is the id of the outbox row, not of its aggregate or feature. If several outboxes are configured, write schema.table:id.\n" +
+			"ID is the id of the outbox row, not of its aggregate or feature. If several outboxes have the id, write schema.table:id.\n" +
 			"\n" +
 			"It changes nothing, and works with or without a running bridge. The role needs SELECT on the outbox. It searches the messages under the\n" +
 			"row's subject first, and then all messages of the outbox. Exit code 3: the row is neither in its table, nor in the stream, nor parked.",

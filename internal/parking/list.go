@@ -83,7 +83,7 @@ func Newer(key, unknown string) error {
 func Find(rows []*Row, ref string) (*Row, error) {
 	var found []*Row
 	for _, r := range rows {
-		if r.Name == ref || fmt.Sprint(r.Queue) == ref || strings.HasPrefix(ref, r.Table+":") && ref[len(r.Table)+1:] == r.ID {
+		if r.Name == ref || fmt.Sprint(r.Queue) == ref || strings.HasPrefix(ref, r.Table+":") && short(ref[len(r.Table)+1:]) == r.ID {
 			found = append(found, r)
 		}
 	}

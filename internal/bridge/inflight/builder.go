@@ -51,6 +51,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 // route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
 func (r *Row) route() error {
 	route, feature := r.Outbox.Route, r.LookedUp()
+	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
 	hasPrevious := feature != nil && feature.Previous != nil
 	err := route.Fill(&r.Pub.Msg, &r.Event, feature)
 	if err == nil && (r.Event.PreviousKey != nil || hasPrevious) {

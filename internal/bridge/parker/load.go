@@ -105,7 +105,7 @@ func (s *Parker) isStored(p *parking.Row) bool {
 		return false
 	}
 	r.Pub.Position, r.Pub.OutOfOrder = p.Position, true
-	r.Event = event.Event{Table: r.Outbox.Table, ID: []byte(p.ID), Key: []byte(p.Key), Run: p.Run}
+	r.Event = event.Event{Table: r.Outbox.Table, ID: []byte(p.ID), Key: []byte(p.Key), Late: p.Late, Run: p.Run}
 	if p.AggregateID != "" {
 		r.Event.AggregateType, r.Event.AggregateID = []byte(p.AggregateType), []byte(p.AggregateID)
 	}

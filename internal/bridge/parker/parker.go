@@ -228,7 +228,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if q.key != p.Name {
 		p.Aggregate = q.key
 	}
-	if r.Pub.OutOfOrder { // it does not come from the slot
+	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
 		p.Late = r.Event.Late
 	}
 	if r.Unpublishable != nil && !(errorpolicy.IsSchema(r.Unpublishable) && len(q.rows)+q.writing > 0) { // the first row has the reason for all

@@ -4,22 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -147,6 +138,13 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 			continue
 		}
 		f.kept.stateWrite = s.ReserveBucketWrite([]byte(f.kept.Name))
+		if errors.Is(f.err, errExcluded) {
+			s.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
+			s.Resources.Metrics.Filtered.Inc()
+			f.kept.Reason = f.err.Error()
+			s.resolve(f.kept, parking.Discarded, now)
+			continue
+		}
 		if f.err != nil {
 			s.cancelRelease(f.kept, f.err, now)
 			continue
@@ -203,7 +201,11 @@ func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
 			delete(s.rows, kept.Name)
 		}
-		s.retried(kept, "")
+		refused := ""
+		if as == parking.Discarded && kept.request != nil && kept.request.Action == parking.Retry {
+			refused = kept.Reason
+		}
+		s.retried(kept, refused)
 		s.clearBusy(kept, now)
 	})
 }
@@ -221,7 +223,8 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	why, own := r.Unpublishable, s.ownQueue(r)
 	switch q := kept.queue; {
 	case !q.blocked && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
-		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
+		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
+		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
 		if own == nil {
 			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
 		}
@@ -278,110 +281,4 @@ func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(no
 		s.retried(kept, refused)
 		done(now)
 	})
-}
-
-// UnpublishableError is the reason why a row cannot be read from the bucket or from its table.
-type UnpublishableError struct{ why string }
-
-func (e *UnpublishableError) Error() string { return e.why }
-
-func isUnpublishable(err error) bool {
-	var own *UnpublishableError
-	return errors.As(err, &own)
-}
-
-// lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
-type lazySQL struct {
-	res  *pipeline.Resources
-	conn *pgx.Conn
-}
-
-func (l *lazySQL) connect(ctx context.Context) (*pgx.Conn, error) {
-	var err error
-	if l.conn == nil {
-		l.conn, err = slot.ConnectSQL(ctx, l.res.Slot, "parked")
-	}
-	return l.conn, err
-}
-
-func (l *lazySQL) close() {
-	if l.conn != nil {
-		source.CloseSQL(context.Background(), l.conn)
-	}
-}
-
-// fromBucket turns a parked row into one that can be published, with the current configuration.
-func (b resources) fromBucket(ctx context.Context, table *lazySQL, p *parking.Row) (*inflight.Row, error) {
-	o := b.Outbox(p.Table)
-	if o == nil {
-		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
-	}
-	binding, values, err := b.contentOf(ctx, table, o, p)
-	if err != nil {
-		return nil, err
-	}
-	r := b.NewRow(inflight.Record{
-		Outbox: o, Binding: binding, Values: values,
-		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
-	})
-	r.Pub.OutOfOrder, r.Pub.Missing = true, p.Late != event.LateParked && p.Run == ""
-	return r, nil
-}
-
-// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
-// column is mapped now that was not parked.
-func (b resources) contentOf(ctx context.Context, table *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
-	why := "was larger than publish.max_row when it was parked"
-	if p.Content.Columns != nil {
-		binding, err := o.Table.BindColumns(p.Content.Columns)
-		if err == nil {
-			return binding, p.Content.Values, nil
-		}
-		why = "was parked without a column that is mapped now (" + err.Error() + ")"
-	}
-	conn, err := table.connect(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	return b.fromTable(ctx, conn, o, p, why)
-}
-
-// fromTable reads the row of p from its table, by the id in its key. why is the reason for that, for error messages.
-func (b resources) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
-	if p.Key == "" {
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
-	}
-	columns, values, err := backfill.One(ctx, conn, o.Rows(), []byte(event.KeyID(p.Key)), p.Key)
-	if err != nil && slot.Transient(err) {
-		return nil, nil, err
-	}
-	var binding *event.Binding
-	if err == nil && values != nil {
-		binding, err = o.Table.BindColumns(columns)
-	}
-	if err != nil {
-		return nil, nil, &UnpublishableError{err.Error()}
-	}
-	var found event.Event
-	size := 0
-	if values != nil {
-		_ = binding.Fill(&found, values) // errors are found again when it is published
-		for _, v := range values {
-			size += len(v.Data)
-		}
-	}
-	switch {
-	case !isOf(&found, p):
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
-	case size > int(b.Config.Publish.MaxRow):
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Config.Publish.MaxRow)}
-	}
-	return binding, values, nil
-}
-
-// isOf reports whether an event that was read from its table is that of a parked row. If the row was larger than publish.max_row,
-// its created_at may be unknown. Another row that uses the id again is then recognized by a created_at after the commit.
-func isOf(found *event.Event, p *parking.Row) bool {
-	undated := string(event.AppendKey(nil, found.ID, event.Undated))
-	return string(found.Key) == p.Key || undated == p.Key && !found.CreatedAt.After(p.Content.CommittedAt)
 }

@@ -49,7 +49,8 @@ type tableBinding struct {
 	relation *decoder.Relation
 	outbox   *source.Outbox // nil: not configured
 	binding  *event.Binding
-	drift    error // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
+	filter   *event.Binding // for outboxes[].only
+	drift    error          // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
 
 	features     []features.Columns
 	direct       *features.DirectChanges // of this features table
@@ -106,7 +107,16 @@ func (s *receiver) Oversize(e *slot.TooLargeError) error {
 	if err != nil || !isEvent || at.Compare(s.storedUpTo) <= 0 {
 		return err
 	}
+	columns := b.binding.Columns()
+	read := min(len(e.Prefix), len(columns))
+	if !inflight.Filter(b.outbox.Table, columns[:read]).Selects(e.Prefix[:read]) {
+		s.metrics.Filtered.Inc()
+		return nil
+	}
 	rec := s.record(b, at, partOf(e))
+	for i := read; i < len(columns); i++ {
+		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would be replaced by a default
+	}
 	if rec.Unreadable = e; b.drift != nil {
 		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
 	}
@@ -188,6 +198,10 @@ func (s *receiver) insert(m *decoder.Message) error {
 	if err != nil || !isEvent {
 		return err
 	}
+	if !b.filter.Selects(m.New) { // it has a position, so a change of the filter does not renumber a transaction that is sent again
+		s.metrics.Filtered.Inc()
+		return nil
+	}
 	stored := at.Compare(s.storedUpTo) <= 0
 	if stored {
 		s.metrics.Skipped.Inc()
@@ -240,6 +254,9 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	case !s.warned[name]:
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
+	}
+	if b.outbox != nil {
+		b.filter = inflight.Filter(b.outbox.Table, b.binding.Columns())
 	}
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
 		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)

@@ -184,9 +184,9 @@ func (g *Transformer) skipStored(r *inflight.Row) bool {
 	}
 	g.key = event.AppendMsgID(g.key[:0], g.source, r.Event.Table.Name, r.Event.Key, r.Event.Run)
 	seq, stored := tail.Has(g.key, r.Pub.Aggregate, r.Pub.Position)
-	if !stored && (!r.Pub.OutOfOrder || r.Parked) {
+	if !stored && (!r.Pub.OutOfOrder || r.Parked && r.Event.Late != event.LateRepair) {
 		// If the stream has a later event of the aggregate and removes old messages, it had this one too. Otherwise this one is
-		// missing, and published late. A parked row is not late: later ones have waited behind it.
+		// missing, and published late. A parked row is not late: later ones have waited behind it, unless it is a repair.
 		removes, overtaken := tail.Overtaken(r.Pub.Aggregate, r.Pub.Position)
 		stored = overtaken && removes
 		if overtaken && !removes && !r.Parked {

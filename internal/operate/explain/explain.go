@@ -5,22 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -53,77 +50,93 @@ const (
 	StateWaiting   = "waiting"   // it is not published yet
 	StateGone      = "gone"      // it was published, but the stream does not have it any more
 	StateUnknown   = "unknown"   // waiting or gone
+	StateExcluded  = "excluded"  // outboxes[].only or outboxes[].published excludes it
 	StateNowhere   = "nowhere"   // neither the table nor the stream nor the parked rows have it
 )
 
 // explaining is the work on one Explanation.
 type explaining struct {
 	*source.Source
-	conn   *publish.Conn
-	sql    *pgx.Conn
-	outbox *source.Outbox
-	out    *Explanation
-	event  event.Event
-	stream *publish.Stream   // nil if it does not exist
-	state  publish.State     // of the stream
-	marked bool              // a polling source has marked the row as published
-	seen   map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
+	conn     *publish.Conn
+	sql      *pgx.Conn
+	outbox   *source.Outbox
+	out      *Explanation
+	event    event.Event
+	stream   *publish.Stream   // nil if it does not exist
+	state    publish.State     // of the stream
+	marked   bool              // the row is marked as published
+	pending  bool              // by its mark. With a status such as FAILED, a row is neither.
+	excluded bool              // by outboxes[].only
+	seen     map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
 }
 
-// Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if there
-// are several outboxes. It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error. A row that
+// Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if
+// several outboxes have the id. It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error. A row that
 // is found nowhere is not an error.
 func Row(ctx context.Context, src *source.Source, ref string) (*Explanation, error) {
-	o, id, err := find(src, ref)
+	sql, err := connect(ctx, src)
 	if err != nil {
 		return nil, err
 	}
-	sql, err := slot.ConnectSQL(ctx, src.Slot, "explain")
-	if err != nil {
-		return nil, errorpolicy.ToExit(err)
-	}
 	defer source.CloseSQL(ctx, sql)
-	if err := src.ReadTimeZone(ctx, sql); err != nil {
-		return nil, errorpolicy.ToExit(err)
-	}
 	conn, err := src.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return nil, errorpolicy.ToExit(errorpolicy.FromNATS(err))
 	}
 	defer conn.Close()
-	x := &explaining{Source: src, conn: conn, sql: sql, outbox: o, seen: map[string]uint64{}, out: &Explanation{
-		Table: o.Table.Name, ID: id, Stream: o.StreamName,
-	}}
-	if err := x.openStream(ctx); err != nil {
-		return nil, errorpolicy.ToExit(err)
+	outboxes, id := candidates(src, ref)
+	var all []*explaining
+	for _, o := range outboxes {
+		x := newExplaining(src, sql, o)
+		x.conn, x.out.ID = conn, id
+		all = append(all, x)
 	}
-	if err := x.read(ctx); err != nil {
-		return nil, errorpolicy.ToExit(err)
-	}
-	return x.out, errorpolicy.ToExit(x.locate(ctx))
+	out, err := choose(ctx, all)
+	return out, errorpolicy.ToExit(err)
 }
 
-// find returns the outbox and the id that a reference names.
-func find(src *source.Source, ref string) (*source.Outbox, string, error) {
-	var tables []string
-	for _, o := range src.Outboxes {
-		if id, ok := strings.CutPrefix(ref, o.Table.Name+":"); ok && id != "" {
-			return o, id, nil
-		}
-		tables = append(tables, o.Table.Name)
+// Newest returns the message that the newest row of an outbox would become, without a State. It returns nil if the outbox has no row.
+// It needs only SELECT on the table, and no NATS server.
+func Newest(ctx context.Context, src *source.Source, name string) (*Explanation, error) {
+	o := src.Outbox(name)
+	if o == nil {
+		return nil, fmt.Errorf("read the newest row of %s: not configured as an outbox", name)
 	}
-	if len(tables) == 1 && ref != "" {
-		return src.Outboxes[0], ref, nil
+	sql, err := connect(ctx, src)
+	if err != nil {
+		return nil, err
 	}
-	return nil, "", &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: it names no configured outbox", ref),
-		Hint: "write schema.table:id; the outboxes are " + strings.Join(tables, ", "),
+	defer source.CloseSQL(ctx, sql)
+	row, err := table.Newest(ctx, sql, o.Spec())
+	if err != nil || row.Values == nil {
+		return nil, errorpolicy.ToExit(err)
 	}
+	x := newExplaining(src, sql, o)
+	return x.out, errorpolicy.ToExit(x.build(ctx, row))
+}
+
+func connect(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
+	sql, err := slot.ConnectSQL(ctx, src.Slot, "explain")
+	if err != nil {
+		return nil, errorpolicy.ToExit(err)
+	}
+	if err := src.ReadTimeZone(ctx, sql); err != nil {
+		source.CloseSQL(ctx, sql)
+		return nil, errorpolicy.ToExit(err)
+	}
+	return sql, nil
+}
+
+func newExplaining(src *source.Source, sql *pgx.Conn, o *source.Outbox) *explaining {
+	return &explaining{Source: src, sql: sql, outbox: o, seen: map[string]uint64{}, out: &Explanation{Table: o.Table.Name, Stream: o.StreamName}}
 }
 
 // read reads the row and builds its message, as for publishing.
 func (x *explaining) read(ctx context.Context) error {
-	columns, values, err := backfill.One(ctx, x.sql, backfill.Table{Table: x.outbox.Table, OrderBy: x.outbox.OrderBy}, []byte(x.out.ID), "")
+	if err := x.openStream(ctx); err != nil {
+		return err
+	}
+	row, err := table.One(ctx, x.sql, x.outbox.Spec(), []byte(x.out.ID), "")
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
@@ -132,49 +145,48 @@ func (x *explaining) read(ctx context.Context) error {
 				Hint: "the id is the value of the column that outboxes[].columns.id names",
 			}
 		case pg.Code == "42501":
-			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.QuotedName() + " TO the bridge's role; if the table has row security, the role must see every row"}
+			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.Spec().Quoted() + " TO the bridge's role; if the table has row security, the role must see every row"}
 		}
 	}
-	if err != nil || values == nil {
+	if err != nil || row.Values == nil {
 		return err
 	}
-	x.out.InTable = true
-	if i := slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == x.outbox.PublishedAt }); i >= 0 {
-		x.marked = values[i].Kind != decoder.ValueNull
-	}
-	return x.route(ctx, columns, values)
+	return x.build(ctx, row)
 }
 
-func (x *explaining) route(ctx context.Context, columns []event.Column, values decoder.Tuple) error {
-	binding, err := x.outbox.Table.BindColumns(columns)
-	if err != nil {
-		return err
-	}
-	var m event.Message
-	err = binding.Fill(&x.event, values)
+// build makes the message of a row of the table.
+func (x *explaining) build(ctx context.Context, row table.Row) error {
+	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values})
+	x.marked, x.pending, x.excluded = row.Done, row.Unpublished, !row.Ours
+	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true
+	x.event, x.out.InTable, x.out.ID = r.Event, true, string(r.Event.ID)
 	x.out.MsgID = string(event.AppendMsgID(nil, x.Config.Source.Name, x.out.Table, x.event.Key, ""))
-	if err == nil {
-		var feature *geometry.Feature
-		if feature, err = x.geometry(ctx); err != nil {
-			return err
-		}
-		var left event.Message
-		if err = x.outbox.Route.Fill(&m, &x.event, feature); err == nil {
-			_, err = x.outbox.Route.Left(&left, &m, &x.event, feature)
-		}
-		x.out.Left = left.Subject
-	}
-	if poison := (*event.PoisonError)(nil); errors.As(err, &poison) {
-		x.out.Refused = poison.Error()
+	if x.excluded {
+		x.out.Refused = "outboxes[].only excludes the row"
 		return nil
 	}
-	x.out.Message = &m
-	if err == nil && x.stream != nil {
-		if refusal := x.stream.Check(&m, x.conn.MaxPayload()); refusal != nil {
-			x.out.Refused = refusal.Error()
-		}
+	builder := inflight.Builder{LookUp: x.lookUp, MaxPayload: x.maxPayload()}
+	if err := builder.Build(ctx, []*inflight.Row{r}); err != nil {
+		return err
 	}
-	return err
+	if r.Unpublishable != nil {
+		x.out.Refused = r.Unpublishable.Error()
+	}
+	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) {
+		x.out.Message = &r.Pub.Msg
+	}
+	if r.Pub.First != nil {
+		x.out.Left = r.Pub.First.Subject
+	}
+	return nil
+}
+
+// maxPayload returns max_payload of the NATS server, or its default if there is no connection.
+func (x *explaining) maxPayload() int {
+	if x.conn == nil {
+		return 1 << 20
+	}
+	return x.conn.MaxPayload()
 }
 
 // openStream reads the limits of the stream. If there is no stream, findCopies reports that.
@@ -186,23 +198,17 @@ func (x *explaining) openStream(ctx context.Context) (err error) {
 	return errorpolicy.FromNATS(err)
 }
 
-// geometry looks up where the row's feature is and was. It returns nil if the message does not describe that.
-func (x *explaining) geometry(ctx context.Context) (*geometry.Feature, error) {
-	row := &inflight.Row{Event: x.event, Outbox: x.outbox}
-	if rows := row.AddLookups(nil); len(rows) > 0 {
-		places := *x.outbox.Places // a copy, because the console explains several rows at once
-		places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.conn.MaxPayload())
-		for _, r := range rows {
-			r.Table = &places
-		}
-		l, err := lookup.NewWithLogin(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Config.Login, x.Log)
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		if err := l.Batch(ctx, rows); err != nil {
-			return nil, err
-		}
+// lookUp looks up where the row's feature is and was.
+func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) error {
+	places := *x.outbox.Places // a copy, because the console explains several rows at once
+	places.MaxBytes = x.outbox.GeometryLimit(x.stream, x.maxPayload())
+	for _, r := range rows {
+		r.Table = &places
 	}
-	return row.LookedUp(), nil
+	l, err := lookup.NewWithLogin(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Config.Login, x.Log)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	return l.Batch(ctx, rows)
 }

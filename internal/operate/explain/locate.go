@@ -61,7 +61,9 @@ func (x *explaining) locatePolled(ctx context.Context) error {
 		x.conclude(nil, false)
 	case x.marked:
 		x.out.State = StateGone
-		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand"
+		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand or by another relay"
+	case !x.pending:
+		x.out.State, x.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
 	default:
 		x.out.State, x.out.Detail = StateWaiting, "it is not published yet: it waits for a running bridge (tidegate status), or behind a parked row of its aggregate (tidegate parked list)"
 	}
@@ -94,6 +96,8 @@ func (x *explaining) find(ctx context.Context) (known bool, err error) {
 		if x.out.Parked.State == parking.Waiting {
 			x.out.Detail = "it waits behind a parked row of its aggregate"
 		}
+	case x.excluded:
+		x.out.State, x.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+x.out.Stream+" does not have it"
 	default:
 		return false, nil
 	}
@@ -162,8 +166,9 @@ func (x *explaining) findParked(ctx context.Context) error {
 		x.out.Notes = append(x.out.Notes, "cannot read the parked rows: "+err.Error())
 		return nil //nolint:nilerr // the note says so
 	}
+	undated := string(event.AppendKey(nil, x.event.ID, event.Undated)) // if it was parked without its created_at
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
-		return r.State == parking.Released || x.event.Key != nil && r.Key != string(x.event.Key)
+		return r.State == parking.Released || x.event.Key != nil && r.Key != string(x.event.Key) && (r.Key != undated || !r.State.Unresolved())
 	})
 	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
 	if errors.Is(err, parking.ErrAmbiguous) {
@@ -182,6 +187,15 @@ func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 	switch {
 	case !x.out.InTable:
 		x.out.State, x.out.Detail = StateNowhere, "found neither in "+x.out.Table+", nor in stream "+x.out.Stream+", nor among the parked rows"
+	case !x.pending && srv.Slot == nil:
+		x.out.State, x.out.Detail = StateExcluded, "it is not pending (outboxes[].published), so the first start leaves it out"
+	case !x.pending && confirmed:
+		x.out.State = StateGone
+		x.out.Detail = "it is not pending (outboxes[].published), and stream " + x.out.Stream + " does not have it: the first start left it out, " +
+			"or it was published and removed since (max_age, a limit, a purge)" + begins
+	case !x.pending:
+		x.out.State = StateUnknown
+		x.out.Detail = "it is not pending (outboxes[].published): the first start left it out, or it is newer and not published yet: " + notConfirmed(srv)
 	case confirmed:
 		x.out.State = StateGone
 		x.out.Detail = "the slot is confirmed past it, but stream " + x.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +

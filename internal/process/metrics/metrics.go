@@ -33,6 +33,7 @@ type Metrics struct {
 	CommitToAck      prometheus.Histogram
 	retries          *prometheus.CounterVec
 	Duplicates       prometheus.Counter
+	Filtered         prometheus.Counter
 	Skipped          prometheus.Counter
 	Checkpoint       atomic.Int64 // when the checkpoint was last written, in Unix nanoseconds
 	Lookup           prometheus.Histogram
@@ -69,6 +70,7 @@ func New(slot string) *Metrics {
 	m.CommitToAck = f.histogram("tidegate_commit_to_ack_seconds", "From the commit in PostgreSQL to the PubAck (two clocks).")
 	m.retries = f.counterVec("tidegate_publish_retries_total", "Messages that have to be sent again, by reason.", "reason")
 	m.Duplicates = f.counter("tidegate_publish_duplicates_total", "Messages that the stream already had.")
+	m.Filtered = f.counter("tidegate_filtered_rows_total", "Rows from the slot that outboxes[].only excludes.")
 	m.Skipped = f.counter("tidegate_skipped_stored_total", "Rows that the slot sent again although they were already stored.")
 	f.gaugeFunc("tidegate_checkpoint_age_seconds", "Time since the checkpoint was last written; 0 before the first.", m.CheckpointAge)
 	m.Lookup = f.histogram("tidegate_lookup_seconds", "One batch of geometry look-ups.")

@@ -120,6 +120,7 @@ const states = {
   parked: ["bad", "No. It is parked."],
   discarded: ["bad", "No. It was discarded."],
   unknown: ["unknown", "It is waiting, or the stream no longer has it."],
+  excluded: ["unknown", "No. The configuration leaves it out."],
   nowhere: ["unknown", "There is no such row."],
 };
 

@@ -192,7 +192,7 @@ function WentOut() {
     event.preventDefault();
     const { id, table } = event.target.elements;
     const text = id.value.trim();
-    if (text) setParams({ id: text.includes(":") ? text : `${table?.value ?? tables[0]}:${text}`, e: "" });
+    if (text) setParams({ id: tables.some((t) => text.startsWith(`${t}:`)) ? text : `${table?.value ?? tables[0]}:${text}`, e: "" });
   };
   return (
     <form class="wentout" onSubmit={ask}>

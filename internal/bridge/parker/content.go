@@ -1,0 +1,167 @@
+package parker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// UnpublishableError is the reason why a row cannot be read from the bucket or from its table.
+type UnpublishableError struct{ why string }
+
+func (e *UnpublishableError) Error() string { return e.why }
+
+// errExcluded means that the values with which a row was parked show that it is no event.
+var errExcluded = &UnpublishableError{"outboxes[].only excludes it, so it was discarded"}
+
+func isUnpublishable(err error) bool {
+	var own *UnpublishableError
+	return errors.As(err, &own)
+}
+
+// lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
+type lazySQL struct {
+	res  *pipeline.Resources
+	conn *pgx.Conn
+}
+
+func (l *lazySQL) connect(ctx context.Context) (*pgx.Conn, error) {
+	var err error
+	if l.conn == nil {
+		l.conn, err = slot.ConnectSQL(ctx, l.res.Slot, "parked")
+	}
+	return l.conn, err
+}
+
+func (l *lazySQL) close() {
+	if l.conn != nil {
+		source.CloseSQL(context.Background(), l.conn)
+	}
+}
+
+// fromBucket turns a parked row into one that can be published, with the current configuration.
+func (b resources) fromBucket(ctx context.Context, sql *lazySQL, p *parking.Row) (*inflight.Row, error) {
+	o := b.Outbox(p.Table)
+	if o == nil {
+		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
+	}
+	binding, values, err := b.contentOf(ctx, sql, o, p)
+	if err != nil {
+		return nil, err
+	}
+	r := b.NewRow(inflight.Record{
+		Outbox: o, Binding: binding, Values: values,
+		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
+	})
+	r.Pub.OutOfOrder, r.Pub.Missing = true, p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
+	if p.Late != event.LateReplay && mayBeOvertaken(r, p) {
+		r.Event.Late = event.LateRepair
+	}
+	return r, nil
+}
+
+// mayBeOvertaken reports whether later rows of r's aggregate did not wait for it: it was parked without an aggregate, or under
+// another one.
+func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
+	own := event.AggregateKey(nil, p.Table, r.Event.AggregateType, r.Event.AggregateID)
+	return p.Aggregate != r.Outbox.UnreadableKey && p.Aggregate != parking.AggregateOf(own)
+}
+
+// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
+// column is mapped now that was not parked.
+func (b resources) contentOf(ctx context.Context, sql *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
+	why := "was larger than publish.max_row when it was parked"
+	if p.Content.Columns != nil {
+		if !inflight.Filter(o.Table, p.Content.Columns).Selects(p.Content.Values) {
+			return nil, nil, errExcluded
+		}
+		binding, err := o.Table.BindColumns(p.Content.Columns)
+		if err == nil {
+			return binding, p.Content.Values, nil
+		}
+		why = "was parked without a column that is mapped now (" + err.Error() + ")"
+	}
+	conn, err := sql.connect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	return b.fromTable(ctx, conn, o, p, why)
+}
+
+// fromTable reads the row of p from its table, by its id. Values that were parked replace those of the table, which may have been
+// updated. why is the reason for reading it, for error messages.
+func (b resources) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+	var parked event.Event
+	partial, _ := o.Table.BindColumns(p.Content.Columns) // it reads the columns that were parked
+	_ = partial.Fill(&parked, p.Content.Values)
+	id := parked.ID
+	if id == nil && p.Key != "" {
+		id = []byte(event.KeyID(p.Key))
+	}
+	if id == nil {
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
+	}
+	row, err := table.One(ctx, conn, o.Spec(), id, p.Key)
+	if err != nil && slot.Transient(err) {
+		return nil, nil, err
+	}
+	if err != nil {
+		return nil, nil, &UnpublishableError{err.Error()}
+	}
+	binding, values := row.Binding, row.Values
+	var found event.Event
+	size := 0
+	if values != nil {
+		_ = binding.Fill(&found, values) // errors are found again when it is published
+		for _, v := range values {
+			size += len(v.Data)
+		}
+	}
+	// The key identifies the row unless the mapping of id or created_at has changed. Then the values have to.
+	sameKey := values != nil && isOf(&found, p) && (p.Content.Columns == nil || parked.ID != nil)
+	switch unchanged := restore(binding.Columns(), values, &p.Content); {
+	case !sameKey && !unchanged:
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
+	case !binding.Selects(values): // it may have been updated, so an operator decides
+		return nil, nil, &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
+	case size > int(b.Config.Publish.MaxRow):
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Config.Publish.MaxRow)}
+	}
+	return binding, values, nil
+}
+
+// restore replaces values with the parked ones of the same columns. It reports whether there are any, and all were equal.
+func restore(columns []event.Column, values decoder.Tuple, parked *parking.Content) (unchanged bool) {
+	common, equal := 0, 0
+	for i, v := range values {
+		at := slices.Index(parked.Columns, columns[i])
+		if at < 0 {
+			continue
+		}
+		values[i] = parked.Values[at]
+		if common++; v.Kind == values[i].Kind && bytes.Equal(v.Data, values[i].Data) {
+			equal++
+		}
+	}
+	return common > 0 && equal == common
+}
+
+// isOf reports whether an event that was read from its table is that of a parked row. If the row was larger than publish.max_row,
+// its created_at may be unknown. Another row that uses the id again is then recognized by a created_at after the commit.
+func isOf(found *event.Event, p *parking.Row) bool {
+	undated := string(event.AppendKey(nil, found.ID, event.Undated))
+	return string(found.Key) == p.Key || undated == p.Key && !found.CreatedAt.After(p.Content.CommittedAt)
+}

@@ -1,0 +1,80 @@
+package explain
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// candidates returns the id that a reference names, and the outboxes that may have it.
+func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
+	for _, o := range src.Outboxes {
+		if id, ok := strings.CutPrefix(ref, o.Table.Name+":"); ok && id != "" {
+			return []*source.Outbox{o}, id
+		}
+	}
+	return src.Outboxes, ref
+}
+
+// choose explains the row of the outbox that has the id in its table or, if none has, in its stream or among its parked rows.
+func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
+	if all[0].out.ID == "" {
+		return nil, nameTable(all, "the id is empty")
+	}
+	var read []*explaining
+	var failed error
+	for _, x := range all {
+		switch err := x.read(ctx); {
+		case err == nil:
+			read = append(read, x)
+		case len(all) == 1 || exitcode.Code(err) != exitcode.Usage: // an id of another type is not in this table
+			failed = cmp.Or(failed, err)
+		}
+	}
+	if len(read) == 0 {
+		return nil, cmp.Or(failed, nameTable(all, "not a valid id for any outbox"))
+	}
+	inTable := slices.ContainsFunc(read, func(x *explaining) bool { return x.out.InTable })
+	var found []*explaining
+	for _, x := range read {
+		if inTable && !x.out.InTable {
+			continue
+		}
+		if err := x.locate(ctx); err != nil {
+			return nil, err
+		}
+		if x.out.State != StateNowhere {
+			found = append(found, x)
+		}
+	}
+	switch len(found) {
+	case 0:
+		for _, x := range read[1:] {
+			read[0].out.Notes = append(read[0].out.Notes, x.out.Detail)
+		}
+		return read[0].out, failed
+	case 1:
+		if failed != nil {
+			found[0].out.Notes = append(found[0].out.Notes, "another outbox was not searched: "+failed.Error())
+		}
+		return found[0].out, nil
+	}
+	return nil, nameTable(found, "several outboxes have this id")
+}
+
+// nameTable returns the error that asks for one of some outboxes.
+func nameTable(of []*explaining, why string) error {
+	tables := make([]string, len(of))
+	for i, x := range of {
+		tables[i] = x.out.Table
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: %s", of[0].out.ID, why),
+		Hint: "write schema.table:id; the outboxes are " + strings.Join(tables, ", "),
+	}
+}
