@@ -49,10 +49,10 @@ func TestUnsuitableTableIsRefused(t *testing.T) {
 		{event.KindEvent, event.Columns{}, map[string]uint32{"id": bytea}, "bind table public.t: column id: type bytea cannot be used as id"},
 		{event.KindEvent, event.Columns{}, map[string]uint32{"aggregate_type": xml}, "bind table public.t: column aggregate_type: type xml cannot be used as aggregate_type"},
 		{event.KindEvent, event.Columns{}, map[string]uint32{"aggregate_id": json}, "bind table public.t: column aggregate_id: type json cannot be used as aggregate_id"},
-		{event.KindEvent, event.Columns{}, map[string]uint32{"created_at": date}, "bind table public.t: column created_at: a type other than timestamptz or timestamp cannot be used as created_at"},
+		{event.KindEvent, event.Columns{}, map[string]uint32{"created_at": date}, "bind table public.t: column created_at: a type other than timestamptz, timestamp or bigint cannot be used as created_at"},
 		{event.KindFeature, event.Columns{}, map[string]uint32{"feature_id": float8}, "bind table public.t: column feature_id: a floating-point type cannot be used as feature_id"},
 		{event.KindFeature, event.Columns{}, map[string]uint32{"feature_id": float4}, "bind table public.t: column feature_id: a floating-point type cannot be used as feature_id"},
-		{event.KindEvent, headers, map[string]uint32{"payload": bigint}, "bind table public.t: column payload: a type other than jsonb, json or text cannot be used as headers"},
+		{event.KindEvent, headers, map[string]uint32{"payload": bigint}, "bind table public.t: column payload: a type other than jsonb, json, text or bytea cannot be used as headers"},
 	} {
 		table := &event.Table{Name: "public.t", Kind: tt.kind, Columns: tt.columns}
 		_, err := table.BindColumns(columns(tt.kind, tt.change))
@@ -133,7 +133,7 @@ func TestDomainIsTreatedAsItsBaseType(t *testing.T) {
 			t.Errorf("payload over %s: %v, %v", base, b, err)
 		}
 	}
-	for base, good := range map[string]bool{"timestamptz": true, "timestamp": true, "int8": false, "text": false} {
+	for base, good := range map[string]bool{"timestamptz": true, "timestamp": true, "int4": false, "text": false} {
 		if _, err := bind("created_at", base); (err == nil) != good {
 			t.Errorf("created_at over %s: %v", base, err)
 		}

@@ -1,5 +1,7 @@
 package event
 
+import "slices"
+
 // part is a part of an Event that comes from a column. Fill checks the parts in this order. The id comes first, so that
 // an error about another part can name the row.
 type part uint8
@@ -34,7 +36,16 @@ type Binding struct {
 	payload    uint32
 	collection []byte
 	keyless    bool // the columns that make up the key cannot be read
+
+	inputs      []input
+	readers     []reader // a part that has one has no entry in at and name
+	filters     []filter
+	shares      bool // NULL as aggregate id means sharedAggregate
+	contentType string
 }
+
+// isPlain reports whether only whole columns are read, each into a part.
+func (b *Binding) isPlain() bool { return len(b.readers)+len(b.inputs) == 0 }
 
 // Table returns the table that was bound.
 func (b *Binding) Table() *Table { return b.table }
@@ -48,6 +59,11 @@ func (b *Binding) Mapped() []string {
 	for p, i := range b.at {
 		if i >= 0 {
 			names = append(names, b.name[p])
+		}
+	}
+	for _, in := range b.inputs {
+		if !slices.Contains(names, in.Name) {
+			names = append(names, in.Name)
 		}
 	}
 	return names
@@ -64,7 +80,8 @@ func (b *Binding) CreatedAtColumn() string { return b.name[partCreatedAt] }
 func (b *Binding) IdentifiesRows() bool { return b.id == oidUUID || b.at[partCreatedAt] >= 0 }
 
 // AggregateColumns returns the names of the columns that identify a row's aggregate. For kind feature typ is "",
-// because the type is the collection and not a column.
+// because the type is the collection and not a column. So is any part that is not a whole column: see Field. For kind event, if
+// typ is "", NULL in id means "all".
 func (b *Binding) AggregateColumns() (typ, id string) {
 	return b.name[partAggregateType], b.name[partAggregateID]
 }
@@ -73,14 +90,23 @@ func (b *Binding) AggregateColumns() (typ, id string) {
 func (b *Binding) Collection() []byte { return b.collection }
 
 // ContentType returns the media type of the payload, derived from its column's type. It is empty for kind feature.
-func (b *Binding) ContentType() string {
+// A payload that is a string member of JSON may have another: see Event.ContentType.
+func (b *Binding) ContentType() string { return b.contentType }
+
+const textType = "text/plain; charset=utf-8"
+
+func (b *Binding) payloadType() string {
+	f, oid := b.field(partPayload), uint32(0)
+	if i := index(b.columns, f.Column); i >= 0 {
+		oid = b.columns[i].TypeOID
+	}
 	switch {
-	case b.at[partPayload] < 0:
+	case f.Column == "" && f.Value == "" && len(f.Columns) == 0:
 		return ""
-	case b.payload == oidJSON, b.payload == oidJSONB:
+	case (isJSON(oid) || f.Path != "" || len(f.Columns) > 0) && f.Before+f.After == "":
 		return "application/json"
-	case b.payload == oidBytea:
+	case oid == oidBytea:
 		return "application/octet-stream"
 	}
-	return "text/plain; charset=utf-8"
+	return textType
 }

@@ -5,7 +5,13 @@ import "github.com/tidegate-cdc/tidegate/decoder"
 // The built-in types that need special treatment, by their OID in pg_type. A user-defined type that is not a domain
 // over one of them, such as an enumeration, is accepted as text without checks.
 const (
+	oidBool        = 16
 	oidBytea       = 17
+	oidChar        = 18
+	oidName        = 19
+	oidInt8        = 20
+	oidInt2        = 21
+	oidInt4        = 23
 	oidText        = 25
 	oidJSON        = 114
 	oidXML         = 142
@@ -16,6 +22,7 @@ const (
 	oidVarchar     = 1043
 	oidTimestamp   = 1114
 	oidTimestamptz = 1184
+	oidNumeric     = 1700
 	oidUUID        = 2950
 	oidJSONB       = 3802
 
@@ -25,37 +32,11 @@ const (
 // typeOf returns the type of a relation's column. For a domain it returns the underlying type, or 0 if that needs no
 // special treatment.
 func typeOf(c decoder.Column) uint32 {
-	switch c.BaseType {
-	case "":
-		return c.TypeOID
-	case "bytea":
-		return oidBytea
-	case "text":
-		return oidText
-	case "varchar":
-		return oidVarchar
-	case "bpchar":
-		return oidBpchar
-	case "json":
-		return oidJSON
-	case "jsonb":
-		return oidJSONB
-	case "xml":
-		return oidXML
-	case "float4":
-		return oidFloat4
-	case "float8":
-		return oidFloat8
-	case "_float8":
-		return oidFloat8Array
-	case "timestamp":
-		return oidTimestamp
-	case "timestamptz":
-		return oidTimestamptz
-	case "uuid":
-		return oidUUID
-	}
-	return 0
+	return map[string]uint32{
+		"": c.TypeOID, "bytea": oidBytea, "text": oidText, "varchar": oidVarchar, "bpchar": oidBpchar, "json": oidJSON, "jsonb": oidJSONB,
+		"xml": oidXML, "float4": oidFloat4, "float8": oidFloat8, "_float8": oidFloat8Array, "timestamp": oidTimestamp,
+		"timestamptz": oidTimestamptz, "uuid": oidUUID, "bool": oidBool, "int2": oidInt2, "int4": oidInt4, "int8": oidInt8, "numeric": oidNumeric,
+	}[c.BaseType]
 }
 
 // notText returns why a type cannot be used as an identifier, or "". Its text may not be valid in a header or subject,
@@ -75,10 +56,10 @@ func notText(oid uint32) string {
 }
 
 func notTimestamp(oid uint32) string {
-	if oid == oidTimestamptz || oid == oidTimestamp || oid >= oidFirstOfUsers {
+	if oid == oidTimestamptz || oid == oidTimestamp || oid == oidInt8 || oid >= oidFirstOfUsers {
 		return ""
 	}
-	return "a type other than timestamptz or timestamp cannot be used"
+	return "a type other than timestamptz, timestamp or bigint cannot be used"
 }
 
 func notFloats(oid uint32) string {
@@ -90,13 +71,17 @@ func notFloats(oid uint32) string {
 
 func isJSON(oid uint32) bool { return oid == oidJSON || oid == oidJSONB }
 
+func isNumber(oid uint32) bool {
+	return oid == oidInt2 || oid == oidInt4 || oid == oidInt8 || oid == oidNumeric || oid == oidFloat4 || oid == oidFloat8
+}
+
 func notJSONText(oid uint32) string {
 	switch oid {
-	case oidText, oidVarchar, oidBpchar:
+	case oidText, oidVarchar, oidBpchar, oidBytea:
 		return ""
 	}
 	if isJSON(oid) || oid >= oidFirstOfUsers {
 		return ""
 	}
-	return "a type other than jsonb, json or text cannot be used"
+	return "a type other than jsonb, json, text or bytea cannot be used"
 }

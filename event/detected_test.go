@@ -31,7 +31,7 @@ func TestUnconfiguredOptionalColumnsAreUsedOnlyIfTheyFit(t *testing.T) {
 		"text, not configured":     {map[string]uint32{"headers": text}, event.Columns{}, nil, "  "},
 		"extension type":           {map[string]uint32{"headers": enumeration}, event.Columns{}, nil, "  "},
 		"text, configured":         {map[string]uint32{"headers": text}, event.DefaultColumns(event.KindEvent), []string{"headers"}, `{"a":"b"}  `},
-		"configured, another type": {map[string]uint32{"headers": bytea}, event.DefaultColumns(event.KindEvent), []string{"headers"}, "bind table public.t: column headers: a type other than jsonb, json or text cannot be used as headers"},
+		"configured, another type": {map[string]uint32{"headers": bigint}, event.DefaultColumns(event.KindEvent), []string{"headers"}, "bind table public.t: column headers: a type other than jsonb, json, text or bytea cannot be used as headers"},
 		"configured, missing":      {nil, event.DefaultColumns(event.KindEvent), []string{"version"}, "bind table public.t: column aggregate_version: missing: add it, or set another name in columns.version"},
 		"another one configured":   {map[string]uint32{"headers": bytea, "traceparent": text}, event.DefaultColumns(event.KindEvent), []string{"traceparent"}, " 00-1-2-01 "},
 	} {

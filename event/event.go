@@ -49,7 +49,7 @@ type Event struct {
 	CreatedAt     time.Time // zero if NULL, infinite or not mapped
 	Traceparent   []byte
 	Tracestate    []byte // only from Java properties in the column of Traceparent
-	Headers       []byte // the row's own headers: a JSON object of strings
+	Headers       []byte // the row's own headers: a JSON object
 
 	Payload     []byte // kind event
 	PayloadNull bool
@@ -66,5 +66,9 @@ type Event struct {
 	from    *Binding
 	created []byte // created_at as text, unchanged
 	buf     []byte
-	extra   [][]byte // the values of Table.Headers, then of Table.Carried
+
+	aggregate  []byte       // the aggregate id's column, unchanged
+	properties []byte       // the traceparent's column, if it has Java properties
+	inputs     []inputValue // by Binding.inputs
+	values     [][]byte     // by Binding.readers
 }

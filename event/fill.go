@@ -1,6 +1,7 @@
 package event
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -32,7 +33,8 @@ func (b *Binding) Fill(ev *Event, row decoder.Tuple) error {
 		ev.PreviousPlace = ev.keep(b.text(row, partPreviousPlace))
 		ev.SchemaVersion = ev.keep(b.text(row, partSchemaVersion))
 	}
-	err := firstError(b.check(ev, row), b.fillCreatedAt(ev, row), b.fillPayload(ev, row))
+	err := firstError(b.check(ev, row), b.fillCreatedAt(ev, row), b.fillPayload(ev, row), b.fillFields(ev, row))
+	ev.fillTrace()
 	b.fillKey(ev)
 	return err
 }
@@ -52,11 +54,21 @@ func (b *Binding) AppendKey(dst, id, created []byte) []byte {
 	if b.id == oidUUID {
 		return AppendKey(dst, id, Undated)
 	}
-	at, _, ok := parseTimestamp(created) // without a zone it counts as UTC, because the server's TimeZone may change
+	at, _, ok := b.parseCreated(created) // without a zone it counts as UTC, because the server's TimeZone may change
 	if !ok {
 		return AppendKey(dst, id, Undated)
 	}
 	return AppendKey(dst, id, at.UnixMicro())
+}
+
+// parseCreated is parseTimestamp for the type of created_at.
+func (b *Binding) parseCreated(text []byte) (t time.Time, zoned, ok bool) {
+	if b.created != oidInt8 {
+		return parseTimestamp(text)
+	}
+	const year1, year10000 = -62135596800000, 253402300800000
+	ms, err := strconv.ParseInt(string(text), 10, 64)
+	return time.UnixMilli(ms).UTC(), true, err == nil && ms >= year1 && ms < year10000
 }
 
 func firstError(errs ...*PoisonError) error {
@@ -77,6 +89,9 @@ func (b *Binding) check(ev *Event, row decoder.Tuple) *PoisonError {
 		switch row[i].Kind {
 		case decoder.ValueText:
 		case decoder.ValueNull:
+			if b.notNull[p] && part(p) == partAggregateID && b.table.Kind == KindEvent {
+				return b.poison(ev, b.name[p], "must not be null: set a default in columns.aggregate_id")
+			}
 			if b.notNull[p] {
 				return b.poison(ev, b.name[p], "must not be null")
 			}
@@ -94,7 +109,10 @@ func (b *Binding) fillCreatedAt(ev *Event, row decoder.Tuple) *PoisonError {
 	if ev.created == nil || isInfinite(ev.created) {
 		return nil
 	}
-	at, zoned, ok := parseTimestamp(ev.created)
+	at, zoned, ok := b.parseCreated(ev.created)
+	if !ok && b.created == oidInt8 {
+		return b.poison(ev, b.name[partCreatedAt], "not a time in milliseconds since 1970")
+	}
 	if !ok {
 		return b.poison(ev, b.name[partCreatedAt], "not an ISO timestamp")
 	}
@@ -116,13 +134,9 @@ func (b *Binding) fillPayload(ev *Event, row decoder.Tuple) *PoisonError {
 		ev.Payload = ev.keep(text)
 		return nil
 	}
-	start := len(ev.buf)
-	buf, ok := appendBytea(ev.buf, text)
-	if !ok {
+	if ev.Payload = ev.keepBytea(text); ev.Payload == nil {
 		return b.poison(ev, b.name[partPayload], "not a valid bytea")
 	}
-	ev.buf = buf
-	ev.Payload = buf[start:len(buf):len(buf)]
 	return nil
 }
 
@@ -145,6 +159,11 @@ func (b *Binding) size(row decoder.Tuple) int {
 			n += byteaLen(text)
 		default:
 			n += len(text)
+		}
+	}
+	for i := range b.inputs {
+		if at := b.inputs[i].at; at != b.at[partPayload] {
+			n += len(row[at].Data)
 		}
 	}
 	return n

@@ -23,7 +23,7 @@ func TestPoisonErrorNamesTableColumnAndID(t *testing.T) {
 	}{
 		{jsonOutbox, 0, null, "publish row of public.outbox: column id: must not be null"},
 		{jsonOutbox, 1, null, "publish row id-1 of public.outbox: column aggregate_type: must not be null"},
-		{jsonOutbox, 2, null, "publish row id-1 of public.outbox: column aggregate_id: must not be null"},
+		{jsonOutbox, 2, null, "publish row id-1 of public.outbox: column aggregate_id: must not be null: set a default in columns.aggregate_id"},
 		{jsonOutbox, 3, null, "publish row id-1 of public.outbox: column event_type: must not be null"},
 		{jsonOutbox, 4, unchanged, "publish row id-1 of public.outbox: column payload: the server did not send the value (unchanged TOAST)"},
 		{jsonOutbox, 5, unchanged, "publish row id-1 of public.outbox: column created_at: the server did not send the value (unchanged TOAST)"},

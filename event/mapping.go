@@ -1,44 +1,153 @@
 package event
 
 import (
+	"cmp"
 	"slices"
-
-	"github.com/tidegate-cdc/tidegate/decoder"
+	"strings"
 )
 
-// Column returns the value of a column in Table.Carried as text, or nil if it is NULL.
-func (ev *Event) Column(name string) []byte {
-	if i := slices.Index(ev.Table.Carried, name); i >= 0 {
-		return ev.HeaderValue(len(ev.Table.Headers) + i)
+// sharedAggregate is the aggregate id of the rows that have none.
+const sharedAggregate = "all"
+
+// input is a column that readers or Table.Only use. An Event keeps its whole value.
+type input struct {
+	Column
+	at    int       // index in a row
+	paths *pathTree // numbered like the readers; nil if there are none
+}
+
+// reader produces a value that is not a plain column of a part.
+type reader struct {
+	Field
+	part     part   // parts for a header or a carried column
+	key      string // of the configuration
+	inputs   []int  // indexes in Binding.inputs
+	fallback []byte // the constant or the default
+	broken   bool   // it does not fit the table
+}
+
+// Field returns where the part with a configuration key such as "aggregate_id" comes from, with default names and constants
+// resolved. It is zero for a part without a value.
+func (b *Binding) Field(key string) Field {
+	for _, w := range wanted(b.table.Kind, Columns{}) {
+		if w.key == key {
+			return b.field(w.part)
+		}
+	}
+	return Field{}
+}
+
+func (b *Binding) field(p part) Field {
+	for i := range b.readers {
+		if b.readers[i].part == p {
+			return b.readers[i].Field
+		}
+	}
+	if b.at[p] < 0 {
+		return Field{}
+	}
+	return Field{Column: b.name[p]}
+}
+
+// absent returns the keys of t.Optional that are unmapped in a table with cols.
+func (t *Table) absent(wants []want, cols []Column) (keys []string) {
+	found := 0
+	for _, w := range wants {
+		switch {
+		case !slices.Contains(t.Optional, w.key):
+		case index(cols, w.column) < 0:
+			keys = append(keys, w.key)
+		case w.part != partCreatedAt:
+			found++
+		}
+	}
+	if found >= 2 || len(keys) == 1 && !t.Sparse {
+		return nil
+	}
+	return keys
+}
+
+// fieldOf returns the field of a part, and whether it needs a reader.
+func (t *Table) fieldOf(w want, cols []Column) (f Field, read bool) {
+	f, given := t.Fields[w.key]
+	if !given {
+		f.Column = w.column
+	}
+	if !given && w.column == "" {
+		_, name, _ := strings.Cut(t.Name, ".")
+		f.Value = map[part]string{partAggregateType: cmp.Or(name, t.Name), partAggregateID: sharedAggregate, partEventType: "event"}[w.part]
+		return f, f.Value != "" && t.Kind == KindEvent
+	}
+	i := index(cols, f.Column)
+	return f, !f.IsColumn() || w.part == partHeaders && w.must != detected && i >= 0 && cols[i].TypeOID == oidBytea
+}
+
+// bindExtras adds the readers of Table.Headers and Table.Carried. They must be the first ones.
+func (b *Binding) bindExtras() (wrong error) {
+	for _, h := range b.table.Headers {
+		wrong = cmp.Or(wrong, b.addReader(reader{Field: h.Field, part: parts, key: "headers." + h.Name}, nil))
+	}
+	for _, name := range b.table.Carried {
+		wrong = cmp.Or(wrong, b.addReader(reader{Field: Field{Column: name}, part: parts, key: "subject"}, nil))
+	}
+	return wrong
+}
+
+// addReader adds r even if it returns an error. refuses is as in want.
+func (b *Binding) addReader(r reader, refuses func(uint32) string) error {
+	err := b.bindReader(&r, refuses)
+	r.broken = err != nil
+	b.readers = append(b.readers, r)
+	return err
+}
+
+func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
+	if err := r.Validate(); err != nil {
+		return &SchemaError{Table: b.table.Name, Reason: r.key + " " + err.Error()}
+	}
+	if r.part != parts && new(Event).target(r.part) == nil {
+		return &SchemaError{Table: b.table.Name, Reason: r.key + " must be a whole column"}
+	}
+	names := r.Columns
+	if r.Column != "" {
+		names = []string{r.Column}
+	}
+	if r.Default != nil {
+		r.fallback = []byte(*r.Default)
+	} else if r.Value != "" {
+		r.fallback = []byte(r.Value)
+	}
+	if r.Path != "" {
+		refuses = notJSONText
+	}
+	for _, name := range names {
+		n, err := b.addInput(name, r.key)
+		if err != nil {
+			return err
+		}
+		if oid := b.inputs[n].TypeOID; r.Column != "" && refuses != nil && refuses(oid) != "" {
+			return &SchemaError{Table: b.table.Name, Column: name, Reason: refuses(oid) + " in " + r.key}
+		}
+		r.inputs = append(r.inputs, n)
+	}
+	if r.Path != "" {
+		in := &b.inputs[r.inputs[0]]
+		path, _ := parsePath(r.Path) // it was validated
+		in.paths = cmp.Or(in.paths, &pathTree{})
+		in.paths.add(path, len(b.readers))
 	}
 	return nil
 }
 
-// HeaderValue returns the value of Table.Headers[i], or nil if the header is left out.
-func (ev *Event) HeaderValue(i int) []byte {
-	if i >= len(ev.extra) {
-		return nil
+// addInput returns the index in b.inputs of the column that a configuration key names.
+func (b *Binding) addInput(name, key string) (int, error) {
+	at := index(b.columns, name)
+	if at < 0 {
+		return 0, &SchemaError{Table: b.table.Name, Column: name, Reason: "missing: add it, or set another name in " + key}
 	}
-	return ev.extra[i]
-}
-
-// Selects reports whether Table.Only includes a row.
-func (b *Binding) Selects(row decoder.Tuple) bool {
-	for name, values := range b.table.Only {
-		if i := index(b.columns, name); i >= 0 && !slices.Contains(values, string(row[i].Data)) {
-			return false
-		}
+	if n := slices.IndexFunc(b.inputs, func(in input) bool { return in.at == at }); n >= 0 {
+		return n, nil
 	}
-	return true
-}
-
-// Field returns where the part with a configuration key such as "aggregate_id" comes from.
-func (b *Binding) Field(key string) Field {
-	f, ok := b.table.Fields[key]
-	for _, w := range wanted(b.table.Kind, Columns{}) {
-		if !ok && w.key == key && b.at[w.part] >= 0 {
-			f.Column = b.name[w.part]
-		}
-	}
-	return f
+	b.inputs = append(b.inputs, input{Column: b.columns[at], at: at})
+	return len(b.inputs) - 1, nil
 }

@@ -12,6 +12,8 @@ func (ev *Event) Size() int { return cap(ev.buf) }
 
 // clear resets ev to an event of b's table without values. It keeps the fields that Fill leaves to its caller.
 func (ev *Event) clear(b *Binding) {
+	clear(ev.inputs)
+	clear(ev.values)
 	*ev = Event{
 		Table:       b.table,
 		Position:    ev.Position,
@@ -21,6 +23,8 @@ func (ev *Event) clear(b *Binding) {
 		ContentType: b.ContentType(),
 		from:        b,
 		buf:         ev.buf[:0],
+		inputs:      ev.inputs[:0],
+		values:      ev.values[:0],
 	}
 	if b.table.Kind == KindFeature {
 		ev.AggregateType = b.collection
@@ -37,6 +41,17 @@ func (ev *Event) reserve(n int) {
 		room = 1 << bits.Len(uint(room-1)) // powers of two, so that after a few steps rows of every usual size fit
 	}
 	ev.buf = make([]byte, 0, room)
+}
+
+// keepBytea is keep for the bytes that text represents. It returns nil if text is not a bytea.
+func (ev *Event) keepBytea(text []byte) []byte {
+	start := len(ev.buf)
+	buf, ok := appendBytea(ev.buf, text)
+	if !ok {
+		return nil
+	}
+	ev.buf = buf
+	return buf[start:len(buf):len(buf)]
 }
 
 // keep appends a copy of v to ev's memory, which must have room, and returns the copy. It returns nil for nil.

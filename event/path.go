@@ -33,8 +33,9 @@ func parsePath(path string) (steps []step, err error) {
 			if err := json.Unmarshal([]byte(s.name), &s.name); err != nil {
 				return nil, fmt.Errorf("has a path with a name that is not a JSON string: %w", err)
 			}
-		} else if n, err := strconv.ParseUint(s.name, 10, 31); err == nil {
-			s.index = int(n)
+		}
+		if n, err := strconv.Atoi(s.name); err == nil && n >= 0 && strconv.Itoa(n) == s.name {
+			s.index = n
 		}
 		steps, rest = append(steps, s), rest[len(m[0]):]
 	}

@@ -14,18 +14,30 @@ func (ev *Event) Row() ([]Column, decoder.Tuple) {
 		columns []Column
 		values  decoder.Tuple
 	)
-	for p, i := range ev.from.at {
-		added := part(p) == partPreviousKey && ev.PreviousKey != nil && ev.from.name[p] != ""
-		if i < 0 && !added || index(columns, ev.from.name[p]) >= 0 { // one column may provide two parts
-			continue
+	add := func(name string, oid uint32, text []byte) {
+		if index(columns, name) >= 0 { // one column may provide two parts
+			return
 		}
-		oid, text := ev.part(part(p))
 		value := decoder.Value{Kind: decoder.ValueNull}
 		if text != nil {
 			value = decoder.Value{Kind: decoder.ValueText, Data: append([]byte{}, text...)}
 		}
-		columns = append(columns, Column{Name: ev.from.name[p], TypeOID: oid})
-		values = append(values, value)
+		columns, values = append(columns, Column{Name: name, TypeOID: oid}), append(values, value)
+	}
+	b := ev.from
+	for n, v := range ev.inputs {
+		in := b.inputs[n]
+		add(in.Name, in.TypeOID, textOf(in.TypeOID, v.data))
+	}
+	for p, i := range b.at {
+		if i < 0 && (part(p) != partPreviousKey || ev.PreviousKey == nil || b.name[p] == "") {
+			continue
+		}
+		oid, text := ev.part(part(p))
+		if i >= 0 && (!b.isPlain() || i == b.at[partCreatedAt]) {
+			oid = b.columns[i].TypeOID
+		}
+		add(b.name[p], oid, text)
 	}
 	return columns, values
 }
@@ -38,18 +50,24 @@ func (ev *Event) part(p part) (oid uint32, text []byte) {
 	case partAggregateType:
 		return oidText, ev.AggregateType
 	case partAggregateID:
+		if !ev.from.isPlain() {
+			return oidText, ev.aggregate
+		}
 		return oidText, ev.AggregateID
 	case partEventType:
 		return oidText, ev.EventType
 	case partVersion:
 		return oidText, ev.Version
 	case partPayload:
-		return ev.from.payload, ev.payloadText()
+		return ev.from.payload, textOf(ev.from.payload, ev.Payload)
 	case partCreatedAt:
 		return ev.from.created, ev.created
 	case partHeaders:
 		return oidJSON, ev.Headers
 	case partTraceparent:
+		if ev.properties != nil {
+			return oidText, ev.properties
+		}
 		return oidText, ev.Traceparent
 	case partRoutingKey:
 		return oidText, ev.RoutingKey
@@ -63,9 +81,10 @@ func (ev *Event) part(p part) (oid uint32, text []byte) {
 	return 0, nil
 }
 
-func (ev *Event) payloadText() []byte {
-	if ev.from.payload != oidBytea || ev.PayloadNull {
-		return ev.Payload
+// textOf returns a column's value as PostgreSQL sends it. Only a bytea is kept in another form.
+func textOf(oid uint32, value []byte) []byte {
+	if oid != oidBytea || value == nil {
+		return value
 	}
-	return hex.AppendEncode([]byte(hexPrefix), ev.Payload)
+	return hex.AppendEncode([]byte(hexPrefix), value)
 }

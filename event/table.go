@@ -1,6 +1,7 @@
 package event
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -133,34 +134,47 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	for p := range b.at {
 		b.at[p] = -1
 	}
-	usual := wanted(t.Kind, DefaultColumns(t.Kind))
-	for n, w := range wanted(t.Kind, t.effective(cols)) {
-		if w.must == detected && (w.column != usual[n].column || slices.Contains(t.Named, w.key)) {
+	extras := cmp.Or(b.bindExtras(), b.bindOnly())
+	usual, wants := wanted(t.Kind, DefaultColumns(t.Kind)), wanted(t.Kind, t.effective(cols))
+	absent := t.absent(wants, cols)
+	for n, w := range wants {
+		if _, given := t.Fields[w.key]; w.must == detected && (given || w.column != usual[n].column || slices.Contains(t.Named, w.key)) {
 			w.must = optional
 		}
-		i, err := w.find(t.Name, cols)
-		if err != nil && wrong == nil {
-			wrong = err
+		if slices.Contains(absent, w.key) {
+			w.column = ""
 		}
-		if err != nil && (w.part == partID || w.part == partCreatedAt) {
-			b.keyless = true
-		}
-		b.at[w.part] = i
-		b.name[w.part] = w.column
-		b.notNull[w.part] = w.must == notNull
-		if i < 0 {
-			continue
-		}
-		switch oid := cols[i].TypeOID; w.part {
-		case partID:
-			b.id = oid
-		case partCreatedAt:
-			b.created = oid
-		case partPayload:
-			b.payload = oid
-		}
+		err := b.bindPart(w)
+		b.keyless = b.keyless || err != nil && (w.part == partID || w.part == partCreatedAt)
+		wrong = cmp.Or(wrong, err)
 	}
-	return b, wrong
+	if b.shares = t.Kind == KindEvent && b.name[partAggregateType] == ""; b.shares {
+		b.notNull[partAggregateID] = false
+	}
+	b.contentType = b.payloadType()
+	return b, cmp.Or(wrong, extras)
+}
+
+func (b *Binding) bindPart(w want) error {
+	f, read := b.table.fieldOf(w, b.columns)
+	if read {
+		return b.addReader(reader{Field: f, part: w.part, key: "columns." + w.key}, w.refuses)
+	}
+	w.column = f.Column
+	i, err := w.find(b.table, b.columns)
+	b.at[w.part], b.name[w.part], b.notNull[w.part] = i, w.column, w.must == notNull
+	if i < 0 {
+		return err
+	}
+	switch oid := b.columns[i].TypeOID; w.part {
+	case partID:
+		b.id = oid
+	case partCreatedAt:
+		b.created = oid
+	case partPayload:
+		b.payload = oid
+	}
+	return nil
 }
 
 // effective returns the column names to look for in a table that has cols.

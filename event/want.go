@@ -60,7 +60,8 @@ func IsOptional(k Kind, key string) bool {
 }
 
 // find returns the index of the wanted column in cols, or -1 if none is needed.
-func (w want) find(table string, cols []Column) (int, error) {
+func (w want) find(t *Table, cols []Column) (int, error) {
+	table := t.Name
 	if w.column == "" {
 		if w.must <= detected {
 			return -1, nil
@@ -74,6 +75,11 @@ func (w want) find(table string, cols []Column) (int, error) {
 	switch {
 	case w.must == detected && (i < 0 || why != "" || w.part == partHeaders && !isJSON(cols[i].TypeOID)): // a text may be anything
 		return -1, nil
+	case i < 0 && slices.Contains(t.Optional, w.key):
+		return -1, &SchemaError{
+			Table: table, Column: w.column,
+			Reason: `missing: add it, or set another name, or "" if the table never had it, in columns.` + w.key,
+		}
 	case i < 0:
 		return -1, &SchemaError{
 			Table: table, Column: w.column,

@@ -60,7 +60,7 @@ func TestEmptyFileLoadsTheDefaults(t *testing.T) {
 		t.Errorf("source and slot: %+v %+v", cfg.Source, cfg.Slot)
 	}
 	stream := config.Stream{Name: "OUTBOX", Create: true, Replicas: 1, MaxAge: 168 * time.Hour, DuplicateWindow: 2 * time.Minute, Batches: true}
-	if len(cfg.Streams) != 1 || cfg.Streams[0] != stream {
+	if len(cfg.Streams) != 1 || !reflect.DeepEqual(cfg.Streams[0], stream) {
 		t.Errorf("streams: %+v", cfg.Streams)
 	}
 	outbox := config.Outbox{Table: "public.outbox", Kind: "event", Stream: "OUTBOX", Subject: "outbox.{aggregate_type}.{aggregate_id}", Rows: "kept"}

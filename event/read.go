@@ -1,0 +1,228 @@
+package event
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// inputValue is the value of an input in one row.
+type inputValue struct {
+	data    []byte // nil: NULL; a bytea is decoded
+	unread  string // why there is no data
+	notJSON string // why paths cannot be read
+}
+
+// Column returns the value of a column in Table.Carried as text, or nil if it is NULL.
+func (ev *Event) Column(name string) []byte {
+	if i := slices.Index(ev.Table.Carried, name); i >= 0 {
+		return ev.HeaderValue(len(ev.Table.Headers) + i)
+	}
+	return nil
+}
+
+// HeaderValue returns the value of Table.Headers[i], or nil if the header is left out.
+func (ev *Event) HeaderValue(i int) []byte {
+	if i >= len(ev.values) {
+		return nil
+	}
+	return ev.values[i]
+}
+
+// target returns where a reader stores a part, or nil if the part cannot have one.
+func (ev *Event) target(p part) *[]byte {
+	switch p {
+	case partAggregateType:
+		return &ev.AggregateType
+	case partAggregateID:
+		return &ev.AggregateID
+	case partEventType:
+		return &ev.EventType
+	case partVersion:
+		return &ev.Version
+	case partPayload:
+		return &ev.Payload
+	case partHeaders:
+		return &ev.Headers
+	case partTraceparent:
+		return &ev.Traceparent
+	}
+	return nil
+}
+
+// fillFields runs all readers, after the plain columns were read, and returns the first error.
+func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) {
+	if b.isPlain() {
+		return nil
+	}
+	ev.aggregate = ev.AggregateID
+	ev.values = slices.Grow(ev.values, len(b.readers))[:len(b.readers)]
+	for i := range b.inputs {
+		in := &b.inputs[i]
+		v := b.readInput(ev, in, row[in.at])
+		if ev.inputs = append(ev.inputs, v); v.unread != "" && first == nil {
+			first = b.poison(ev, in.Name, v.unread)
+		}
+	}
+	for i := range b.readers {
+		r := &b.readers[i]
+		value, why := b.read(ev, r, ev.values[i])
+		if why != "" && first == nil {
+			first = b.poison(ev, r.Column, r.describe(why))
+		}
+		if ev.values[i] = value; ev.target(r.part) != nil {
+			*ev.target(r.part) = value
+		}
+		if r.part == partPayload {
+			ev.PayloadNull = value == nil && why == ""
+		}
+	}
+	if i := b.at[partAggregateID]; b.shares && i >= 0 && row[i].Kind == decoder.ValueNull {
+		ev.AggregateID = ev.keep([]byte(sharedAggregate))
+	}
+	if ev.AggregateType == nil {
+		ev.AggregateID = nil
+	}
+	return first
+}
+
+// readInput keeps a column's value, and puts the JSON at its paths into ev.values.
+func (b *Binding) readInput(ev *Event, in *input, value decoder.Value) (v inputValue) {
+	switch {
+	case value.Kind == decoder.ValueNull:
+	case value.Kind != decoder.ValueText:
+		v.unread = "the server did not send the value as text"
+	case in.at == b.at[partPayload]:
+		v.data = ev.Payload
+	case in.TypeOID == oidBytea:
+		if v.data = ev.keepBytea(value.Data); v.data == nil {
+			v.unread = "not a valid bytea"
+		}
+	default:
+		v.data = ev.keep(value.Data)
+	}
+	if in.paths == nil || len(v.data) == 0 { // an empty text has no members
+		return v
+	}
+	if at, ok := in.paths.find(v.data, ev.values); !ok {
+		v.notJSON = fmt.Sprintf("invalid JSON at byte %d", at+1)
+	} else if in.TypeOID == oidBytea && !utf8.Valid(v.data) {
+		v.notJSON = "invalid JSON: not UTF-8"
+	}
+	return v
+}
+
+// read returns the value of r, or why the row cannot be published. member is the JSON at its path.
+func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why string) {
+	switch {
+	case r.broken:
+		return nil, r.key + " does not fit the table"
+	case len(r.Columns) > 0:
+		return b.object(ev, r), ""
+	case r.Column == "":
+		return r.fallback, ""
+	}
+	in := &ev.inputs[r.inputs[0]]
+	if value, why = in.data, in.unread; r.Path != "" {
+		if why = cmp.Or(why, in.notJSON); why == "" {
+			value, why = r.decode(ev, member)
+		}
+	}
+	switch {
+	case why != "":
+		return nil, why
+	case in.data == nil && r.Default == nil && r.part == partAggregateID && b.shares:
+		return ev.keep([]byte(sharedAggregate)), ""
+	case in.data == nil, string(member) == "null":
+		return r.without("must not be null", r.identifies())
+	case value == nil:
+		return r.without("the member is missing", r.identifies() || r.part == partPayload)
+	}
+	return r.cut(value)
+}
+
+// identifies reports whether every event needs the value.
+func (r *reader) identifies() bool {
+	return r.part == partAggregateType || r.part == partAggregateID || r.part == partEventType
+}
+
+// without returns what read does if a row has no value.
+func (r *reader) without(reason string, required bool) (value []byte, why string) {
+	if r.Default != nil || !required {
+		return r.fallback, ""
+	}
+	return nil, reason + ": set a default in " + r.key
+}
+
+// decode returns the text of a string, and other JSON as it is.
+func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
+	if isContainer(member) && (r.identifies() || r.part == partVersion || r.part == partTraceparent) {
+		return nil, "an object or array cannot be used in " + r.key
+	}
+	if len(member) == 0 || member[0] != '"' {
+		return member, ""
+	}
+	if value = unquote(member); len(value) != len(member)-2 {
+		value = ev.keep(value) // so that Size counts it
+	}
+	if r.part == partPayload && (!isContainer(bytes.TrimSpace(value)) || !json.Valid(value)) {
+		ev.ContentType = textType
+	}
+	return value, ""
+}
+
+func isContainer(doc []byte) bool { return len(doc) > 0 && (doc[0] == '{' || doc[0] == '[') }
+
+func (r *reader) cut(text []byte) (value []byte, why string) {
+	found := true
+	if r.Before != "" {
+		text, _, _ = bytes.Cut(text, []byte(r.Before))
+	} else if r.After != "" {
+		_, text, found = bytes.Cut(text, []byte(r.After))
+	}
+	if !found {
+		return r.without(fmt.Sprintf("the separator %q is missing", r.After), r.identifies() || r.part == partPayload)
+	}
+	return slices.Clip(text), ""
+}
+
+func (r *reader) describe(why string) string {
+	if r.Path == "" {
+		return why
+	}
+	return "path " + r.Path + ": " + why
+}
+
+// object returns the columns of r as a JSON object. Values other than JSON, numbers and booleans become strings.
+func (b *Binding) object(ev *Event, r *reader) []byte {
+	buf, start := ev.buf, len(ev.buf)
+	buf = append(buf, '{')
+	for _, n := range r.inputs {
+		oid := b.inputs[n].TypeOID
+		buf = append(appendQuoted(buf, b.inputs[n].Name), ':')
+		switch text := textOf(oid, ev.inputs[n].data); {
+		case text == nil:
+			buf = append(buf, "null"...)
+		case oid == oidBool:
+			buf = fmt.Append(buf, bytes.HasPrefix(text, []byte("t")))
+		case isJSON(oid), isNumber(oid) && json.Valid(text): // not NaN
+			buf = append(buf, text...)
+		default:
+			buf = appendQuoted(buf, string(text))
+		}
+		buf = append(buf, ',')
+	}
+	buf[len(buf)-1] = '}'
+	ev.buf = buf
+	return slices.Clip(buf[start:])
+}
+
+func appendQuoted(dst []byte, text string) []byte {
+	quoted, _ := json.Marshal(text) // every string can be encoded
+	return append(dst, quoted...)
+}
