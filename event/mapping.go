@@ -26,13 +26,18 @@ type reader struct {
 	broken   bool   // it does not fit the table
 }
 
-// Field returns where the part with a configuration key such as "aggregate_id" comes from, with default names and constants
+// Field returns where the part with a configuration key such as "aggregate_id" comes from, with default names, constants and defaults
 // resolved. It is zero for a part without a value.
 func (b *Binding) Field(key string) Field {
 	for _, w := range wanted(b.table.Kind, Columns{}) {
-		if w.key == key {
-			return b.field(w.part)
+		if w.key != key {
+			continue
 		}
+		f := b.field(w.part)
+		if w.part == partAggregateID && b.shares && f.IsColumn() {
+			f.Default = new(sharedAggregate)
+		}
+		return f
 	}
 	return Field{}
 }

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 func (l *loader) checkMapping(path string, o Outbox) {
@@ -28,7 +30,7 @@ func (l *loader) checkColumnName(path, name string) {
 }
 
 func (l *loader) checkPublished(path string, o Outbox) {
-	p := o.Published
+	p, c := o.Published, cmp.Or(event.Columns(o.Columns), event.DefaultColumns(o.EventKind()))
 	if p.Column == "" {
 		for key, given := range map[string]bool{"pending": len(p.Pending) > 0, "done": p.Done != "", "at": p.At != ""} {
 			l.require(!given, path+key, "is given without published.column", "name the column that says whether a row is published")
@@ -40,7 +42,7 @@ func (l *loader) checkPublished(path string, o Outbox) {
 	for key, name := range map[string]string{"column": p.Column, "at": p.At} {
 		if name != "" {
 			l.checkColumnName(path+key, name)
-			identity := []string{cmp.Or(o.Columns.ID, "id"), o.Columns.CreatedAt, o.Columns.AggregateType, o.Columns.AggregateID, o.Columns.Payload}
+			identity := []string{c.ID, c.CreatedAt, c.AggregateType, c.AggregateID, c.EventType, c.Payload}
 			l.require(!slices.Contains(identity, name), path+key, "is also a part of the event, which marking would overwrite", "name a column of its own")
 		}
 	}

@@ -63,7 +63,7 @@ func TestEmptyFileLoadsTheDefaults(t *testing.T) {
 	if len(cfg.Streams) != 1 || !reflect.DeepEqual(cfg.Streams[0], stream) {
 		t.Errorf("streams: %+v", cfg.Streams)
 	}
-	outbox := config.Outbox{Table: "public.outbox", Kind: "event", Stream: "OUTBOX", Subject: "outbox.{aggregate_type}.{aggregate_id}", Rows: "kept"}
+	outbox := config.Outbox{Table: "public.outbox", Kind: "event", Stream: "OUTBOX", Subject: "outbox.{aggregate_type}.{aggregate_id}", Rows: "kept", Format: "tidegate"}
 	if len(cfg.Outboxes) != 1 || !reflect.DeepEqual(cfg.Outboxes[0], outbox) {
 		t.Errorf("outboxes: %+v", cfg.Outboxes)
 	}

@@ -82,7 +82,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"empty feature key", "outboxes: [{table: public.f, kind: feature, feature: {table: public.features, id: []}}]", nil, []string{"outboxes[0].feature.id = [] (tidegate.yaml:1): is empty -> write the name of the key's column"}},
 		{"tiles of an event", "outboxes: [{table: public.a, tiles: {zooms: [12]}}]", nil, []string{"outboxes[0].tiles.zooms = [12] (tidegate.yaml:1): is for kind feature"}},
 		{"columns of the other kind", "outboxes: [{table: public.a, columns: {feature_id: f}}]", nil, []string{"outboxes[0].columns.feature_id = f (tidegate.yaml:1): is not for kind event -> remove it"}},
-		{"required column unmapped", `outboxes: [{table: public.a, columns: {aggregate_id: ""}}]`, nil, []string{"outboxes[0].columns.aggregate_id (tidegate.yaml:1): is unmapped, but outboxes of kind event need it -> write the column's name, or remove the key for aggregate_id"}},
+		{"required column unmapped", `outboxes: [{table: public.a, columns: {payload: ""}}]`, nil, []string{"outboxes[0].columns.payload (tidegate.yaml:1): is unmapped, but outboxes of kind event need it -> write the column's name, or remove the key for payload"}},
 		{"subject", "outboxes: [{table: public.a, subject: 'a..b'}]", nil, []string{"outboxes[0].subject = a..b (tidegate.yaml:1): is not a valid subject: empty token: leading, trailing or double dot -> fix the template, or remove the key for the default"}},
 		{"subject token", "outboxes: [{table: public.a, subject: 'a.{agregate_id}'}]", nil, []string{"did you mean {aggregate_id}?"}},
 		{"subject token of the other kind", "outboxes: [{table: public.a, subject: 'a.{h3}'}]", nil, []string{"token {h3} is only for an outbox of kind feature"}},
