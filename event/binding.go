@@ -37,6 +37,7 @@ type Binding struct {
 	collection []byte
 	keyless    bool // the columns that make up the key cannot be read
 
+	absent      []string // the keys of Table.Optional that are unmapped
 	inputs      []input
 	readers     []reader // a part that has one has no entry in at and name
 	filters     []filter

@@ -54,8 +54,19 @@ func (b *Binding) field(p part) Field {
 	return Field{Column: b.name[p]}
 }
 
+// Pin makes later bindings of the table map the same keys of Table.Optional as b, so that a column that disappears is an error. Only
+// the first call for a table has an effect.
+func (b *Binding) Pin() {
+	if t := b.table; len(t.Optional) > 0 && t.pinned.Load() == nil {
+		t.pinned.Store(b.absent)
+	}
+}
+
 // absent returns the keys of t.Optional that are unmapped in a table with cols.
 func (t *Table) absent(wants []want, cols []Column) (keys []string) {
+	if pinned, ok := t.pinned.Load().([]string); ok {
+		return pinned
+	}
 	found := 0
 	for _, w := range wants {
 		switch {

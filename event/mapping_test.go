@@ -135,6 +135,19 @@ func TestFieldNamesTheAggregateOfNull(t *testing.T) {
 	}
 }
 
+func TestOptionalColumnIsRequiredOncePinned(t *testing.T) {
+	table := &Table{Name: "a.b", Kind: KindEvent, Optional: []string{"aggregate_type", "aggregate_id", "event_type", "created_at"}}
+	columns := []Column{{"id", oidInt8}, {"payload", oidText}, {"aggregate_id", oidText}}
+	b, err := table.BindColumns(columns)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Pin()
+	if _, err := table.BindColumns(columns[:2]); err == nil || !strings.Contains(err.Error(), "aggregate_id: missing") {
+		t.Error(err)
+	}
+}
+
 func TestCreatedAtInMilliseconds(t *testing.T) {
 	table := minimal(nil)
 	table.Columns.CreatedAt = "c"

@@ -3,6 +3,7 @@ package event
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -104,6 +105,8 @@ type Table struct {
 	Optional []string
 	// Sparse allows the table to lack just one of Optional.
 	Sparse bool
+
+	pinned atomic.Value // []string: see Binding.Pin
 }
 
 // Column is a column of a table that is read by SQL, with values as text. TypeOID is its type, or for a domain the
@@ -136,12 +139,12 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	}
 	extras := cmp.Or(b.bindExtras(), b.bindOnly())
 	usual, wants := wanted(t.Kind, DefaultColumns(t.Kind)), wanted(t.Kind, t.effective(cols))
-	absent := t.absent(wants, cols)
+	b.absent = t.absent(wants, cols)
 	for n, w := range wants {
 		if _, given := t.Fields[w.key]; w.must == detected && (given || w.column != usual[n].column || slices.Contains(t.Named, w.key)) {
 			w.must = optional
 		}
-		if slices.Contains(absent, w.key) {
+		if slices.Contains(b.absent, w.key) {
 			w.column = ""
 		}
 		err := b.bindPart(w)

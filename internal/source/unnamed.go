@@ -20,8 +20,9 @@ func UnnamedColumns(b *event.Binding) (names []string) {
 }
 
 // LogUnnamed logs the UnnamedColumns of an outbox, once. It warns about a column headers, which may hold data that is not meant for
-// consumers, unless the table has all three columns of tidegate's own outbox.
+// consumers, unless the table has all three columns of tidegate's own outbox. It also pins the default names that b has found.
 func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
+	b.Pin()
 	names := UnnamedColumns(b)
 	if len(names) == 0 || o.unnamedLogged {
 		return
