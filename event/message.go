@@ -45,6 +45,6 @@ const (
 const (
 	LateInitial = "initial" // it is older than the slot
 	LateParked  = "parked"  // it was parked, or waited behind a parked event
-	LateRepair  = "repair"  // the stream had lost it
+	LateRepair  = "repair"  // the stream had lost it, or it was parked and later events did not wait
 	LateReplay  = "replay"  // the slot was lost, or the event was redelivered deliberately
 )

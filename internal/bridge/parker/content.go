@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -85,20 +87,37 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 func (b resources) contentOf(ctx context.Context, sql *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
-		if !inflight.Filter(o.Table, p.Content.Columns).Selects(p.Content.Values) {
-			return nil, nil, errExcluded
-		}
 		binding, err := o.Table.BindColumns(p.Content.Columns)
-		if err == nil {
+		switch selected := binding.Selects(p.Content.Values); {
+		case !selected && !mayHaveLostType(o.Table, &p.Content):
+			return nil, nil, errExcluded
+		case !selected:
+			why = "was parked with a value that outboxes[].only may exclude"
+		case err != nil:
+			why = "was parked without a column that is mapped now (" + err.Error() + ")"
+		default:
 			return binding, p.Content.Values, nil
 		}
-		why = "was parked without a column that is mapped now (" + err.Error() + ")"
 	}
 	conn, err := sql.connect(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	return b.fromTable(ctx, conn, o, p, why)
+}
+
+// looksTyped matches the values that compare differently as text than in their own types: boolean, char(n), numeric and uuid.
+var looksTyped = regexp.MustCompile(`^[tf]$| $|^-?\d+\.\d+$|^[\da-f-]{36}$`)
+
+// mayHaveLostType reports whether outboxes[].only needs the types of the table to judge a row. Without a filter, most columns are parked
+// as text.
+func mayHaveLostType(t *event.Table, parked *parking.Content) bool {
+	for i, c := range parked.Columns {
+		if t.Only[c.Name] != nil && c.TypeOID == pgtype.TextOID && looksTyped.Match(parked.Values[i].Data) {
+			return true
+		}
+	}
+	return false
 }
 
 // fromTable reads the row of p from its table, by its id. Values that were parked replace those of the table, which may have been

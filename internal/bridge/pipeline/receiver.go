@@ -3,6 +3,7 @@ package pipeline
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -49,8 +50,7 @@ type tableBinding struct {
 	relation *decoder.Relation
 	outbox   *source.Outbox // nil: not configured
 	binding  *event.Binding
-	filter   *event.Binding // for outboxes[].only
-	drift    error          // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
+	drift    error // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
 
 	features     []features.Columns
 	direct       *features.DirectChanges // of this features table
@@ -107,15 +107,12 @@ func (s *receiver) Oversize(e *slot.TooLargeError) error {
 	if err != nil || !isEvent || at.Compare(s.storedUpTo) <= 0 {
 		return err
 	}
-	columns := b.binding.Columns()
-	read := min(len(e.Prefix), len(columns))
-	if !inflight.Filter(b.outbox.Table, columns[:read]).Selects(e.Prefix[:read]) {
-		s.metrics.Filtered.Inc()
-		return nil
-	}
 	rec := s.record(b, at, partOf(e))
-	for i := read; i < len(columns); i++ {
-		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would be replaced by a default
+	for i := len(e.Prefix); i < len(rec.Values); i++ {
+		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would get a default, or be filtered
+	}
+	if s.filters(b, rec.Values) {
+		return nil
 	}
 	if rec.Unreadable = e; b.drift != nil {
 		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
@@ -198,8 +195,7 @@ func (s *receiver) insert(m *decoder.Message) error {
 	if err != nil || !isEvent {
 		return err
 	}
-	if !b.filter.Selects(m.New) { // it has a position, so a change of the filter does not renumber a transaction that is sent again
-		s.metrics.Filtered.Inc()
+	if s.filters(b, m.New) {
 		return nil
 	}
 	stored := at.Compare(s.storedUpTo) <= 0
@@ -215,6 +211,16 @@ func (s *receiver) insert(m *decoder.Message) error {
 	r.Pub.Done = stored
 	s.add(r)
 	return nil
+}
+
+// filters reports whether outboxes[].only excludes an insert, and counts it. The insert must have its position already, so that a change
+// of the filter does not renumber a transaction that is sent again.
+func (s *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
+	if b.binding.Selects(values) {
+		return false
+	}
+	s.metrics.Filtered.Inc()
+	return true
 }
 
 // record returns the record of an insert in the open transaction.
@@ -255,9 +261,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
 	}
-	if b.outbox != nil {
-		b.filter = inflight.Filter(b.outbox.Table, b.binding.Columns())
-	}
+	s.warnUnmapped(s.bindings[rel.OID], b)
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
 		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
 	}
@@ -266,6 +270,18 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	}
 	s.bindings[rel.OID] = b
 	return b
+}
+
+// warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.
+func (s *receiver) warnUnmapped(before, now *tableBinding) {
+	if before == nil || before.binding == nil || now.binding == nil || now.drift != nil {
+		return
+	}
+	for _, name := range before.binding.Mapped() {
+		if !slices.Contains(now.binding.Mapped(), name) {
+			s.log.Warn("an optional column can no longer be read; events lack its value", "table", now.outbox.Table.Name, "column", name)
+		}
+	}
 }
 
 // directChangesOf returns the counts of a features table.

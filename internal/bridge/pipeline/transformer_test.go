@@ -251,6 +251,30 @@ func TestOvertakenRowIsStillPublished(t *testing.T) {
 	}
 }
 
+// A stream with limits may have removed a parked row that it stored before a later event. It never had one that was overtaken.
+func TestOvertakenParkedRowIsNotTakenForRemoved(t *testing.T) {
+	l := newTestPipeline(t)
+	l.storeInStream("later", event.Position{Timeline: 99, Commit: 1})
+	stream := l.outboxes["public.outbox"].Stream
+	stream.MaxMsgsPerSubject = 1
+	tail, err := stream.ReadTail(t.Context(), 0, "app")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.transformer.SetTail(stream, tail)
+	for late, want := range map[string]bool{event.LateParked: true, event.LateRepair: false} {
+		l.begin()
+		l.row(late, "o", "1")
+		l.commit()
+		items := l.items()
+		r := items[0].Row
+		r.Parked, r.Pub.OutOfOrder, r.Event.Late = true, true, late
+		if err := l.transformer.Prepare(t.Context(), items); err != nil || r.Pub.Done != want {
+			t.Errorf("%s: done %v, %v", late, r.Pub.Done, err)
+		}
+	}
+}
+
 // If the stored row were parked, a retry would publish it a second time.
 func TestStoredRowThatCannotBeMappedIsNotParked(t *testing.T) {
 	l := newTestPipeline(t)
