@@ -1,7 +1,7 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,8 +20,9 @@ import (
 
 // initFlags holds the flags of init.
 type initFlags struct {
-	url, output, provider, role, format string
-	force, sql, nats                    bool
+	url, output, provider, role, format, kind string
+	outboxes                                  []string
+	force, sql, nats                          bool
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -29,21 +30,23 @@ func newInitCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
-		Long: "Writes a configuration file that explains every key. With --url it searches a database for outbox tables (tidegate's own, Debezium's,\n" +
-			"and tables that refer to a PostGIS table by id and version) and adds them to the file. It changes nothing in the database. A table\n" +
-			"that is named like an outbox, but whose columns are not all recognized, is added as a comment for you to complete. For services\n" +
-			"without logical slots (heroku, timescale; render until they are enabled) it sets source.kind: poll.\n" +
+		Long: "Writes a configuration file that explains every key. With --url it searches a database for outbox tables, and guesses their mapping\n" +
+			"from names, types, constraints and a sample of rows. It prints each guess, and the message that the newest row would become. It changes\n" +
+			"nothing in the database. A table that looks like an outbox, but is not taken, is added as a comment.\n" +
 			"\n" +
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
 			"that the commands need. It connects to no server.",
 		Args: noArgs,
 		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate\n" +
+			"  tidegate init --url postgres://localhost/app --nats-url nats://localhost:4222 --source-kind poll --outbox shop.changes\n" +
 			"  tidegate init --sql --provider rds > grants.sql\n" +
 			"  tidegate init --nats > tidegate-user.conf",
 	}
 	s.addFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
+	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
+	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default wal, unless the provider allows no slot)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file")
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
@@ -51,50 +54,89 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
+	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		text, err := f.text(cmd, s)
-		if err != nil {
+		if err := f.check(*asJSON); err != nil {
 			return err
 		}
-		return f.write(cmd, text)
+		if f.sql || f.nats {
+			return f.writeAccess(cmd, s)
+		}
+		return f.writeConfig(cmd, *asJSON)
 	}
 	return cmd
 }
 
-// text returns the requested output.
-func (f *initFlags) text(cmd *cobra.Command, s *settings) (string, error) {
-	switch {
-	case f.sql && f.nats:
-		return "", &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: --sql and --nats were both given"), Hint: "run the command once for each"}
-	case f.sql || f.nats:
-		if f.url != "" {
-			return "", &exitcode.Error{
-				Code: exitcode.Usage, Err: errors.New("init: --url writes a new configuration, but --sql and --nats read an existing one"),
-				Hint: "first tidegate init --url, then tidegate init --sql",
-			}
-		}
-		cfg, _, err := s.load(cmd)
-		if err != nil {
-			return "", err
-		}
-		return f.access(cfg)
+// check refuses flags that do not fit together.
+func (f *initFlags) check(asJSON bool) error {
+	usage := func(problem, hint string) error {
+		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + problem), Hint: hint}
 	}
-	var page bytes.Buffer
+	switch reads := f.sql || f.nats; {
+	case f.sql && f.nats:
+		return usage("--sql and --nats were both given", "run the command once for each")
+	case reads && f.url != "":
+		return usage("--url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
+	case reads && (asJSON || f.kind != ""):
+		return usage("--json and --source-kind apply to a new configuration, not to --sql or --nats", "leave them out")
+	case f.url == "" && len(f.outboxes) > 0:
+		return usage("--outbox needs a database", "add --url")
+	}
+	if f.kind = cmp.Or(f.kind, os.Getenv("TIDEGATE_SOURCE_KIND")); f.kind != "" && f.kind != "wal" && f.kind != "poll" {
+		return usage(fmt.Sprintf("unknown source kind %q", f.kind), "wal or poll")
+	}
+	return nil
+}
+
+// writeAccess writes the SQL or the NATS permissions for an existing configuration.
+func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
+	cfg, _, err := s.load(cmd)
+	if err != nil {
+		return err
+	}
+	text, err := f.access(cfg)
+	if err != nil {
+		return err
+	}
+	name := cmp.Or(f.output, "-")
+	if err = f.write(cmd, name, text); err == nil && name != "-" {
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "wrote %s\n", name)
+	}
+	return err
+}
+
+// writeConfig writes a new configuration, and reports what it contains.
+func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	f.url = config.CleanPostgresURL(f.url)
 	given, err := f.givenKeys(cmd)
 	if err != nil {
-		return "", err
+		return err
 	}
-	d, err := f.draft(cmd.Context(), cmd.ErrOrStderr())
-	if err == nil {
-		maps.Copy(d.Values, given.Values)
-		d.Notes = append(d.Notes, given.Notes...)
-		for _, note := range given.Notes {
-			fmt.Fprintln(cmd.ErrOrStderr(), note)
-		}
-		err = d.Write(&page)
+	r := &initReport{File: cmp.Or(f.output, config.DefaultFile), Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
+	d, err := f.draft(cmd.Context(), cmd.ErrOrStderr(), r)
+	if err != nil {
+		return err
 	}
-	return page.String(), err
+	maps.Copy(d.Values, given.Values)
+	d.Notes = append(d.Notes, given.Notes...)
+	r.Notes, r.SourceKind = append([]string{}, d.Notes...), cmp.Or(d.Values["source.kind"], "wal")
+	var page strings.Builder
+	if err := d.Write(&page); err != nil {
+		return err
+	}
+	if r.File != "-" {
+		r.Next = f.next(r)
+	}
+	if asJSON && r.File == "-" {
+		r.Config = page.String()
+	} else if err := f.write(cmd, r.File, page.String()); err != nil {
+		return err
+	}
+	r.preview(cmd.Context(), page.String(), f.url)
+	if asJSON {
+		return printJSON(cmd.OutOrStdout(), r)
+	}
+	return r.print(cmd.ErrOrStderr())
 }
 
 var natsLogin = regexp.MustCompile(`[^/,]*@`)
@@ -135,23 +177,12 @@ func (f *initFlags) access(cfg *config.Config) (string, error) {
 	return "", &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("init: unknown --format %q", f.format), Hint: "server or nsc"}
 }
 
-func (f *initFlags) write(cmd *cobra.Command, text string) error {
-	name := f.output
-	if name == "" {
-		name = config.DefaultFile
-		if f.sql || f.nats {
-			name = "-"
-		}
-	}
+func (f *initFlags) write(cmd *cobra.Command, name, text string) error {
 	if name == "-" {
 		_, err := io.WriteString(cmd.OutOrStdout(), text)
 		return err
 	}
-	if err := writeNew(name, text, f.force); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "wrote %s\n", name)
-	return err
+	return writeNew(name, text, f.force)
 }
 
 // writeNew writes a file. It overwrites an existing one only if force is set.

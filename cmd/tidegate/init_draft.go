@@ -27,7 +27,7 @@ const exampleURL = "postgres://localhost:5432/app"
 const lookTimeout = 30 * time.Second
 
 // draft returns the new configuration: for the outboxes of the database at --url, or else for the tables that migrate creates.
-func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, error) {
+func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (config.Draft, error) {
 	if title, _ := grants.Title(f.provider); f.provider != "" && title == "" {
 		return config.Draft{}, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("init: unknown --provider %s", f.provider), Hint: "one of " + strings.Join(grants.Providers(), ", "),
@@ -36,7 +36,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, err
 	if f.url == "" {
 		at, _, err := loginAs(exampleURL, f.roleOr(grants.DefaultName))
 		d := config.Draft{Values: map[string]string{"postgres.url": at}}
-		if _, slots := grants.Title(f.provider); !slots && f.provider != "" || grants.OnRequest(f.provider) {
+		if _, slots := grants.Title(f.provider); f.kind == "poll" || f.kind == "" && (!slots && f.provider != "" || grants.OnRequest(f.provider)) {
 			d.Values["source.kind"] = "poll"
 		}
 		return d, err
@@ -46,18 +46,18 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, err
 		return config.Draft{}, err
 	}
 	end := showElapsed(log, "searching the database for outboxes")
-	seen, err := look(ctx, f.url)
+	seen, err := look(ctx, f.url, f.outboxes)
 	end()
 	if err != nil {
 		return config.Draft{}, err
 	}
-	for _, found := range seen.finds {
-		fmt.Fprintf(log, "found %s, an outbox of kind %s\n", found.Table, found.Kind)
-	}
-	for _, s := range seen.skipped {
-		fmt.Fprintf(log, "skipped %s: %s; the configuration has it as a comment for you to complete\n", s.Table, s.Reason)
-	}
+	f.provider = cmp.Or(f.provider, seen.signs.Provider())
 	polls, why := f.withoutSlot(seen.signs)
+	if err := seen.keepUsable(polls, len(f.outboxes) > 0); err != nil {
+		return config.Draft{}, err
+	}
+	r.add(seen)
+	r.needsGrants = polls || f.role != ""
 	d := detect.Draft(seen.finds, seen.skipped, polls)
 	d.Values["postgres.url"] = at
 	if why != "" {
@@ -69,28 +69,47 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer) (config.Draft, err
 	if hadPassword {
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
-	for _, note := range d.Notes {
-		fmt.Fprintln(log, note)
-	}
 	return d, nil
 }
 
-// withoutSlot reports whether the server's provider allows no slot, so that the tables have to be polled. why is a note about that, or
+// keepUsable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a requested table is skipped.
+func (s *seen) keepUsable(polls, requested bool) error {
+	refuse := func(t detect.Skipped, hint string) error {
+		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + printable([]byte(t.Table+": "+t.Reason))), Hint: hint}
+	}
+	if requested && len(s.skipped) > 0 {
+		return refuse(s.skipped[0], "add the column, or map the table by hand: see docs/your-outbox.md")
+	}
+	if !polls {
+		return nil
+	}
+	polled, others := detect.Pollable(s.finds)
+	if len(others) > 0 && (requested || len(polled) == 0) {
+		return refuse(others[0], "a slot reads the table as it is: --source-kind wal")
+	}
+	s.finds, s.skipped = polled, append(s.skipped, others...)
+	return nil
+}
+
+// withoutSlot reports whether the tables are polled: on request, or because the provider allows no slot. why is a note about that, or
 // about a setting that a slot needs and an operator may be able to change.
 func (f *initFlags) withoutSlot(s detect.Signs) (polls bool, why string) {
+	if f.kind == "poll" {
+		return true, ""
+	}
 	provider := cmp.Or(f.provider, s.Provider())
 	title, slots := grants.Title(provider)
-	if !slots {
+	if !slots && f.kind == "" {
 		return true, title + " allows no logical replication slots, so the outboxes are polled (source.kind: poll)."
 	}
 	level, version := s.Settings["wal_level"], s.Settings["server_version_num"]
-	if grants.OnRequest(provider) && level != "logical" {
+	if grants.OnRequest(provider) && level != "logical" && f.kind == "" {
 		return true, title + " has not enabled logical replication here, so the outboxes are polled (source.kind: poll). See docs/providers.md."
 	}
 	if level == "logical" || level == "replica" && version >= "190000" {
 		return false, ""
 	}
-	return false, "wal_level is " + level + ", and a slot needs logical, which takes a restart. If that is not possible, set source.kind: poll."
+	return false, "wal_level is " + level + ", and a slot needs logical, which takes a restart. If that is not possible, set source.kind: poll by running init again with --force --source-kind poll."
 }
 
 func (f *initFlags) roleOr(name string) string {
@@ -151,7 +170,7 @@ type seen struct {
 	signs    detect.Signs
 }
 
-func look(ctx context.Context, at string) (s seen, err error) {
+func look(ctx context.Context, at string, outboxes []string) (s seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	conn, err := connectToLook(ctx, at)
@@ -159,8 +178,11 @@ func look(ctx context.Context, at string) (s seen, err error) {
 		defer conn.Close(context.WithoutCancel(ctx))
 		s.database = conn.Config().Database
 		if s.signs, err = detect.ReadSigns(ctx, conn); err == nil {
-			s.finds, s.skipped, err = detect.Outboxes(ctx, conn)
+			s.finds, s.skipped, err = detect.Outboxes(ctx, conn, outboxes...)
 		}
+	}
+	if usage := new(*exitcode.Error); errors.As(err, usage) {
+		return s, err
 	}
 	if err != nil {
 		return s, &exitcode.Error{Code: exitcode.Postgres, Err: oneLine(err), Hint: connectHint(err, "--url")}

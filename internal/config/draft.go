@@ -5,6 +5,7 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -25,6 +26,7 @@ type Draft struct {
 // DraftItem is one item of a list.
 type DraftItem struct {
 	Values map[string]string
+	Nested map[string]any // like Values, for values that may be lists or maps
 	Notes  []string
 }
 
@@ -54,7 +56,7 @@ func (d Draft) Write(w io.Writer) error {
 			p.items(keys[:end], "  ", d.Outboxes)
 			p.items(keys[:end], "  # ", d.Skipped)
 		default:
-			p.keys(keys[:end], "  ", d.Values, true)
+			p.keys(keys[:end], "  ", DraftItem{Values: d.Values}, true)
 		}
 		keys = keys[end:]
 	}
@@ -75,7 +77,7 @@ type draftPage struct {
 // comment writes text as comment lines of at most 110 characters.
 func (p *draftPage) comment(indent, text string) {
 	line := indent + "#"
-	for word := range strings.FieldsSeq(text) {
+	for word := range strings.FieldsFuncSeq(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) {
 		if len(line)+1+len(word) > 110 && line != indent+"#" {
 			p.WriteString(line + "\n")
 			line = indent + "#"
@@ -100,20 +102,22 @@ func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 			p.WriteString("\n")
 		}
 		p.notes("  ", item.Notes)
-		p.keys(keys, indent, item.Values, all)
+		p.keys(keys, indent, item, all)
 	}
 }
 
 // keys writes the keys of a group or of an item. all adds the keys without a value, and explains every key.
-func (p *draftPage) keys(keys []Key, indent string, values map[string]string, all bool) {
+func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 	group := ""
 	for i, k := range keys {
 		top, path, _ := strings.Cut(k.Path, ".")
 		isItem := strings.HasSuffix(top, "[]")
-		value, given := values[k.Path]
+		value, given := item.Values[k.Path]
 		if isItem {
-			value, given = values[path]
+			value, given = item.Values[path]
 		}
+		nested, isNested := item.Nested[path]
+		given = given || isNested
 		if !given && !all {
 			continue
 		}
@@ -135,7 +139,10 @@ func (p *draftPage) keys(keys []Key, indent string, values map[string]string, al
 		case !given:
 			at, value = at+"#", k.Default
 		}
-		fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), p.scalar(k, value))
+		if value = p.scalar(k, value); isNested {
+			value = InlineYAML(nested)
+		}
+		fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
 	}
 }
 
@@ -158,9 +165,30 @@ func (p *draftPage) scalar(k Key, value string) string {
 	if !isName && value != "" {
 		return value
 	}
-	text, err := yaml.Marshal(value)
+	return InlineYAML(value)
+}
+
+// InlineYAML returns a string, or lists, maps and structs of strings, as one line of YAML.
+func InlineYAML(value any) string {
+	var node yaml.Node
+	if err := node.Encode(value); err != nil {
+		panic(err) // strings can always be encoded
+	}
+	inline(&node)
+	text, err := yaml.Marshal(&node)
 	if err != nil {
-		panic(err) // a scalar can always be encoded
+		panic(err)
 	}
 	return strings.TrimSuffix(string(text), "\n")
+}
+
+func inline(n *yaml.Node) {
+	if n.Kind != yaml.ScalarNode {
+		n.Style = yaml.FlowStyle
+	} else if strings.ContainsFunc(n.Value, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	for _, inner := range n.Content {
+		inline(inner)
+	}
 }

@@ -18,6 +18,7 @@ const FileVariable = envPrefix + "CONFIG"
 // Options are the sources of a configuration.
 type Options struct {
 	File    string         // a file that must exist; "": the one that FileVariable names, else DefaultFile if it exists
+	Text    string         // if not empty, it is read instead of a file
 	Environ []string       // "NAME=value"; nil: those of the process
 	Flags   *pflag.FlagSet // with the flags of AddFlags; may be nil
 }
@@ -49,7 +50,7 @@ func Load(o Options) (*Config, *Origins, error) {
 
 	l := newLoader()
 	l.addDefaultLists()
-	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]))
+	hasFile := l.addFile(cmp.Or(o.File, environ[FileVariable]), o.Text)
 	l.addEnvironment(environ)
 	l.addFlags(o.Flags)
 

@@ -31,10 +31,14 @@ func (l *loader) addDefaultLists() {
 }
 
 // addFile adds the values of a file, or of DefaultFile if none is named. It returns false if that does not exist.
-func (l *loader) addFile(named string) bool {
+func (l *loader) addFile(named, text string) bool {
 	l.source++
 	name := cmp.Or(named, DefaultFile)
-	data, err := ReadFile(name, maxFile)
+	var err error
+	data := []byte(text)
+	if text == "" {
+		data, err = ReadFile(name, maxFile)
+	}
 	if errors.Is(err, fs.ErrNotExist) && named == "" {
 		return false
 	}

@@ -11,11 +11,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/capture"
 )
 
-// table is an ordinary or partitioned table.
-type table struct {
+// relation is an ordinary or partitioned table.
+type relation struct {
 	Name            string // schema.table
 	Unlogged        bool
 	HasRows         bool
+	Predicates      string // the conditions of its partial indexes, one a line
+	unread          error  // why its rows could not be read
 	columns         []*column
 	capturedTo      string // the outbox of features that its capture triggers write
 	capturedVersion string // the version column that they read
@@ -23,22 +25,50 @@ type table struct {
 
 // column is a column of a table.
 type column struct {
-	Name     string
-	TypeOID  uint32 // for a domain, its base type
-	Type     string
-	Counted  bool // an identity column, or filled from a sequence by default
-	Unique   bool // by itself: the column has a primary key or unique index of its own
-	KeyPart  int  // position in a primary key of several columns, from 1; 0: none
-	Array    bool
-	Spatial  bool
-	RefersTo string // the table that a foreign key of this column alone refers to
+	Name      string
+	TypeOID   uint32 // for a domain, its base type
+	Type      string
+	Counted   bool // an identity column, or filled from a sequence by default
+	Unique    bool // by itself: the column has a primary key or unique index of its own
+	KeyPart   int  // position in a primary key of several columns, from 1; 0: none
+	Array     bool
+	Spatial   bool
+	RefersTo  string // the table that a foreign key of this column alone refers to
+	NotNull   bool
+	Generated bool
+	Default   string   // an SQL expression
+	Checks    string   // the CHECK constraints of this column alone, and of its domain
+	Labels    []string // of an enum
+	folded    string
+}
+
+// name returns the column's name, or "" for nil.
+func (c *column) name() string {
+	if c == nil {
+		return ""
+	}
+	return c.Name
+}
+
+func (c *column) isText() bool {
+	return c.Labels != nil || slices.Contains([]string{"text", "varchar", "bpchar", "citext"}, c.Type)
+}
+
+func (c *column) isJSON() bool    { return c.Type == "json" || c.Type == "jsonb" }
+func (c *column) isTime() bool    { return c.Type == "timestamp" || c.Type == "timestamptz" }
+func (c *column) isCounter() bool { return c.isInteger() && c.Counted }
+func (c *column) isDocument() bool {
+	return c.isJSON() || c.Type == "bytea" || c.Type == "xml" || c.isText() && c.Labels == nil
+}
+func (c *column) isKey() bool {
+	return c.isText() || c.isInteger() || c.Type == "uuid" || c.Type == "numeric"
 }
 
 func (c *column) isInteger() bool {
 	return c.TypeOID == pgtype.Int8OID || c.TypeOID == pgtype.Int4OID || c.TypeOID == pgtype.Int2OID
 }
 
-func (t *table) column(name string) *column {
+func (t *relation) column(name string) *column {
 	i := slices.IndexFunc(t.columns, func(c *column) bool { return c.Name == name })
 	if i < 0 || name == "" {
 		return nil
@@ -47,7 +77,7 @@ func (t *table) column(name string) *column {
 }
 
 // first returns the first of the names that is a column of the table; "" if none is.
-func (t *table) first(names ...string) string {
+func (t *relation) first(names ...string) string {
 	for _, name := range names {
 		if t.column(name) != nil {
 			return name
@@ -57,7 +87,7 @@ func (t *table) first(names ...string) string {
 }
 
 // key returns the columns of a primary key that has several, in its order.
-func (t *table) key() (names []string) {
+func (t *relation) key() (names []string) {
 	for place := 1; ; place++ {
 		i := slices.IndexFunc(t.columns, func(c *column) bool { return c.KeyPart == place })
 		if i < 0 {
@@ -68,7 +98,7 @@ func (t *table) key() (names []string) {
 }
 
 // bindable returns the columns in the form that the event package binds.
-func (t *table) bindable() []event.Column {
+func (t *relation) bindable() []event.Column {
 	var list []event.Column
 	for _, c := range t.columns {
 		list = append(list, event.Column{Name: c.Name, TypeOID: c.TypeOID})
@@ -88,7 +118,12 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
        t.typcategory = 'A', t.typname IN ('geometry', 'geography'),
        coalesce((SELECT fn.nspname || '.' || f.relname FROM pg_constraint k JOIN pg_class f ON f.oid = k.confrelid
                    JOIN pg_namespace fn ON fn.oid = f.relnamespace
-                  WHERE k.conrelid = c.oid AND k.contype = 'f' AND k.conkey = ARRAY[a.attnum] ORDER BY k.oid LIMIT 1), '')
+                  WHERE k.conrelid = c.oid AND k.contype = 'f' AND k.conkey = ARRAY[a.attnum] ORDER BY k.oid LIMIT 1), ''),
+       a.attnotnull, a.attgenerated <> '', coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
+       coalesce((SELECT string_agg(pg_get_constraintdef(k.oid), ' ' ORDER BY k.oid) FROM pg_constraint k
+                  WHERE k.contype = 'c' AND (k.conrelid = c.oid AND k.conkey = ARRAY[a.attnum] OR k.contypid = own.oid)), ''),
+       (SELECT array_agg(e.enumlabel::text ORDER BY e.enumsortorder) FROM pg_enum e WHERE e.enumtypid = t.oid),
+       coalesce((SELECT string_agg(pg_get_expr(i.indpred, i.indrelid), chr(10) ORDER BY i.indexrelid) FROM pg_index i WHERE i.indrelid = c.oid), '')
   FROM pg_class c
   JOIN pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -101,24 +136,26 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
    AND NOT EXISTS (SELECT FROM pg_depend x WHERE x.classid = 'pg_class'::regclass AND x.objid = c.oid AND x.deptype = 'e')
  ORDER BY 1, a.attnum`
 
-func read(ctx context.Context, conn *pgx.Conn) ([]*table, error) {
+func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	rows, err := conn.Query(ctx, query)
 	if err != nil {
 		return nil, err
 	}
 	var (
-		tables []*table
-		t      table
+		tables []*relation
+		t      relation
 		c      column
 	)
 	_, err = pgx.ForEachRow(rows, []any{
 		&t.Name, &t.Unlogged, &t.HasRows, &c.Name, &c.TypeOID, &c.Type, &c.Counted, &c.Unique, &c.KeyPart, &c.Array, &c.Spatial, &c.RefersTo,
+		&c.NotNull, &c.Generated, &c.Default, &c.Checks, &c.Labels, &t.Predicates,
 	}, func() error {
 		if len(tables) == 0 || tables[len(tables)-1].Name != t.Name {
 			fresh := t
 			tables = append(tables, &fresh)
 		}
 		own := c
+		own.folded = fold(c.Name)
 		last := tables[len(tables)-1]
 		last.columns = append(last.columns, &own)
 		return nil
@@ -128,7 +165,7 @@ func read(ctx context.Context, conn *pgx.Conn) ([]*table, error) {
 	}
 	captures, err := capture.List(ctx, conn)
 	for _, c := range captures {
-		if i := slices.IndexFunc(tables, func(t *table) bool { return t.Name == c.Table }); i >= 0 && c.Features {
+		if i := slices.IndexFunc(tables, func(t *relation) bool { return t.Name == c.Table }); i >= 0 && c.Features {
 			tables[i].capturedTo, tables[i].capturedVersion = c.Outbox, c.Version
 		}
 	}

@@ -1,83 +1,131 @@
 // Package detect finds outbox tables in a database, and proposes a configuration for them. It reads the catalog, which any role
-// may do, and no rows of tables.
+// may do, and a bounded sample of the likely tables if the role may read them.
 package detect
 
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 // Find is a table that has the columns of an outbox.
 type Find struct {
-	Table   string // schema.table
-	Kind    string // event or feature
-	Columns event.Columns
-	Default bool // the column names are recognized, and need not be configured
-	OrderBy string
+	Table     string // schema.table
+	Kind      string // event or feature
+	Framework string // "" if unknown
+	// Keys holds the outbox's keys that differ from their defaults, such as "columns.id". The values can be encoded as JSON.
+	Keys    map[string]any
 	Feature config.Feature // for kind feature
-	HasRows bool           // according to the statistics
+	HasRows bool
+	Marks   bool // a column marks published rows
+	Deletes bool // the table shows that its own relay deletes published rows
+	// NotPolled is why the table cannot be polled; "" if it can.
+	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
 	Numbering string
 	Notes     []string
 }
 
-// Outboxes returns the tables that are outboxes, and those that look like one but were not recognized. Both are sorted by name.
-func Outboxes(ctx context.Context, conn *pgx.Conn) (finds []Find, skipped []Skipped, err error) {
-	tables, err := read(ctx, conn)
+// Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
+// tables are named, it takes exactly those, or returns an *exitcode.Error.
+func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Find, skipped []Skipped, err error) {
+	all, err := read(ctx, conn)
 	if err != nil {
 		return nil, nil, fmt.Errorf("look for outboxes: %w", err)
 	}
+	tables, err := choose(all, named)
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, t := range tables {
-		f := asEvent(t)
-		if f == nil {
-			f = asFeature(t, tables)
+		g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
+		switch {
+		case g.recognize(all, len(named) > 0):
+			finds = append(finds, g.Find)
+		case len(named) > 0, !g.isOther() && (t.holdsEvents() || g.Framework != ""):
+			skipped = append(skipped, g.skip(all))
 		}
-		if f == nil {
-			if t.holdsEvents() {
-				skipped = append(skipped, skip(t, tables))
+	}
+	return finds, skipped, ctx.Err()
+}
+
+// choose returns the named tables, or all if none is named. Schema and case matter only if a name is ambiguous without them.
+func choose(all []*relation, names []string) ([]*relation, error) {
+	var chosen []string
+	for _, name := range names {
+		plain := strings.ReplaceAll(name, `"`, "")
+		var like []string
+		for _, t := range all {
+			if t.Name == name || t.Name == plain {
+				like = []string{t.Name}
+				break
 			}
-			continue
+			if strings.EqualFold(t.Name, plain) || strings.EqualFold(t.bareName(), plain) {
+				like = append(like, t.Name)
+			}
 		}
-		f.order(t)
-		f.remark(t)
-		finds = append(finds, *f)
+		switch len(like) {
+		case 0:
+			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find outbox %q: no such table", name), Hint: "write schema.table; views and partitions cannot be outboxes"}
+		case 1:
+			chosen = append(chosen, like[0])
+		default:
+			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find outbox %q: several tables have this name", name), Hint: fmt.Sprintf("write one of %q", like)}
+		}
 	}
-	return finds, skipped, nil
+	return slices.DeleteFunc(slices.Clone(all), func(t *relation) bool { return len(names) > 0 && !slices.Contains(chosen, t.Name) }), nil
 }
 
-// order finds the column that defines the order of the rows, unless that is the default (seq, or an integer id). If there is
-// none, it proposes one.
-func (f *Find) order(t *table) {
-	for i, name := range roworder.Candidates("", f.Columns.ID) {
-		if c := t.column(name); c != nil && (i == 0 || c.isInteger()) {
-			return
-		}
+// recognize maps the table, and reports whether it is taken as an outbox. requested is set if the user has named it.
+func (g *guess) recognize(all []*relation, requested bool) bool {
+	g.assign()
+	if (g.payload == nil || !g.hasAggregate()) && g.asFeature(all) {
+		g.mark = g.findMark()
+	} else if !g.asEvent(requested) {
+		return false
 	}
-	for _, c := range t.columns {
-		if c.isInteger() && c.Counted {
-			f.OrderBy = c.Name
-			return
-		}
+	g.finish()
+	g.order()
+	g.remark()
+	if g.reject != "" && requested {
+		g.note("Taken as requested, but " + g.reject + ".")
 	}
-	f.Numbering = roworder.AddColumn(f.Table, roworder.Default, f.Columns.CreatedAt)
-	f.note("No column orders its rows: new rows are published in commit order, but rows older than the slot cannot be published. To add one: " +
-		f.Numbering + ";")
+	return g.reject == "" || requested
 }
 
-func (f *Find) remark(t *table) {
-	if t.Unlogged {
-		f.note("It is unlogged: its rows never reach the WAL. To publish it, run ALTER TABLE ... SET LOGGED.")
+// asEvent maps an outbox that carries its payload, and reports whether the table has the columns for that.
+func (g *guess) asEvent(requested bool) bool {
+	f := frameworkOf(g.t)
+	if !requested && !g.mayBeOutbox() && (f == nil || g.isOther()) {
+		return false
 	}
-	if c := t.column(f.Columns.ID); c != nil && !c.Unique {
-		f.note("Column " + c.Name + " has no unique index, but events are identified by it.")
+	g.mark = g.findMark()
+	switch {
+	case f != nil:
+		g.Framework = f.name
+		f.adjust(g)
+	case g.isStore():
+		g.NotPolled = eventStore
+	case !requested && !g.isOutbox():
+		g.reject = notOutbox
 	}
-	f.HasRows = t.HasRows
+	if g.payload == nil && requested {
+		g.wholeRow()
+	}
+	if g.id == nil || g.payload == nil {
+		return false
+	}
+	if g.payload.Type == "oid" {
+		g.reject = "column " + g.payload.Name + " refers to large objects, which tidegate cannot read"
+	}
+	g.message()
+	return true
 }
 
 func (f *Find) note(text string) { f.Notes = append(f.Notes, text) }

@@ -1,86 +1,82 @@
 package detect
 
 import (
-	"encoding/json"
-	"reflect"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
+// Pollable divides finds into those that one configuration can poll, and the others. poll.published applies to all outboxes, so
+// tables without a mark are left out beside one that has a mark.
+func Pollable(finds []Find) (polled []Find, skipped []Skipped) {
+	marks := slices.ContainsFunc(finds, func(f Find) bool { return f.Marks && f.NotPolled == "" })
+	for _, f := range finds {
+		switch {
+		case f.NotPolled != "":
+			skipped = append(skipped, Skipped{f, "it cannot be polled: " + f.NotPolled})
+		case marks && !f.Marks:
+			skipped = append(skipped, Skipped{f, "polling would have to delete its rows, but marks those of the other outboxes: add a column " +
+				"published_at timestamptz, or write a second file with --outbox " + f.Table + " and give it its own source.name"})
+		default:
+			polled = append(polled, f)
+		}
+	}
+	return polled, skipped
+}
+
 // Draft returns a configuration for the finds. Without finds it lists no outboxes. polls is set if rows will be read from their tables
-// and not from a slot.
+// and not from a slot; the finds must then be Pollable.
 func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	d := config.Draft{Values: map[string]string{}}
+	if polls {
+		d.Values["source.kind"] = "poll"
+	}
 	for _, s := range skipped {
+		s.Notes = []string{"Skipped: " + s.Reason + ". To publish it, complete it and remove the # signs."}
 		d.Skipped = append(d.Skipped, s.item())
 	}
 	if len(finds) == 0 {
-		d.Notes = append(d.Notes, "No outbox table found: create one with \"tidegate migrate up\", or map the columns of your own table in outboxes[].columns.")
-	}
-	for _, f := range finds {
-		d.Outboxes = append(d.Outboxes, f.item())
-	}
-	hasRows := slices.ContainsFunc(finds, func(f Find) bool { return f.HasRows })
-	if polls {
-		d.Values["source.kind"] = "poll"
-		d.Notes = append(d.Notes, "Polling needs a column published_at, an integer column for the order, and an index: \"tidegate doctor\" prints the SQL for what is missing.")
-		if hasRows {
-			d.Notes = append(d.Notes, "The outboxes already have rows: those without published_at are published at the first start.")
-		}
+		d.Notes = append(d.Notes, "No outbox table found: create one with \"tidegate migrate up\", or name your own with --outbox.")
 		return d
 	}
-	if hasRows {
-		d.Notes = append(d.Notes, "The outboxes already have rows: set slot.snapshot to publish (they are published first) or skip (they are not published).")
-	}
+	d.Values["slot.snapshot"] = "publish"
 	for _, f := range finds {
+		d.Outboxes = append(d.Outboxes, f.item())
 		if f.HasRows && f.Numbering != "" {
-			d.Notes = append(d.Notes, "Before you set slot.snapshot to publish, the rows of "+f.Table+" need an order: "+f.Numbering+";")
+			delete(d.Values, "slot.snapshot")
+			d.Notes = append(d.Notes, "The outboxes already have rows: set slot.snapshot to skip (they are not published) or publish. For publish, the rows of "+
+				f.Table+" need an order: "+f.Numbering+";")
 		}
+	}
+	if !slices.ContainsFunc(finds, func(f Find) bool { return f.Marks || f.NotPolled != "" || !polls && !f.Deletes }) {
+		d.Values["poll.published"] = "delete"
+		d.Notes = append(d.Notes, "No column marks published rows, so init guessed that they are not kept: polling DELETES each row after publishing it "+
+			"(poll.published: delete). To keep them, add a column published_at timestamptz and run init again.")
+	}
+	if polls {
+		d.Notes = append(d.Notes, "Stop the application's own relay before the first start: tidegate never sees a row that the relay finishes first.")
+	} else if slices.ContainsFunc(finds, func(f Find) bool { return f.Marks || f.Deletes }) {
+		d.Notes = append(d.Notes, "Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does.")
 	}
 	return d
 }
 
+// Existing returns what the first start does with the rows that are in the table.
+func (f *Find) Existing() string {
+	switch {
+	case f.Numbering != "":
+		return "cannot be published, because they have no order"
+	case f.Marks:
+		return "the first start publishes the pending ones, and not those marked as published"
+	}
+	return "the first start publishes all, because none is marked as published (with a slot, slot.snapshot: skip publishes none)"
+}
+
 // item returns the outbox as an item of the configuration's list.
 func (f *Find) item() config.DraftItem {
-	values := map[string]string{"table": f.Table}
-	put := func(key, value, usual string) {
-		if value != usual {
-			values[key] = value
-		}
+	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: f.Notes}
+	if f.Kind != "event" {
+		item.Values["kind"] = f.Kind
 	}
-	put("kind", f.Kind, "event")
-	put("order_by", f.OrderBy, "")
-	put("feature.table", f.Feature.Table, "")
-	if f.Kind == "feature" {
-		put("feature.id", key(f.Feature.ID), "id")
-		put("feature.version", f.Feature.Version, "version")
-		put("feature.geometry", f.Feature.Geometry, "geom")
-	}
-	if !f.Default {
-		f.columns(put)
-	}
-	return config.DraftItem{Values: values, Notes: f.Notes}
-}
-
-// key returns the columns of a key as text; several columns are a JSON list.
-func key(columns []string) string {
-	if len(columns) == 1 {
-		return columns[0]
-	}
-	list, err := json.Marshal(columns)
-	if err != nil {
-		panic(err) // names can always be encoded
-	}
-	return string(list)
-}
-
-// columns sets the mapped columns, and unmaps those that would otherwise be expected under their default name.
-func (f *Find) columns(put func(key, value, usual string)) {
-	kind := config.Outbox{Kind: f.Kind}.EventKind()
-	as, usual := reflect.ValueOf(config.Columns(f.Columns)), reflect.ValueOf(event.DefaultColumns(kind))
-	for i := range as.NumField() {
-		put("columns."+as.Type().Field(i).Tag.Get("key"), as.Field(i).String(), usual.Field(i).String())
-	}
+	return item
 }

@@ -1,76 +1,67 @@
 package detect
 
 import (
-	"reflect"
+	"cmp"
+	"slices"
 	"strings"
-
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// Skipped is a table whose name suggests that it holds events, but whose columns were not all recognized.
+// Skipped is a table that looks like an outbox, but was not taken.
 type Skipped struct {
-	Find          // what was recognized; the rest is unknownColumn
-	Reason string // which columns were not recognized
+	Find   // what was recognized; the rest is unknownColumn
+	Reason string
 }
 
 // unknownColumn is the placeholder for a column that has to be named by hand.
 const unknownColumn = "COLUMN"
 
-// skip drafts the configuration of a table that was not recognized as an outbox, with the reason.
-func skip(t *table, all []*table) Skipped {
-	s := Skipped{Find: Find{Table: t.Name, Kind: "event", Columns: eventColumns(t)}}
-	id, features := refersTo(t, all)
-	if id != nil {
-		s.Kind, s.Columns, s.Feature = "feature", featureColumns(t, id.Name, strings.TrimSuffix(id.Name, "_id")), lookUp(features, id)
-	}
-	unmapped := s.unmapped(t)
+const notOutbox = "nothing shows that its rows are meant to be published"
+
+// skip drafts the configuration of a table that was not taken, with the reason.
+func (g *guess) skip(all []*relation) Skipped {
 	var missing []string
-	need := func(column *string, key string) {
-		if *column == "" {
-			*column, missing = unknownColumn, append(missing, key)
+	known := []string{g.eventType.name(), g.aggregateType.name(), g.aggregateID.name(), g.created.name(), g.headers.name(), g.topic.name()}
+	need := func(column, key string) string {
+		if column == "" {
+			missing = append(missing, key)
+			return unknownColumn
 		}
+		known = append(known, column)
+		return column
 	}
-	need(&s.Columns.ID, "columns.id")
-	need(&s.Columns.EventType, "columns.event_type")
-	if id != nil {
-		need(&s.Columns.FeatureVersion, "columns.feature_version")
-		need(&s.Feature.Version, "feature.version of "+features.Name)
-		if s.Feature.ID == nil {
-			s.Feature.ID, missing = []string{unknownColumn}, append(missing, "feature.id of "+features.Name)
+	if id, features := refersTo(g.t, all); id != nil && len(g.Keys) == 0 {
+		c, f := featureColumns(g.t, id.Name, strings.TrimSuffix(id.Name, "_id")), lookUp(features, id)
+		known = append(known, id.Name, c.RoutingKey, c.SchemaVersion)
+		c.ID, c.EventType = need(c.ID, "columns.id"), need(c.EventType, "columns.event_type")
+		c.FeatureVersion, f.Version = need(c.FeatureVersion, "columns.feature_version"), need(f.Version, "feature.version of "+features.Name)
+		if f.ID == nil {
+			f.ID = []string{need("", "feature.id of "+features.Name)}
 		}
+		g.setFeature(c, f)
 	} else {
-		need(&s.Columns.AggregateType, "columns.aggregate_type")
-		need(&s.Columns.AggregateID, "columns.aggregate_id")
-		need(&s.Columns.Payload, "columns.payload")
+		g.propose("columns.id", need(g.id.name(), "columns.id"))
+		if g.Keys["columns.payload"] == nil {
+			g.Keys["columns.payload"] = need(g.payload.name(), "columns.payload")
+		}
 	}
-	s.Reason = "no column was recognized as " + strings.Join(missing, ", ")
-	if _, err := (&event.Table{Name: t.Name, Kind: config.Outbox{Kind: s.Kind}.EventKind(), Columns: s.Columns}).BindColumns(t.bindable()); err != nil && missing == nil {
-		s.Reason = err.Error()
+	if missing == nil {
+		return Skipped{g.Find, cmp.Or(g.reject, notOutbox) + " (--outbox " + g.Table + " takes it anyway)"}
 	}
-	if len(unmapped) > 0 {
-		s.Reason += "; not recognized: " + strings.Join(unmapped, ", ")
+	s := Skipped{g.Find, "no column was recognized as " + strings.Join(missing, ", ")}
+	var unknown []string
+	for _, c := range g.t.columns {
+		if !slices.Contains(known, c.Name) {
+			unknown = append(unknown, c.Name)
+		}
 	}
-	s.note("Skipped: " + s.Reason + ". To publish it, replace " + unknownColumn + " and remove the # signs.")
+	if unknown != nil {
+		s.Reason += "; not recognized: " + strings.Join(unknown, ", ")
+	}
 	return s
 }
 
-// unmapped returns the table's columns that were not recognized.
-func (f *Find) unmapped(t *table) (names []string) {
-	mapped := map[string]bool{}
-	for _, column := range reflect.ValueOf(f.Columns).Fields() {
-		mapped[column.String()] = true
-	}
-	for _, c := range t.columns {
-		if !mapped[c.Name] {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
 // refersTo returns the column that refers to a table with a geometry, by foreign key or by name, and that table.
-func refersTo(t *table, all []*table) (id *column, features *table) {
+func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 	for _, id := range t.columns {
 		stem, ok := strings.CutSuffix(id.Name, "_id")
 		if !ok || id.Unique {

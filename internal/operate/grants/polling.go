@@ -1,14 +1,6 @@
 package grants
 
-import (
-	"cmp"
-
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
-	"github.com/tidegate-cdc/tidegate/internal/source"
-)
+import "github.com/tidegate-cdc/tidegate/internal/source"
 
 // polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
 func (s *script) polling() {
@@ -23,11 +15,12 @@ func (s *script) polling() {
 	s.createRole(s.role)
 
 	s.section("2. The outboxes: read their rows, and " + map[bool]string{true: "mark", false: "delete"}[marks] + " those that are published.")
-	for _, table := range s.outboxes {
-		if marks {
-			s.comment("If the column is missing, add it first: ALTER TABLE " + relation(table) + " ADD COLUMN " + source.PublishedAt + " timestamptz;")
+	for i := range s.cfg.Outboxes {
+		spec := source.SpecOf(s.cfg, &s.cfg.Outboxes[i])
+		if marks && spec.Published.Column == "" {
+			s.comment("If the column is missing, add it first: ALTER TABLE " + spec.Quoted() + " ADD COLUMN " + spec.MarkColumn() + " timestamptz;")
 		}
-		for _, grant := range poller.Rights(table, s.role, marks) {
+		for _, grant := range spec.Rights(s.role) {
 			s.sql("%s", grant)
 		}
 	}
@@ -39,9 +32,7 @@ func (s *script) polling() {
 	s.section("3. The indexes of unpublished rows. Without one, every batch reads the whole table. Creating it here blocks writes for a moment,",
 		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.")
 	for i := range s.cfg.Outboxes {
-		o := &s.cfg.Outboxes[i]
-		orders := roworder.Candidates(cmp.Or(o.OrderBy...), cmp.Or(o.Columns.ID, event.DefaultColumns(o.EventKind()).ID))
-		s.do("%s", poller.IndexBlock(o.Table, aggregateColumn(o), orders, marks))
+		s.do("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
 	}
 }
 
@@ -53,13 +44,4 @@ func (s *script) createRole(name string) {
 	}
 	s.do("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", literal(name), create)
 	s.sql("GRANT CONNECT ON DATABASE %s TO %s", ident(s.database), ident(name))
-}
-
-// aggregateColumn returns the column of the aggregate's id: the configured one, or that of tidegate's own tables.
-func aggregateColumn(o *config.Outbox) string {
-	usual := event.DefaultColumns(o.EventKind())
-	if o.EventKind() == event.KindFeature {
-		return cmp.Or(o.Columns.FeatureID, usual.FeatureID)
-	}
-	return cmp.Or(o.Columns.AggregateID, usual.AggregateID)
 }

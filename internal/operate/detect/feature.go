@@ -8,41 +8,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// asEvent recognizes an outbox that carries its payload, by the names that need no configuration or by common ones.
-// It returns nil if the table is none.
-func asEvent(t *table) *Find {
-	f := &Find{Table: t.Name, Kind: "event", Columns: eventColumns(t)}
-	recognized := event.Table{Name: t.Name, Kind: event.KindEvent}
-	if _, err := recognized.BindColumns(t.bindable()); err == nil && f.Columns.Version == event.DefaultColumns(event.KindEvent).Version {
-		f.Default = true
-		return f
-	}
-	named := event.Table{Name: t.Name, Kind: event.KindEvent, Columns: f.Columns}
-	if _, err := named.BindColumns(t.bindable()); err != nil {
-		return nil
-	}
-	return f
-}
-
-// eventColumns guesses the columns of an outbox that carries its payload. Optional ones keep their default names, which a table may
-// lack.
-func eventColumns(t *table) event.Columns {
-	c := event.DefaultColumns(event.KindEvent)
-	c.ID = t.first("id", "event_id", "message_id", "uuid")
-	c.AggregateType = t.first("aggregate_type", "aggregatetype", "aggregate", "entity_type", "stream_type")
-	c.AggregateID = t.first("aggregate_id", "aggregateid", "entity_id", "stream_id")
-	c.EventType = t.first("event_type", "eventtype", "type", "event_name", "event")
-	c.Payload = t.first("payload", "data", "body", "event_data")
-	c.CreatedAt = t.first("created_at", "occurred_at", "inserted_at", "createdat", "occurred_on")
-	if version := t.column("version"); t.column(c.Version) == nil && version != nil && version.isInteger() {
-		c.Version = version.Name
-	}
-	return c
-}
-
-// asFeature recognizes an outbox that refers to rows of a table with a geometry, by id and version. It returns nil if the table
-// is none.
-func asFeature(t *table, all []*table) *Find {
+// asFeature maps an outbox that refers to rows of a table with a geometry, by id and version. It reports whether the table is one.
+func (g *guess) asFeature(all []*relation) bool {
+	t := g.t
 	for _, id := range t.columns {
 		stem, ok := strings.CutSuffix(id.Name, "_id")
 		if !ok || id.Unique {
@@ -50,19 +18,44 @@ func asFeature(t *table, all []*table) *Find {
 		}
 		c := featureColumns(t, id.Name, stem)
 		named := event.Table{Name: t.Name, Kind: event.KindFeature, Columns: c}
-		if _, err := named.BindColumns(t.bindable()); err != nil {
+		if _, err := named.BindColumns(t.bindable()); err != nil || c.EventType == "" {
 			continue
 		}
 		if features := featuresFor(t, id, stem, all); features != nil {
-			return &Find{Table: t.Name, Kind: "feature", Columns: c, Default: c == usual(t), Feature: *features}
+			g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
+			g.setFeature(c, *features)
+			return true
 		}
 	}
-	return nil
+	return false
+}
+
+// setFeature sets the keys of an outbox of features. It unmaps the columns that would otherwise be expected under their default name.
+func (f *Find) setFeature(c event.Columns, features config.Feature) {
+	f.Kind, f.Feature = "feature", features
+	put := func(key, value, usual string) {
+		if value != usual {
+			f.Keys[key] = value
+		}
+	}
+	put("feature.table", features.Table, "")
+	put("feature.version", features.Version, "version")
+	put("feature.geometry", features.Geometry, "geom")
+	put("feature.id", features.ID[0], "id")
+	if len(features.ID) > 1 {
+		f.Keys["feature.id"] = features.ID
+	}
+	for key, name := range map[string]string{
+		"id": c.ID, "event_type": c.EventType, "created_at": c.CreatedAt, "feature_id": c.FeatureID, "feature_version": c.FeatureVersion,
+		"routing_key": c.RoutingKey, "schema_version": c.SchemaVersion,
+	} {
+		put("columns."+key, name, key)
+	}
 }
 
 // featureColumns guesses the columns of an outbox that refers to features by the column id. Optional ones keep their default names,
 // which a table may lack.
-func featureColumns(t *table, id, stem string) event.Columns {
+func featureColumns(t *relation, id, stem string) event.Columns {
 	c := event.DefaultColumns(event.KindFeature)
 	c.ID, c.FeatureID, c.FeatureVersion = t.first("id", "event_id", "seq"), id, versionOf(t, stem)
 	c.EventType = t.first("event_type", "type", "action", "operation")
@@ -73,33 +66,22 @@ func featureColumns(t *table, id, stem string) event.Columns {
 }
 
 // holdsEvents reports whether the table's name suggests that it holds events.
-func (t *table) holdsEvents() bool {
-	return strings.Contains(t.Name, "outbox") || strings.Contains(t.Name, "event")
+func (t *relation) holdsEvents() bool {
+	return t.isNamedOutbox() || strings.Contains(fold(t.Name), "event")
 }
 
 // versionOf returns the column with the feature's version. A column that is only called version may be that of the row itself,
 // unless the table holds events.
-func versionOf(t *table, stem string) string {
+func versionOf(t *relation, stem string) string {
 	if t.holdsEvents() {
 		return t.first(stem+"_version", "version")
 	}
 	return t.first(stem + "_version")
 }
 
-// usual returns the default columns of a feature outbox if the table has them, and otherwise none.
-func usual(t *table) event.Columns {
-	c := event.DefaultColumns(event.KindFeature)
-	for _, name := range []string{c.RoutingKey, c.SchemaVersion, c.CreatedAt} {
-		if t.column(name) == nil {
-			return event.Columns{}
-		}
-	}
-	return c
-}
-
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
 // by its name, else the only candidate.
-func featuresFor(t *table, id *column, stem string, all []*table) *config.Feature {
+func featuresFor(t *relation, id *column, stem string, all []*relation) *config.Feature {
 	var fit []*config.Feature
 	var captured *config.Feature
 	for _, other := range all {
@@ -128,13 +110,13 @@ func featuresFor(t *table, id *column, stem string, all []*table) *config.Featur
 }
 
 // isPlural reports whether a table is named after one of its rows, such as parcels after parcel.
-func isPlural(table, stem string) bool {
-	_, name, _ := strings.Cut(table, ".")
+func isPlural(qualified, stem string) bool {
+	_, name, _ := strings.Cut(qualified, ".")
 	return name == stem || name == stem+"s" || name == stem+"es" || strings.HasSuffix(stem, "y") && name == strings.TrimSuffix(stem, "y")+"ies"
 }
 
 // spatial returns how a table's rows are looked up by ids of a column's type; nil if they cannot be.
-func spatial(t *table, id *column) *config.Feature {
+func spatial(t *relation, id *column) *config.Feature {
 	f := lookUp(t, id)
 	if f.Geometry == "" || f.ID == nil || f.Version == "" {
 		return nil
@@ -143,7 +125,7 @@ func spatial(t *table, id *column) *config.Feature {
 }
 
 // lookUp is spatial, but leaves empty what was not recognized.
-func lookUp(t *table, id *column) config.Feature {
+func lookUp(t *relation, id *column) config.Feature {
 	f := config.Feature{Table: t.Name, Version: t.first(t.capturedVersion, "version", "feature_version", "revision", "row_version")}
 	for _, c := range t.columns {
 		switch {

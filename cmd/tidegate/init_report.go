@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// initReport is what init has found and written.
+type initReport struct {
+	File       string         `json:"file"`
+	Config     string         `json:"config,omitempty"` // with -o -
+	SourceKind string         `json:"source_kind"`
+	Outboxes   []foundOutbox  `json:"outboxes"`
+	Skipped    []skippedTable `json:"skipped"`
+	Notes      []string       `json:"notes"`
+	Next       string         `json:"next,omitempty"`
+
+	needsGrants bool // doctor would fail without the SQL of --sql
+}
+
+type foundOutbox struct {
+	Table     string          `json:"table"`
+	Kind      string          `json:"kind"`
+	Framework string          `json:"framework,omitempty"`
+	Guessed   map[string]any  `json:"guessed"`
+	Existing  string          `json:"existing_rows"`
+	Notes     []string        `json:"notes"`
+	Message   *render.Message `json:"message"`           // of the newest row
+	Problem   string          `json:"problem,omitempty"` // why it has none
+}
+
+type skippedTable struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+}
+
+// add reports the tables that were seen.
+func (r *initReport) add(s seen) {
+	for _, f := range s.finds {
+		r.Outboxes = append(r.Outboxes, foundOutbox{
+			Table: f.Table, Kind: f.Kind, Framework: f.Framework, Guessed: f.Keys, Existing: f.Existing(), Notes: append([]string{}, f.Notes...),
+		})
+	}
+	for _, t := range s.skipped {
+		r.Skipped = append(r.Skipped, skippedTable{t.Table, t.Reason})
+	}
+}
+
+// preview adds the message of each outbox's newest row. It loads the new file as run will, but logs in with url.
+func (r *initReport) preview(ctx context.Context, text, url string) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	environ := slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "PG") })
+	var src *source.Source
+	cfg, _, err := config.Load(config.Options{Text: text, Environ: append(environ, "TIDEGATE_POSTGRES_URL="+url)})
+	if err == nil {
+		src, err = source.New(cfg, slog.New(slog.DiscardHandler))
+	}
+	for i := range r.Outboxes {
+		if o := &r.Outboxes[i]; err != nil {
+			o.Problem = "the file is not valid yet: " + oneLine(err).Error()
+		} else {
+			o.Message, o.Problem = newestMessage(ctx, src, o.Table)
+		}
+	}
+}
+
+func newestMessage(ctx context.Context, src *source.Source, table string) (m *render.Message, problem string) {
+	x, err := explain.Newest(ctx, src, table)
+	switch {
+	case err != nil:
+		return nil, "cannot be shown: " + oneLine(err).Error()
+	case x == nil:
+		return nil, "none yet"
+	case x.Refused != "":
+		problem = "would be parked: " + x.Refused
+	}
+	return render.Explained(x).Message, problem
+}
+
+// print writes the report for a terminal. Names and values come from the database, so all are made printable.
+func (r *initReport) print(w io.Writer) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for i := range r.Outboxes {
+		r.Outboxes[i].print(t)
+	}
+	for _, s := range r.Skipped {
+		fmt.Fprintf(t, "skipped %s; the configuration has it as a comment\n", printable([]byte(s.Table+": "+s.Reason)))
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintln(t, printable([]byte(note)))
+	}
+	if r.File != "-" {
+		fmt.Fprintf(t, "wrote %s\nnext: %s\n", r.File, r.Next)
+	}
+	return t.Flush()
+}
+
+func (o *foundOutbox) print(w io.Writer) {
+	lines := func(label string, texts ...string) {
+		for _, text := range texts {
+			if text != "" {
+				fmt.Fprintf(w, "  %s\t%s\n", label, printable([]byte(text)))
+				label = ""
+			}
+		}
+	}
+	fmt.Fprintf(w, "found %s, an outbox of kind %s\n", printable([]byte(o.Table)), o.Kind)
+	lines("framework", o.Framework)
+	var guessed []string
+	for _, key := range slices.Sorted(maps.Keys(o.Guessed)) {
+		guessed = append(guessed, key+": "+config.InlineYAML(o.Guessed[key]))
+	}
+	lines("guessed", guessed...)
+	message := []string{o.Problem}
+	if m := o.Message; m != nil {
+		message = append(message, "subject "+m.Subject)
+		for _, h := range m.Headers {
+			message = append(message, "header  "+cut(h.Name+": "+h.Value, shownBody))
+		}
+		body := "in base64: " + m.Base64
+		if m.Body != nil {
+			body = *m.Body
+		}
+		message = append(message, "body    "+cut(body, shownBody))
+	}
+	lines("newest row", message...)
+	lines("existing rows", o.Existing)
+	for _, note := range o.Notes {
+		lines("note", note)
+	}
+	fmt.Fprintln(w)
+}
+
+// next returns what to do after the file is written.
+func (f *initFlags) next(r *initReport) string {
+	var file string
+	if r.File != config.DefaultFile {
+		file = " --config '" + strings.ReplaceAll(r.File, "'", `'\''`) + "'"
+	}
+	doctor := "tidegate doctor" + file
+	switch {
+	case f.url == "":
+		return "set postgres.url and nats.url in the file, then " + doctor
+	case len(r.Outboxes) == 0:
+		return "tidegate migrate up" + file + ", or this command again with --force --outbox schema.table"
+	case !r.needsGrants:
+		return doctor
+	case f.provider != "self":
+		file += " --provider " + f.provider
+	}
+	return "tidegate init --sql" + file + ", run its SQL in the database, then " + doctor
+}

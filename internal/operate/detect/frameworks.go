@@ -1,0 +1,160 @@
+package detect
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// framework holds what the names and types of a framework's table do not show.
+type framework struct {
+	name    string
+	columns string // folded names that identify the table
+	adjust  func(*guess)
+}
+
+// frameworkOf returns the framework that has created a table, or nil.
+func frameworkOf(t *relation) *framework {
+	for _, f := range []framework{
+		{"Axon", "globalindex eventidentifier aggregateidentifier payloadtype type", axon},
+		{"CAP", "id name content added statusname", dotnetCAP},
+		{"Debezium", "id aggregatetype aggregateid type tracingspancontext", debezium},
+		{"django-jaiminho", "message function kwargs sentat", private("message", "pickled Python calls")},
+		{"eShop", "eventid eventtypename state timessent", eShop},
+		{"Eventuate Tram", "id destination headers payload published creationtime", eventuate},
+		{"gruelbox", "invocation nextattempttime blocked", private("invocation", "Java method calls")},
+		{"Marten", "seqid streamid type tenantid mtdotnettype", marten},
+		{"MassTransit", "sequencenumber messageid outboxid senttime body", massTransit},
+		{"Message DB", "globalposition position streamname type data", messageDB},
+		{"NServiceBus", "messageid dispatched persistenceversion operations", private("operations", "lists of NServiceBus's transport operations")},
+		{"Spring Modulith", "listenerid serializedevent completiondate", modulith},
+		{"Symfony Messenger", "id body headers queuename availableat deliveredat", symfony},
+		{"Watermill", "offset uuid payload metadata", watermill},
+		{"Wolverine", "ownerid destination deliverby body", private("body", "Wolverine's binary envelopes")},
+	} {
+		if every(strings.Fields(f.columns), func(name string) bool { return t.called(name) != nil }) {
+			return &f
+		}
+	}
+	return nil
+}
+
+const eventStore = "it is an event store, whose rows must not be marked or deleted"
+
+// nameOf returns the table's spelling of a folded name.
+func (g *guess) nameOf(folded string) string { return g.t.called(folded).name() }
+
+// private is for a framework whose bodies only it can read.
+func private(payload, what string) func(*guess) {
+	return func(g *guess) {
+		g.payload, g.topic = g.t.called(payload), nil
+		g.reject = "its rows are " + what + ", which tidegate cannot decode"
+	}
+}
+
+func axon(g *guess) {
+	g.aggregateType, g.headers, g.NotPolled = g.t.called("type"), nil, eventStore // its metadata is often XML
+}
+
+func dotnetCAP(g *guess) {
+	g.Keys["columns.payload"] = field{Column: g.nameOf("content"), Path: "Value"}
+	g.Keys["columns.headers"] = field{Column: g.nameOf("content"), Path: "Headers"}
+	g.extra["Content-Type"] = field{Value: "application/json"}
+	g.mark = mark{Column: g.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
+	g.note("tidegate cannot delay rows: a slot publishes new Delayed rows at once.")
+}
+
+func debezium(g *guess) {
+	g.Keys["subject"] = "outbox.event.{aggregate_type}"
+	g.extra["id"], g.extra["type"] = g.nameOf("id"), g.nameOf("type")
+	g.note("By default, Debezium's extension deletes each row in the transaction that inserts it. Only a slot sees such rows; set rows: deleted for them.")
+}
+
+func eShop(g *guess) {
+	if c := g.t.called("state"); c.isInteger() {
+		g.mark = mark{Column: c.Name, Pending: []string{"0"}, Done: "2", others: []string{"1", "3"}}
+	}
+}
+
+func eventuate(g *guess) {
+	g.Keys["columns.aggregate_id"] = field{Column: g.nameOf("headers"), Path: "PARTITION_ID", Default: anyAggregate}
+	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "event-type", Default: anyEvent}
+	if g.t.find((*column).isCounter) == nil {
+		g.Keys["order_by"] = g.nameOf("id") // it begins with the time
+	}
+}
+
+func marten(g *guess) {
+	g.Keys["subject"], g.NotPolled = "outbox.{column:"+g.nameOf("tenantid")+"}.{event_type}", eventStore
+}
+
+func massTransit(g *guess) {
+	g.id, g.aggregateID, g.Deletes = g.t.called("messageid"), g.t.called("outboxid"), true
+	if g.eventType == nil {
+		g.topic = g.t.called("destinationaddress")
+	}
+	g.note("The body is MassTransit's envelope. For the message alone, set columns.payload: {column: " + g.nameOf("body") + ", path: message}.")
+}
+
+func messageDB(g *guess) {
+	g.Keys["columns.aggregate_type"] = field{Column: g.nameOf("streamname"), Before: "-"}
+	g.Keys["columns.aggregate_id"] = field{Column: g.nameOf("streamname"), After: "-", Default: anyAggregate}
+	g.Keys["subject"], g.NotPolled = "outbox.{aggregate_type}.{aggregate_id}", eventStore
+}
+
+var idMember = regexp.MustCompile(`^\w+(Id|ID|_id)$`)
+
+func modulith(g *guess) {
+	g.mark = mark{Column: g.nameOf("completiondate")}
+	g.only("listenerid", "externaliz", "org.springframework.modulith.events.support.DelegatingEventExternalizer.externalize(java.lang.Object)")
+	body := g.t.called("serializedevent")
+	keys := slices.DeleteFunc(commonMembers(g.sample(body, documentRows)), func(name string) bool {
+		return !idMember.MatchString(name) || among([]string{name}, idNames+" "+contextNames) != nil
+	})
+	if len(keys) == 1 { // a wrong key would reorder events
+		g.Keys["columns.aggregate_id"] = field{Column: body.Name, Path: keys[0], Default: anyAggregate}
+	}
+}
+
+func symfony(g *guess) {
+	g.aggregateID, g.mark, g.Deletes = g.t.called("queuename"), mark{}, true // delivered_at is a worker's lock
+	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
+	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
+	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
+	g.only("queuename", "outbox|event", "outbox")
+}
+
+func watermill(g *guess) {
+	g.id = g.t.called("uuid")
+	g.Keys["columns.aggregate_type"] = field{Value: strings.TrimPrefix(g.t.bareName(), "watermill_")}
+	g.Keys["columns.event_type"] = field{Column: g.nameOf("metadata"), Path: "name", Default: anyEvent}
+	if c := g.t.called("transactionid"); c != nil {
+		g.Keys["order_by"] = []string{c.Name, g.nameOf("offset")}
+	}
+	if g.mark = (mark{Column: g.nameOf("acked")}); g.mark.Column == "" {
+		g.NotPolled = "its subscribers keep their offsets in another table, so its rows must not be marked or deleted"
+	}
+}
+
+// only selects the rows of a table that the application also uses for its own work: those whose column matches a pattern, or else
+// has its usual value.
+func (g *guess) only(folded, pattern, usual string) {
+	c, wanted := g.t.called(folded), regexp.MustCompile(pattern)
+	var ours, others []string
+	for _, v := range g.sample(c, labelRows) {
+		if wanted.MatchString(fold(v)) && !neverTable.MatchString(words(v)) {
+			ours = append(ours, v)
+		} else {
+			others = append(others, v)
+		}
+	}
+	if ours == nil {
+		ours = []string{usual}
+		g.note("Check only: no row shows which " + c.Name + " is meant for other services. Guessed: " + usual + ". No other row is published.")
+	}
+	if others != nil {
+		g.note("Rows whose " + c.Name + " is " + list(others) + " are not published. To publish them, add the value to only.")
+	}
+	slices.Sort(ours)
+	g.Keys["only"] = map[string][]string{c.Name: ours}
+}

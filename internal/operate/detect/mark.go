@@ -1,0 +1,186 @@
+package detect
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// mark is the value of the key published.
+type mark struct {
+	Column, Done, At string
+	Pending          []string
+
+	guessed bool     // the table does not show what the values mean
+	others  []string // values that are neither pending nor done
+}
+
+// findMark returns how the table's own relay marks published rows. Its column is "" if none was recognized.
+func (g *guess) findMark() mark {
+	at := g.markColumn(func(c *column) bool { return c.isTime() && !c.NotNull && c.Default == "" && c != g.created })
+	var m mark
+	if c := g.t.named(statusNames, (*column).isKey); c != nil {
+		m = g.status(c)
+	}
+	if m.Column == "" || m.guessed {
+		if flag := g.flag(); flag.Column != "" {
+			m = flag
+		}
+	}
+	if at != nil && (m.Column == "" || m.guessed) {
+		return mark{Column: at.Name}
+	}
+	m.At = at.name()
+	return m
+}
+
+// markColumn returns a column that fits, and that is named like a mark or is in the condition of a partial index.
+func (g *guess) markColumn(fits func(*column) bool) *column {
+	named := func(c *column) bool { return fits(c) && markName.MatchString(c.folded) }
+	indexed := func(c *column) bool {
+		name := `"?` + regexp.QuoteMeta(c.Name) + `"?`
+		return fits(c) && regexp.MustCompile(`\((`+name+` (IS NULL|= false|IS FALSE|IS NOT TRUE)|NOT `+name+`)\)`).MatchString(g.t.Predicates)
+	}
+	return cmp.Or(
+		g.t.find(func(c *column) bool { return named(c) && outwardName.MatchString(c.folded) }),
+		g.t.find(func(c *column) bool { return named(c) && indexed(c) }),
+		g.t.find(named),
+		g.t.find(func(c *column) bool {
+			return indexed(c) && !notMarkName.MatchString(c.folded) && !dueName.MatchString(c.folded)
+		}),
+	)
+}
+
+// flag returns a mark that is a boolean, or a small integer that is used as one.
+func (g *guess) flag() mark {
+	isBool := func(c *column) bool { return c.Type == "bool" }
+	if c := g.markColumn(isBool); c != nil {
+		return mark{Column: c.Name}
+	}
+	if c := g.t.named("pending ispending unpublished unsent", isBool); c != nil {
+		return mark{Column: c.Name, Pending: []string{"true"}, Done: "false"}
+	}
+	if c := g.markColumn(func(c *column) bool { return c.isInteger() && c.Type != "int8" && (c.NotNull || c.Default != "") }); c != nil {
+		return mark{Column: c.Name, Pending: []string{"0"}, Done: "1"}
+	}
+	return mark{}
+}
+
+var literal = regexp.MustCompile(`'((?:[^']|'')*)'|(?:^|[ \[(])(\d+)\b`)
+
+// literals returns the strings and integers in an SQL expression.
+func literals(sql string) (values []string) {
+	for _, m := range literal.FindAllStringSubmatch(sql, -1) {
+		if v := strings.ReplaceAll(m[1], "''", "'") + m[2]; v != "" {
+			values = append(values, v)
+		}
+	}
+	return values
+}
+
+// status returns the mark for a status column, from its default, its allowed values, partial indexes and rows.
+func (g *guess) status(c *column) mark {
+	allowed := c.Labels
+	if allowed == nil && strings.Contains(c.Checks, " = ") {
+		allowed = literals(c.Checks)
+	}
+	compared := regexp.MustCompile(`\b` + regexp.QuoteMeta(c.Name) + `"?\)?(?:::text)? (?:=|<>) [^)\n]*`)
+	indexed := literals(strings.Join(compared.FindAllString(g.t.Predicates, -1), " "))
+	known := distinct(g.sample(c, labelRows), allowed, indexed)
+	m := mark{Column: c.Name, Pending: distinct(literals(c.Default), among(known, pendingLabels))}
+	switch {
+	case len(m.Pending) > 0:
+	case c.isInteger():
+		m.Pending = []string{"0"}
+	case len(allowed) > 0:
+		m.Pending, m.guessed = allowed[:1], true
+	default:
+		m.Pending, m.guessed = []string{"pending", "PENDING", "Pending", "new", "NEW", "New"}, true
+	}
+	known = slices.DeleteFunc(known, func(v string) bool { return slices.Contains(m.Pending, v) })
+	if done := among(known, doneLabels); len(done) > 0 {
+		m.Done = done[0]
+	} else if m.Done, m.guessed = guessDone(c, m.Pending[0], known), true; len(allowed) > 0 && !slices.Contains(allowed, m.Done) {
+		return mark{}
+	}
+	m.others = slices.DeleteFunc(known, func(v string) bool { return v == m.Done })
+	return m
+}
+
+// guessDone returns the likeliest status of published rows: the first other one that means neither failure nor work in progress,
+// else a new one in the style of pending.
+func guessDone(c *column, pending string, others []string) string {
+	for _, v := range others {
+		if name := fold(v); !notMarkName.MatchString(name) && !strings.HasSuffix(name, "ing") && !strings.HasPrefix(name, "in") {
+			return v
+		}
+	}
+	n, err := strconv.Atoi(pending)
+	switch {
+	case c.isInteger(), err == nil:
+		return strconv.Itoa(n + 1)
+	case len(pending) == 1:
+		return "S"
+	case pending == strings.ToUpper(pending):
+		return "SENT"
+	case pending == strings.ToLower(pending):
+		return "sent"
+	}
+	return "Sent"
+}
+
+// distinct returns the values of the lists, each once.
+func distinct(lists ...[]string) (values []string) {
+	for _, v := range slices.Concat(lists...) {
+		if !slices.Contains(values, v) {
+			values = append(values, v)
+		}
+	}
+	return values
+}
+
+// finish decides what polling does with published rows.
+func (g *guess) finish() {
+	m := g.mark
+	unknown := g.t.find(func(c *column) bool {
+		return c != g.created && (markName.MatchString(c.folded) || c == g.t.called(statusNames))
+	})
+	switch {
+	case g.NotPolled != "":
+	case m.Column != "":
+		g.Marks = true
+		g.Keys["published.column"] = m.Column
+		if m.Done != "" {
+			g.Keys["published.pending"], g.Keys["published.done"] = m.Pending, m.Done
+		}
+		if m.At != "" {
+			g.Keys["published.at"] = m.At
+		}
+		if m.guessed {
+			g.note("Check published: the table does not show what the values of " + m.Column + " mean. Guessed: " +
+				strings.Join(m.Pending, " or ") + " before a row is published, " + m.Done + " after.")
+		}
+		if len(m.others) > 0 {
+			g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(m.others) + ". To publish them, add the value to published.pending.")
+		}
+	case g.Deletes:
+	case unknown != nil:
+		g.NotPolled = "column " + unknown.Name + " may mark published rows, but its values were not understood: set published"
+		g.note("Column " + unknown.Name + " may mark published rows, but its values were not understood: set published.")
+	case !g.t.isNamedOutbox():
+		g.NotPolled = "no column marks its published rows, and nothing shows that they may be deleted: add a column published_at timestamptz"
+	default:
+		g.Deletes = g.t.called(attemptNames) != nil
+	}
+}
+
+// list returns the first few values as text.
+func list(values []string) string {
+	const shown = 8
+	if len(values) > shown {
+		values = append(values[:shown:shown], "…")
+	}
+	return strings.Join(values, ", ")
+}

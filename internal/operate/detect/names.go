@@ -1,0 +1,107 @@
+package detect
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Common names of an outbox's columns, folded, the most specific first.
+const (
+	idNames            = "messageid eventid eventidentifier eventuuid messageuuid uuid guid ulid id outboxid"
+	payloadNames       = "payload eventpayload messagepayload payloadjson jsonpayload eventdata messagedata body eventbody messagebody content messagecontent serializedevent serializedmessage serializeddata eventjson eventproperties data datajson jsondata value messagevalue recordvalue kafkavalue message msg envelope"
+	eventTypeNames     = "eventtype eventtypename eventname eventclass eventkind payloadtype type messagetype messagename msgtype typename event name kind action operation"
+	aggregateTypeNames = "aggregatetype aggregatename aggregate entitytype entityname streamtype resourcetype objecttype modeltype recordtype subjecttype eventabletype"
+	aggregateIDNames   = "aggregateid aggregateidentifier aggregateuuid aggregaterootid aggregatekey entityid streamid streamuuid streamname partitionkey orderingkey messagekey msgkey eventkey recordkey kafkakey key messagegroupid groupid groupkey resourceid objectid modelid recordid subjectid eventableid stream"
+	topicNames         = "topic topicname kafkatopic destinationtopic natssubject destination routingkey subject channel queuename queue exchange"
+	headersNames       = "headers headerbag messageheaders kafkaheaders headersjson metadata eventmetadata meta"
+	versionNames       = "aggregateversion streamversion entityversion version streamposition position sequencenumber"
+	sequenceNames      = "seq seqid seqno sequence sequenceid sequencenumber globalposition globalindex globalsequence position offset ordering id"
+	statusNames        = "status state statusname publishstatus deliverystatus dispatchstatus processingstatus outboxstatus eventstatus messagestatus"
+	traceNames         = "traceparent tracingspancontext"
+	contextNames       = "correlationid causationid conversationid tenantid tenant traceid requestid replyto tracestate baggage"
+	attemptNames       = "attempts attempt attemptcount timesattempted retries retrycount tries lasterror lockeduntil lockedat lockedby"
+	// otherNames are columns of inboxes, job queues, audit logs, mail and articles.
+	otherNames = "receivedat worker jobclass oldvalues olddata auditedchanges whodunnit changedby ipaddress useragent recipient toaddress toemail title"
+)
+
+// Common values of a status, folded. The first value for published rows is preferred.
+const (
+	pendingLabels = "pending new created ready scheduled waiting queued enqueued unpublished notpublished unsent notsent unprocessed open todo init initial retry retrying"
+	doneLabels    = "published sent dispatched relayed delivered processed succeeded success completed complete done finished"
+)
+
+const timeSuffix = `(at|on|date|time|datetime|timestamp|ts)?(utc|ms|millis)?$`
+
+// Patterns for folded names of columns.
+var (
+	createdName = regexp.MustCompile(`^(date)?(created?|creation|inserted|occurr?ed|added|recorded|enqueued|raised|event|publication|)` + timeSuffix)
+	markName    = regexp.MustCompile(`^(is|was|date)?(published|dispatched|relayed|forwarded|emitted|produced|exported|sent|delivered|processed|completed|completion|handled|done)` + timeSuffix)
+	dueName     = regexp.MustCompile(`^(available|scheduled|run|due|visible|enqueue|deliver|publish|send|process|delay|delayed|not)(at|for|after|until|before|time)(utc)?$`)
+	notMarkName = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
+	outwardName = regexp.MustCompile(`publish|dispatch|relay|forward|emit|produc`)
+)
+
+// Patterns for the words of a table's name.
+var (
+	outboxTable = regexp.MustCompile(`out ?box|\b(outgoing|outbound) (event|message)`)
+	eventsTable = regexp.MustCompile(`event|message|journal`)
+	storeTable  = regexp.MustCompile(`(event|message) ?store|stored ?event|journal`)
+	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(archived?|history|backup|old)$`)
+	otherTable  = regexp.MustCompile(`audit|webhook|\b(jobs?|tasks?|snapshots?|versions|activity|activities|notifications?|processed)\b`)
+	wordStart   = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+	separators  = regexp.MustCompile(`[-_ ]+`)
+)
+
+// fold returns a name without its case style: createdAt, CreatedAt and created_at are all createdat.
+func fold(name string) string { return strings.ToLower(separators.ReplaceAllString(name, "")) }
+
+// words returns the words of a name in lower case, separated by spaces.
+func words(name string) string {
+	return strings.ToLower(separators.ReplaceAllString(wordStart.ReplaceAllString(name, "$1 $2"), " "))
+}
+
+// among returns the values that are one of the folded names, in the order of the names.
+func among(values []string, names string) (found []string) {
+	for name := range strings.FieldsSeq(names) {
+		for _, v := range values {
+			if fold(v) == name && !slices.Contains(found, v) {
+				found = append(found, v)
+			}
+		}
+	}
+	return found
+}
+
+// find returns the first column that fits, or nil. Generated columns never fit, because a slot does not send them.
+func (t *relation) find(fits func(*column) bool) *column {
+	for _, c := range t.columns {
+		if !c.Generated && fits(c) {
+			return c
+		}
+	}
+	return nil
+}
+
+// named returns the column that fits and has the earliest of the folded names, or nil.
+func (t *relation) named(names string, fits func(*column) bool) *column {
+	for name := range strings.FieldsSeq(names) {
+		if c := t.find(func(c *column) bool { return c.folded == name && fits(c) }); c != nil {
+			return c
+		}
+	}
+	return nil
+}
+
+// called is named for columns of any type.
+func (t *relation) called(names string) *column {
+	return t.named(names, func(*column) bool { return true })
+}
+
+// bareName returns the table's name without its schema.
+func (t *relation) bareName() string {
+	_, name, _ := strings.Cut(t.Name, ".")
+	return name
+}
+
+func (t *relation) isNamedOutbox() bool { return outboxTable.MatchString(words(t.Name)) }

@@ -1,0 +1,111 @@
+package detect
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Bounds of a sample.
+const (
+	documentRows = 200     // rows that are read for bodies and headers
+	labelRows    = 100_000 // rows that are read for a status or a filter
+	maxValue     = 1 << 16 // bytes; larger values are left out
+)
+
+// sampler returns the distinct values of a column in at most the given number of rows, the most frequent first, without NULL.
+type sampler func(c *column, rows int) []string
+
+// sampler returns a sampler of the table. After an error it returns no values, and t.unread is set.
+func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
+	return func(c *column, limit int) (values []string) {
+		if t.unread != nil {
+			return nil
+		}
+		value := pgx.Identifier{c.Name}.Sanitize()
+		if c.Type != "bytea" {
+			value = "convert_to(" + value + "::text, 'UTF8')"
+		}
+		sql := fmt.Sprintf(`SELECT v::bytea FROM (SELECT %s AS v FROM %s LIMIT %d) s WHERE length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
+			value, pgx.Identifier(strings.SplitN(t.Name, ".", 2)).Sanitize(), limit, maxValue, documentRows)
+		t.unread = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'`); err != nil {
+				return err
+			}
+			rows, err := tx.Query(ctx, sql)
+			if err != nil {
+				return err
+			}
+			var v []byte
+			_, err = pgx.ForEachRow(rows, []any{&v}, func() error {
+				values = append(values, string(v))
+				return nil
+			})
+			return err
+		})
+		return values
+	}
+}
+
+func every(values []string, is func(string) bool) bool {
+	return !slices.ContainsFunc(values, func(v string) bool { return !is(v) })
+}
+
+// most reports whether at most a quarter of the values are exceptions, so that a few bad rows do not decide.
+func most(values []string, is func(string) bool) bool {
+	return 4*len(slices.DeleteFunc(slices.Clone(values), is)) <= len(values)
+}
+
+func isJSON(text string) bool { return json.Valid([]byte(text)) }
+
+// isHeaders reports whether text is a JSON object, or stands for an empty one.
+func isHeaders(text string) bool {
+	var members map[string]json.RawMessage
+	return text == "[]" || json.Unmarshal([]byte(text), &members) == nil
+}
+
+// commonMembers returns the sorted names of the strings and numbers that all JSON objects among the documents contain.
+func commonMembers(documents []string) (names []string) {
+	count, objects := map[string]int{}, 0
+	for _, text := range documents {
+		var members map[string]any
+		if json.Unmarshal([]byte(text), &members) != nil {
+			continue
+		}
+		objects++
+		for name, value := range members {
+			switch value.(type) {
+			case string, float64:
+				count[name]++
+			}
+		}
+	}
+	for name, n := range count {
+		if n == objects {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// privateFormat returns the name of the language's own serialization format that a body has, or "".
+func privateFormat(body string) string {
+	switch {
+	case len(body) > 2 && body[0] == 0x80 && body[1] <= 5 && strings.HasSuffix(body, "."):
+		return "pickled Python objects"
+	case strings.HasPrefix(body, "\xac\xed\x00\x05"), strings.HasPrefix(body, "rO0AB"):
+		return "serialized Java objects"
+	case strings.HasPrefix(body, "O:") && strings.HasSuffix(body, "}"):
+		return "serialized PHP objects"
+	case strings.HasPrefix(body, "\x04\x08"):
+		return "marshaled Ruby objects"
+	case strings.HasPrefix(body, "\x83t"), strings.HasPrefix(body, "\x83h"):
+		return "Erlang terms"
+	}
+	return ""
+}
