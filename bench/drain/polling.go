@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
@@ -82,7 +82,7 @@ func (p *pass) polling(ctx context.Context) (f figures, err error) {
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}
-	if err := p.fillPolled(ctx, p.rows, poller.Index("public.polled", "aggregate_id", "seq", true)); err != nil {
+	if err := p.fillPolled(ctx, p.rows, table.Index("public.polled", "aggregate_id", "seq", true)); err != nil {
 		return f, err
 	}
 	port, err := pgcluster.FreePort()

@@ -110,6 +110,9 @@ func PollKey(source, table string, part int) string {
 // ReceiptKey returns the key under which a polling source records what a stream has acknowledged.
 func ReceiptKey(source, stream string) string { return pollKey + source + ".stream." + hash(stream) }
 
+// MappingKey returns the key under which pollers record how they read a table.
+func MappingKey(source, table string) string { return pollKey + source + ".mapping." + hash(table) }
+
 // PolledKey returns the key that exists if a source is polled.
 func PolledKey(source string) string { return pollKey + source + ".polled" }
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -46,7 +46,7 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 			}
 			run(config, "migrate up --partition daily")
 			run("", "init -o - --url "+pooled)
-			testkit.Exec(t, admin, strings.Replace(poller.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY ", "", 1))
+			testkit.Exec(t, admin, strings.Replace(table.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY ", "", 1))
 			bridge := program.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
 			bridge.WaitReady(t, time.Minute)
 			publish()

@@ -47,7 +47,7 @@ func (p *Poller) backlog(ctx context.Context) (all slotmonitor.Backlog, err erro
 			rows int
 			age  *float64
 		)
-		if err := p.sql.QueryRow(ctx, t.count, countTo+1).Scan(&rows, &age); err != nil {
+		if err := p.sql.QueryRow(ctx, t.sql.Count(), countTo+1).Scan(&rows, &age); err != nil {
 			return all, err
 		}
 		if all.Rows += slotmonitor.Number(rows); all.Rows > countTo {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -51,7 +50,8 @@ type row struct {
 	*inflight.Row
 	ctid      string
 	part      int32
-	place     int64        // the value of the order column
+	place     int64        // never decreases in the order of the table: the value of an integer order column
+	stamp     int64        // tells it from a later row with its id: the place, or a hash of the order columns
 	aggregate int64        // a hash of it, as the table's statements compute it
 	id        int64        // a hash of it too
 	parked    *parking.Row // its entry in the bucket, nil if there is none
@@ -61,6 +61,11 @@ type row struct {
 	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
 	removed            bool             // its message was stored, and the stream has removed it
 	reused             bool             // another event has its id
+
+	digest  uint64 // see digestOf
+	version int64  // a hash that changes with the row, if the statement computes one
+	rank    int    // see table.SkipPages
+	sum     int64
 }
 
 type aggregateName struct{ typ, id string }
@@ -68,6 +73,8 @@ type aggregateName struct{ typ, id string }
 func (r *row) aggregateName() aggregateName {
 	return aggregateName{string(r.Event.AggregateType), string(r.Event.AggregateID)}
 }
+
+func (r *row) hasAggregate() bool { return r.Event.AggregateType != nil && r.Event.AggregateID != nil }
 
 // ownerOf returns the row of the table, or of a request, that a row was made for.
 func ownerOf(in *inflight.Row) *row {
@@ -97,10 +104,18 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if locked, err := p.lockTable(ctx, t); !locked {
 		return 0, false, err
 	}
+	if err := p.checkIndex(ctx, t); err != nil {
+		return 0, false, err
+	}
 	most := min(batchPartitions, t.limit)
 	parts, err := p.lockPartitions(ctx, t, blocked, most)
 	if err != nil {
 		return 0, false, err
+	}
+	if len(parts) > 0 {
+		if _, err := p.getMapping(ctx, t); err != nil {
+			return 0, false, err
+		}
 	}
 	// Read which rows are parked only now: a poller that had the partitions locked until now may have parked some.
 	released, err := p.readParked(ctx)
@@ -109,7 +124,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	}
 	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
-	if len(parts) > 0 {
+	if len(parts) > 0 && t.agreed {
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
 			return 0, false, err
 		}
@@ -139,7 +154,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
 		t.limit = min(t.limit, 2*max(n, batchPartitions))
 	}
-	return n, released || n > 0 && !full && (len(parts) == most || b.more), nil
+	return n, released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
 }
 
 // outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
@@ -167,26 +182,16 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 	return n, err
 }
 
-// newRow fills an empty row with what the server has sent.
-func (b *batch) newRow(empty *inflight.Row, raw rawRow) *row {
-	r := &row{Row: empty, ctid: raw.ctid}
-	r.place, _ = strconv.ParseInt(raw.place, 10, 64)
-	r.id, _ = strconv.ParseInt(raw.id, 10, 64)
-	r.aggregate, _ = strconv.ParseInt(raw.aggregate, 10, 64)
-	part, _ := strconv.ParseInt(raw.part, 10, 32)
-	r.Outbox, r.Owner, r.part = b.Outbox, r, int32(part)
-	if r.Fill(b.binding, raw.values); r.Event.ID == nil {
-		r.Unnamed = ";" + raw.place // no key begins like this
-	}
-	r.Event.Position, r.Event.CommittedAt, r.Event.XID, r.Event.Late, r.Event.Run = event.Position{}, time.Time{}, 0, "", ""
-	return r
-}
-
 // fill reads the rows of the locked partitions.
-func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) error {
-	perPartition := b.limit / len(parts)
-	err := p.readRows(ctx, b.table, parts, blocked, perPartition, func(raw rawRow) bool {
-		r := b.newRow(p.pool.Get(), raw)
+func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
+	if b.sql.ByID { // a note must have room for all ids
+		b.limit = min(b.limit, max(len(parts), p.Conn.MaxPayload()/100))
+	}
+	take := func(r *row) bool {
+		if entry := p.parked.find(r); entry != nil && entry.Late == event.LateRepair {
+			r.Event.Late = entry.Late
+		}
+		r.digest = b.digestOf(r)
 		r.Pub.Size = r.Memory()
 		p.budget.Add(r.Pub.Size)
 		b.rows, b.items = append(b.rows, r), append(b.items, inflight.Item{Row: r.Row})
@@ -197,16 +202,22 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		}
 		read.add(r)
 		return !p.budget.Full()
-	})
+	}
+	if b.sql.Paged {
+		b.more, err = p.readPaged(ctx, b.table, blocked, take)
+	} else {
+		err = p.readRows(ctx, b.table, parts, blocked, b.limit, take)
+	}
 	if err != nil {
 		return err
 	}
 	full := p.budget.Full()
+	cut := full || b.more || len(b.rows) == b.limit
 	for _, read := range b.read {
-		read.full = full || len(read.places) == perPartition
+		read.full = cut || !b.sql.Whole && len(read.places) == b.limit/len(parts)
 		b.more = b.more || read.full
 	}
-	if b.limit = min(2*b.limit, p.Config.Poll.Batch); full { // the rows are large: read no more next time than the memory allows
+	if b.limit = min(2*b.limit, p.Config.Poll.Batch); full && len(b.rows) > 0 { // the rows are large: read no more next time than the memory allows
 		b.limit = len(b.rows)
 	}
 	p.budget.AddInLoop(b.items)
@@ -308,31 +319,6 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	}
 	return nil
 }
-
-// finish marks or deletes the rows that are stored or discarded, and returns their number.
-func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
-	var (
-		ctids  []string
-		places []int64
-	)
-	for _, r := range b.rows {
-		if r.finished {
-			ctids, places = append(ctids, r.ctid), append(places, r.place)
-		}
-	}
-	if len(ctids) == 0 {
-		return 0, nil
-	}
-	done, err := p.finishRows(ctx, b.table, ctids, places)
-	if err == nil && done.RowsAffected() != int64(len(ctids)) {
-		err = errUpdated
-	}
-	return len(ctids), err
-}
-
-// errUpdated means that rows of a batch were updated or deleted while it was published. The next batch reads them again, and finds them in
-// the stream.
-var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome))
 
 // free releases the memory of rows. The publisher must be idle.
 func (p *Poller) free(rows []*row) {

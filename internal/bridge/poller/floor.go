@@ -1,8 +1,9 @@
 package poller
 
 import (
-	"math"
 	"time"
+
+	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // floor is the place from which a poller looks for partitions that have work. It skips dead index entries: with 400,000 of them, which
@@ -17,8 +18,7 @@ type floor struct {
 }
 
 const (
-	// lowest is the lowest place. Rows whose order column is NULL have it.
-	lowest = math.MinInt64
+	lowest = sqltable.Lowest
 	// After a search without the floor, it applies for floorFactor times as long as that took, and at most for floorAtMost.
 	floorFactor = 10
 	floorAtMost = 5 * time.Second

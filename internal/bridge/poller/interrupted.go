@@ -16,7 +16,11 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	after, err := p.writeNotes(ctx, b.table, b.read, state.Last)
+	write := p.writeNotes
+	if b.sql.ByID {
+		write = p.writeNotesByID
+	}
+	after, err := write(ctx, b, state.Last)
 	if err != nil {
 		return err
 	}

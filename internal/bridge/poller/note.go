@@ -33,6 +33,10 @@ type note struct {
 	Interrupted *span `json:"interrupted,omitempty"`
 	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read.
 	Seen []byte `json:"seen,omitempty"`
+	// Rows and Open are for tables whose rows are identified by id. They hold the whole hash of the id, eight bytes, for each row of the
+	// batch, and for each row of interrupted batches that was still due.
+	Rows []byte `json:"rows,omitempty"`
+	Open []byte `json:"open,omitempty"`
 	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
 	// if the database has lost its last commits. The first batch a minute after At replaces Former by Recent.
 	Former uint64    `json:"former"`
@@ -59,6 +63,7 @@ const noneSent = math.MaxUint64
 func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
 	next = *n
 	next.cover(end, rows)
+	next.Rows, next.Open = nil, nil
 	if n.Whole && !interrupted {
 		next.Interrupted, next.Seen = nil, nil
 	}
@@ -122,6 +127,35 @@ func ranksOf(ids []byte) map[uint32]int {
 	return ranks
 }
 
+func (p *Poller) noteKey(t *table, part int32) string {
+	return parking.PollKey(p.Config.Source.Name, t.Table.Name, int(part))
+}
+
+// getJSON reads a key of the bucket into v, and returns its revision: 0 if it does not exist.
+func (p *Poller) getJSON(ctx context.Context, key string, v any) (uint64, error) {
+	m, err := p.Conn.Get(ctx, key)
+	if err != nil || m == nil {
+		return 0, errorpolicy.FromNATS(err)
+	}
+	if err := json.Unmarshal(m.Data, v); err != nil {
+		return 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
+	}
+	return m.Seq, nil
+}
+
+func (p *Poller) getNote(ctx context.Context, key string) (n savedNote, err error) {
+	n.revision, err = p.getJSON(ctx, key, &n.note)
+	return n, err
+}
+
+// retryIfChanged classifies the error of a write that no other poller should have come before.
+func retryIfChanged(err error) error {
+	if errors.Is(err, publish.ErrChanged) {
+		return errorpolicy.FromNATS(errNoteGone)
+	}
+	return errorpolicy.FromNATS(err)
+}
+
 // putNote writes a note if its key is still at a revision, and returns the new one.
 func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
 	if len(n.IDs)+len(n.Seen) > p.Conn.MaxPayload()/3 {
@@ -129,6 +163,9 @@ func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint6
 	}
 	if len(n.IDs) > p.Conn.MaxPayload()/3 {
 		n.IDs = nil
+	}
+	if i := n.Interrupted; i != nil && len(n.Open) > p.Conn.MaxPayload()/4 { // then any row may be one of them
+		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
 	body, err := json.Marshal(n)
 	if err != nil {
@@ -147,19 +184,16 @@ func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
 				stored.add(r)
 			}
 		}
-		key := parking.PollKey(p.Config.Source.Name, b.Table.Name, int(part))
+		key := p.noteKey(b.table, part)
 		saved := p.notes[key]
 		if was := saved.replaced; len(stored.ids) == 0 {
-			saved.span, saved.FirstID, saved.IDs, saved.Whole = was.span, was.FirstID, was.IDs, false
-		} else {
-			saved.cover(saved.After, stored)
+			saved.span, saved.FirstID, saved.IDs, saved.Rows, saved.Whole = was.span, was.FirstID, was.IDs, was.Rows, false
+		} else if saved.cover(saved.After, stored); b.sql.ByID {
+			saved.Rows = pack(stored.ids)
 		}
 		var err error
-		if saved.revision, err = p.putNote(ctx, key, saved.note, saved.revision); errors.Is(err, publish.ErrChanged) {
-			err = errNoteGone
-		}
-		if err != nil {
-			return errorpolicy.FromNATS(err)
+		if saved.revision, err = p.putNote(ctx, key, saved.note, saved.revision); err != nil {
+			return retryIfChanged(err)
 		}
 		p.notes[key] = saved
 	}
@@ -175,20 +209,20 @@ type savedNote struct {
 
 // writeNotes writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
 // the sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
-func (p *Poller) writeNotes(ctx context.Context, t *table, read map[int32]*unpublished, end uint64) (after uint64, err error) {
+func (p *Poller) writeNotes(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	var (
 		all  sync.WaitGroup
 		mu   sync.Mutex
 		errs []error
 	)
 	after = noneSent
-	for part, rows := range read {
-		key := parking.PollKey(p.Config.Source.Name, t.Table.Name, int(part))
+	for part, rows := range b.read {
+		key := p.noteKey(b.table, part)
 		mu.Lock()
 		known := p.notes[key]
 		mu.Unlock()
 		all.Go(func() {
-			saved, from, err := p.writeNote(ctx, key, known, t, part, rows, end)
+			saved, from, err := p.writeNote(ctx, key, known, b.table, part, rows, end)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -220,7 +254,7 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 	}
 	p.asking.Lock()
 	defer p.asking.Unlock()
-	err = p.sql.QueryRow(ctx, t.has, []int32{part}, before.First, before.FirstID).Scan(&is)
+	err = p.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
 	return is, err
 }
 
@@ -250,24 +284,18 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)
 		}
-		m, err := p.Conn.Get(ctx, key)
+		other, err := p.getNote(ctx, key)
 		if err != nil {
-			return known, 0, errorpolicy.FromNATS(err)
+			return known, 0, err
 		}
 		// If the locks are lost, this is the note of a later batch, and must not be replaced.
 		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}
-		if known.revision != 0 && m == nil {
+		if known.revision != 0 && other.revision == 0 {
 			return known, 0, errorpolicy.FromNATS(errNoteGone)
 		}
-		if known = (savedNote{}); m == nil {
-			continue
-		}
-		known.revision = m.Seq
-		if err := json.Unmarshal(m.Data, &known.note); err != nil {
-			return known, 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
-		}
+		known = other
 	}
 }
 

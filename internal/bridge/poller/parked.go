@@ -87,16 +87,29 @@ func (k *parkedRows) add(r *parking.Row) (released bool) {
 }
 
 // blockedRows holds the aggregates of a table that cannot be published from a place on, and these places. Each aggregate occurs
-// once.
-type blockedRows struct{ aggregates, places []int64 }
+// once. Where rows are identified by id, the whole aggregate is blocked.
+type blockedRows struct {
+	from               map[int64]int64
+	aggregates, places []int64  // the same, for SQL
+	retried            []string // the ids of the rows that are being retried
+}
+
+func (b blockedRows) has(r *row) bool {
+	place, blocked := b.from[r.aggregate]
+	return blocked && r.place >= place
+}
 
 // blocked returns the rows of a table that are parked or have no consumer, with those that wait behind them.
 func (k *parkedRows) blocked(t *table) blockedRows {
 	first := map[int64]int64{}
+	b := blockedRows{from: first, aggregates: []int64{}, places: []int64{}} // nil would be NULL
 	for aggregate, r := range t.unkept {
 		first[aggregate] = r.place
 	}
 	for _, r := range k.rows {
+		if r.State == parking.Waiting && r.Table == t.Table.Name {
+			b.retried = append(b.retried, event.KeyID(r.Key))
+		}
 		if r.State != parking.Parked || r.Table != t.Table.Name {
 			continue
 		}
@@ -104,9 +117,11 @@ func (k *parkedRows) blocked(t *table) blockedRows {
 			first[r.Hash] = r.Place
 		}
 	}
-	b := blockedRows{[]int64{}, []int64{}} // nil would be NULL
-	for aggregate, place := range first {
-		b.aggregates, b.places = append(b.aggregates, aggregate), append(b.places, place)
+	for aggregate := range first {
+		if t.sql.ByID {
+			first[aggregate] = lowest
+		}
+		b.aggregates, b.places = append(b.aggregates, aggregate), append(b.places, first[aggregate])
 	}
 	return b
 }
@@ -122,13 +137,13 @@ func (k *parkedRows) isParked(t *table, place int64) bool {
 }
 
 // find returns the entry of a row, nil if it has none. The entry of a discarded row does not apply to a new row with the same id, which
-// has another place. An entry from a slot has neither hash nor place, and applies to every row with the id.
+// has another stamp. An entry from a slot has neither hash nor place, and applies to every row with the id.
 func (k *parkedRows) find(r *row) *parking.Row {
 	if len(k.rows) == 0 {
 		return nil
 	}
 	entry := k.rows[nameOf(r.Row)]
-	if entry != nil && entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.place {
+	if entry != nil && entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.stamp {
 		return nil
 	}
 	return entry
@@ -143,10 +158,10 @@ func nameOf(r *inflight.Row) string {
 	return parking.NameOf(r.Outbox.Table.Name, key, "", r.Event.Position)
 }
 
-// park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place. So if
-// one of them is ahead of it, the row is left to the next batch, when that one is marked.
+// park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place, or at any
+// (see blockedRows). So if one of them is ahead of it, the row is left to the next batch, when that one is marked.
 func (p *Poller) park(r *row, now time.Time) {
-	first := slices.IndexFunc(p.batch.rows, func(o *row) bool { return o.aggregate == r.aggregate && o.place == r.place })
+	first := slices.IndexFunc(p.batch.rows, func(o *row) bool { return o.aggregate == r.aggregate && (o.place == r.place || p.batch.sql.ByID) })
 	if first >= 0 && p.batch.rows[first] != r {
 		return
 	}
@@ -157,7 +172,10 @@ func (p *Poller) park(r *row, now time.Time) {
 	entry := &parking.Row{
 		Source: p.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), State: parking.Parked, Reason: r.Unpublishable.Error(),
 		Name: nameOf(r.Row), ID: string(r.Event.ID), AggregateType: string(r.Event.AggregateType), AggregateID: string(r.Event.AggregateID),
-		EventType: string(r.Event.EventType), Aggregate: parking.AggregateOf(r.Pub.Aggregate), Hash: r.aggregate, Place: r.place, ParkedAt: now,
+		EventType: string(r.Event.EventType), Aggregate: parking.AggregateOf(r.Pub.Aggregate), Hash: r.aggregate, Place: r.stamp, ParkedAt: now,
+	}
+	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
+		entry.Late = event.LateRepair
 	}
 	if r.parked == nil {
 		log.Error("row parked: it cannot be published")

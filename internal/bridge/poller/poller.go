@@ -126,6 +126,9 @@ func (p *Poller) loop(ctx context.Context) error {
 		if err := p.checkStreams(ctx); err != nil {
 			return err
 		}
+		if err := p.checkMappings(ctx); err != nil {
+			return err
+		}
 		var published, more bool
 		if p.first {
 			var err error
@@ -141,7 +144,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 		}
 		for _, t := range tables {
-			if p.full.waits(t) {
+			if !t.agreed || p.full.waits(t) {
 				continue
 			}
 			n, full, err := p.publishBatch(ctx, t)
@@ -182,6 +185,16 @@ func (p *Poller) checkStreams(ctx context.Context) error {
 	for _, t := range p.tables {
 		if err := p.streams.byName[t.StreamName].check(ctx, t.Stream, true); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkMappings checks the mapping of each table, if that is due.
+func (p *Poller) checkMappings(ctx context.Context) error {
+	for _, t := range p.tables {
+		if err := p.agree(ctx, t); err != nil {
+			return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
 		}
 	}
 	return nil

@@ -13,7 +13,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -120,12 +119,21 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 		return nil, nil
 	}
 	room := p.Config.Publish.MaxInFlightBytes / pollers
-	err = p.readRows(ctx, b.table, slices.Collect(maps.Keys(b.read)), p.parked.blocked(b.table), most, func(raw rawRow) bool {
-		if r := b.newRow(&inflight.Row{}, raw); found[p.msgID(r)] != nil {
+	keep := func(r *row) bool {
+		if found[p.msgID(r)] != nil {
 			later, room = append(later, r), room-r.Memory()
 		}
 		return room > 0
-	})
+	}
+	if parts := slices.Collect(maps.Keys(b.read)); b.sql.ByID {
+		var open []int64
+		for _, part := range parts {
+			open = append(open, unpack(p.notes[p.noteKey(b.table, part)].Open)...)
+		}
+		err = p.readListed(ctx, b.table, parts, open, keep)
+	} else {
+		err = p.readRows(ctx, b.table, parts, p.parked.blocked(b.table), most*len(parts), keep)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +146,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
-		ranks[part] = ranksOf(p.notes[parking.PollKey(p.Config.Source.Name, b.Table.Name, int(part))].Seen)
+		ranks[part] = ranksOf(p.notes[p.noteKey(b.table, part)].Seen)
 		most = max(most, len(ranks[part])+len(read.ids))
 	}
 	later, err := p.readLater(ctx, b, most)

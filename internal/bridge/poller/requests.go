@@ -54,6 +54,7 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		var did, done bool
 		switch {
 		case err != nil:
+		case r.Action == parking.Publish && slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == r.Table && !t.agreed }):
 		case r.Action == parking.Publish:
 			did, done, err = p.publishRequested(ctx, r)
 		default:
@@ -112,6 +113,8 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			}
 		case entry.Revision == ref.Revision && r.Action == parking.Retry && p.tableOf(entry) == nil:
 			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
+		case entry.Revision == ref.Revision && p.tableOf(entry) != nil && !p.tableOf(entry).agreed: // this mapping may not find the row
+			answer.Done = false
 		case entry.Revision == ref.Revision:
 			answer.Done = false
 			// A row that is being retried is not discarded.
@@ -165,16 +168,28 @@ func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) erro
 			state = parking.Waiting
 		}
 	}
+	err := p.amend(ctx, entry, func(r *parking.Row) { r.State = state })
+	if errors.Is(err, publish.ErrChanged) {
+		return nil
+	}
+	return err
+}
+
+// amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it.
+func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
 	row, err := parking.Load(ctx, p.Conn, entry.Source, entry.Name)
-	if err != nil || row == nil || row.Revision != entry.Revision {
+	if err != nil || row == nil {
 		return errorpolicy.FromNATS(err)
 	}
-	row.State = state
+	if row.Revision != entry.Revision {
+		return publish.ErrChanged
+	}
+	change(row)
 	var m event.Message
 	p.fillEntry(row, &m)
 	_, err = p.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
 	if errors.Is(err, publish.ErrChanged) {
-		return nil
+		return err
 	}
 	return errorpolicy.FromNATS(err)
 }

@@ -29,15 +29,31 @@ streams: [{name: OUTBOX}]
 outboxes:
 - {table: public.outbox, stream: OUTBOX}
 - {table: public.notes, stream: OUTBOX}
+- table: public.mapped
+  stream: OUTBOX
+  columns:
+    id: Id
+    aggregate_id: {column: content, path: Value.order, default: none}
+    payload: {column: content, path: Value}
+    headers: {column: content, path: Headers}
+    created_at: added
+  subject: "mapped.{column:topic...}"
+  headers: {Retries: retries}
+  only: {version: v1}
+  order_by: [added, Id]
+  published: {column: status, pending: Scheduled, done: Succeeded}
+  format: cloudevents
 - {table: public.feature_outbox, stream: OUTBOX, kind: feature, feature: {table: public.features}}
 `
 
 const notesTable = `CREATE TABLE notes (id bigint, seq bigint GENERATED ALWAYS AS IDENTITY UNIQUE, aggregate_type text NOT NULL DEFAULT 'note',
-	aggregate_id text NOT NULL, event_type text NOT NULL, payload text, created_at timestamptz, published_at timestamptz, PRIMARY KEY (id, created_at))`
+	aggregate_id text NOT NULL, event_type text NOT NULL, payload text, created_at timestamptz, published_at timestamptz, PRIMARY KEY (id, created_at));
+CREATE TABLE mapped ("Id" text PRIMARY KEY, version text, topic text DEFAULT 'shop.order placed', content text, retries int DEFAULT 3,
+	added bigint DEFAULT 1767225600123, status text DEFAULT 'Scheduled')`
 
 // sameRows inserts sameRowsCount rows. Feature 5 is larger than a message, and two notes have the id 4.
 const (
-	sameRowsCount = 16
+	sameRowsCount = 19
 	sameRows      = `
 INSERT INTO features (id, version, geom) OVERRIDING SYSTEM VALUE VALUES
 	(1, 1, ST_Point(10, 50, 4326)), (2, 2, ST_Buffer(ST_Point(20, 50, 4326), 0.5)), (5, 1, ST_Buffer(ST_Point(30, 50, 4326), 0.5, 15000));
@@ -49,6 +65,8 @@ INSERT INTO outbox (id, created_at, aggregate_type, aggregate_id, event_type, ag
 	SELECT md5(v::text)::uuid, '2026-01-01Z', 'order', * FROM (VALUES
 	('traced', 'placed', 7, '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01', '{"Schema-Version": "2"}'::jsonb, 'null'::jsonb),
 	('a b', 'placed', 0, '', '{}', '{"a": [1, 2.50]}'), ('ö', 'paid', NULL, NULL, NULL, NULL)) v;
+INSERT INTO mapped ("Id", version, content) VALUES ('a', 'v1', '{"Headers": {"Hops": 1, "None": null}, "Value": {"order": 7}}'),
+	('b', 'v1', '{"Headers": [], "Value": {"order": 7, "total": 2.50}}'), ('c', 'v2', '{'), ('d', 'v1', '{"Headers": {}, "Value": {}}');
 INSERT INTO notes (id, created_at, aggregate_id, event_type, payload) VALUES (1, '2026-01-01Z', 'a', 'written', ''),
 	(2, '2026-01-01Z', 'a', 'written', NULL), (3, '2026-01-01Z', '', '', 'no names'),
 	(4, '2026-01-01Z', 'b', 'written', 'first'), (4, '2026-01-02Z', 'b', 'written', 'second')`
@@ -60,7 +78,7 @@ func TestSameRowsGiveTheSameMessages(t *testing.T) {
 	want := newSameRowsEnv(t, "slot").live()
 	for _, text := range []string{
 		"Tidegate-Version: 7\n", "traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01\n", "Schema-Version: 2\n",
-		`"bbox":[1,2,3,4]`, "omitted_too_large",
+		`"bbox":[1,2,3,4]`, "omitted_too_large", "mapped.shop.order%20placed\n", "Hops: 1\n", "Retries: 3\n", "ce-specversion: 1.0\n",
 	} {
 		if !strings.Contains(strings.Join(slices.Collect(maps.Values(want)), "\n"), text) {
 			t.Errorf("no message has %s", text)
@@ -148,7 +166,7 @@ func (e *sameRowsEnv) released() map[string]string {
 	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgSize = 10 })
 	testkit.Exec(e.t, e.url, sameRows)
 	isParked := func(r *parking.Row) bool { return r.State == parking.Parked }
-	const aggregates = 11
+	const aggregates = 13
 	testkit.Eventually(e.t, time.Minute, func() bool {
 		return len(slices.DeleteFunc(env.Parked(e.t, e.nats.URL(), "app"), func(r *parking.Row) bool { return !isParked(r) })) >= aggregates
 	}, "a row of each aggregate is parked")

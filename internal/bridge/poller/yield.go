@@ -31,7 +31,7 @@ func retryIfAltered(err error) error {
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
 // another session is in the way, it ends the transaction and returns false, so that other outboxes continue.
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
-	err := p.sql.PgConn().Exec(ctx, yieldSoon+t.lock).Close()
+	err := p.sql.PgConn().Exec(ctx, yieldSoon+t.described.Lock()).Close()
 	locked, why := err == nil, ""
 	if isLockTimeout(err) {
 		why = "rows of " + t.Table.Name + " are not published while another session locks the table"
@@ -45,10 +45,10 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 
 // finishRows marks or deletes rows. While the application has locked one of them, it frees the others again and again, because the
 // application may be waiting for these.
-func (p *Poller) finishRows(ctx context.Context, t *table, ctids []string, places []int64) (pgconn.CommandTag, error) {
+func (p *Poller) finishRows(ctx context.Context, statement string, args ...any) (pgconn.CommandTag, error) {
 	done, err := p.sql.Exec(ctx, "SAVEPOINT finish")
 	for err == nil {
-		if done, err = p.sql.Exec(ctx, t.finish, ctids, places); !isLockTimeout(err) {
+		if done, err = p.sql.Exec(ctx, statement, args...); !isLockTimeout(err) {
 			break
 		}
 		if _, err = p.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {

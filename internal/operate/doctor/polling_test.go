@@ -49,11 +49,11 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 			s.exec(`ALTER TABLE rest SET (fillfactor = 10);
 				INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', '1', repeat('e', 900) FROM generate_series(1, 2100)`)
 		}, want: expected{check: "polling", object: "outbox", level: doctor.Warn, seen: "no index of unpublished rows"}},
-		{name: "partitioned, ordered by a time", do: func(s *setup) {
+		{name: "partitioned, seq is no integer", do: func(s *setup) {
 			s.usePolling()
 			s.partition()
 			s.insert()
-			s.set("outboxes[0].order_by", "created_at")
+			s.exec("ALTER TABLE outbox ADD COLUMN seq text")
 		}, want: expected{check: "polling", object: "outbox", level: doctor.Fail, seen: "no integer column orders its rows"}},
 		{name: "seq is no integer", do: func(s *setup) {
 			s.usePolling()

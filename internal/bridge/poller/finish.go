@@ -1,0 +1,73 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+)
+
+// errUpdated means that events of a batch were changed while it was published. The next batch reads them again, and compares them with
+// the stream.
+var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they were published: %w", errUnknownOutcome))
+
+// finish marks or deletes the rows that are stored or discarded, and returns their number.
+func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
+	var (
+		ctids  []string
+		places []int64
+	)
+	for _, r := range b.rows {
+		if r.finished {
+			ctids, places = append(ctids, r.ctid), append(places, r.place)
+		}
+	}
+	if len(ctids) == 0 {
+		return 0, nil
+	}
+	done, err := p.finishRows(ctx, b.sql.Finish(), ctids, places)
+	if err == nil && done.RowsAffected() != int64(len(ctids)) {
+		err = p.finishUpdated(ctx, b)
+	}
+	return len(ctids), err
+}
+
+// finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them.
+func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
+	published := map[int64]*row{}
+	for _, r := range b.rows {
+		if r.finished {
+			published[r.id] = r
+		}
+	}
+	var ids, versions []int64
+	parts, changed := slices.Collect(maps.Keys(b.read)), false
+	err := p.query(ctx, b.table, b.sql.Listed(), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
+		if was := published[r.id]; was != nil && was.stamp == r.stamp && was.digest == b.digestOf(r) {
+			ids, versions = append(ids, r.id), append(versions, r.version)
+		} else if was != nil {
+			changed = true
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	done, err := p.finishRows(ctx, b.sql.FinishListed(), parts, ids, versions)
+	if err == nil && (changed || done.RowsAffected() < int64(len(ids))) {
+		return errUpdated
+	}
+	return err
+}
+
+// digestOf returns a hash of what makes a row's event: the parts that isRemapped compares.
+func (t *table) digestOf(r *row) (digest uint64) {
+	ev := &r.Event
+	for _, part := range [...][]byte{ev.Key, ev.AggregateType, ev.AggregateID, ev.EventType, ev.Version, ev.Payload} {
+		digest = 31*digest + maphash.Bytes(t.seed, part)
+	}
+	return digest
+}

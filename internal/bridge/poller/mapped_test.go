@@ -1,0 +1,217 @@
+package poller_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+// mappedTable replaces the outbox by one without a sequence. All rows have the same time, so they are ordered by the guess.
+const mappedTable = `DROP TABLE outbox; CREATE TYPE state AS ENUM ('new', 'sent', 'failed');
+CREATE TABLE outbox (id text PRIMARY KEY DEFAULT gen_random_uuid(), key text, event_type text, payload text, name text, tenant int DEFAULT 1,
+	at timestamp NOT NULL DEFAULT '2026-01-01', millis bigint DEFAULT 1767225600000, state state DEFAULT 'new', sent_at timestamptz, sent bool,
+	retries int DEFAULT 0)`
+
+const (
+	byColumn = "columns: {aggregate_id: key, created_at: at}, order_by: at, "
+	byPath   = "columns: {aggregate_id: {column: payload, path: key}, created_at: at}, order_by: at, "
+	byState  = "published: {column: state, pending: new, done: sent, at: sent_at}"
+)
+
+func mappedConfig(mapping, poll string) string {
+	return strings.Replace(pollConfig, "kind: event", "only: {tenant: 1}, headers: {Retries: retries}, "+mapping, 1) + "poll: {max_delay: 50ms, " + poll + "}\n"
+}
+
+func newMappedEnv(t *testing.T, config string) *parkingEnv {
+	t.Helper()
+	e := newParkingEnv(t)
+	testkit.Exec(t, e.url, mappedTable)
+	e.grant(config)
+	return e
+}
+
+// mappedRows returns the statement that inserts the rows with some numbers for an aggregate.
+func mappedRows(key string, from, to, size int) string {
+	return fmt.Sprintf(`INSERT INTO outbox (key, event_type, name, payload) SELECT '%[1]s', n, '%[1]s-' || to_char(n, 'FM00000'),
+		json_build_object('key', '%[1]s', 'pad', repeat('x', %[4]d)) FROM generate_series(%[2]d, %[3]d) n;`, key, from, to, size)
+}
+
+func (e *parkingEnv) wantPending(n int) {
+	e.t.Helper()
+	testkit.Eventually(e.t, time.Minute, func() bool {
+		return testkit.Value[int](e.t, e.url, "SELECT count(*)::int FROM outbox WHERE sent_at IS NULL AND sent IS NULL") == n
+	}, "%d rows are neither marked nor deleted", n)
+}
+
+// storeUnmarked starts a bridge that stores n messages, but cannot mark the rows until the returned function has run some SQL.
+func (e *parkingEnv) storeUnmarked(config string, n int) (*bridge, func(sql string)) {
+	holder := testkit.Connect(e.t, e.url)
+	exec := func(sql string) {
+		if _, err := holder.Exec(e.t.Context(), sql); err != nil {
+			e.t.Fatal(err)
+		}
+	}
+	exec("BEGIN; SELECT FROM outbox FOR UPDATE")
+	b := e.start(config)
+	testkit.Eventually(e.t, time.Minute, func() bool { return e.count() == n }, "the rows are stored")
+	return b, func(sql string) { exec(sql + "; COMMIT") }
+}
+
+func (e *parkingEnv) wantSeries(key string, n int) {
+	e.t.Helper()
+	if got := e.messages()[key]; len(got) != n || !slices.IsSorted(got) || len(slices.Compact(slices.Clone(got))) != n {
+		e.t.Errorf("aggregate %s has %v, want %d events in order", key, got, n)
+	}
+}
+
+// eachMapping runs a test for each way of reading a table. config adds keys to poll.
+func eachMapping(t *testing.T, test func(t *testing.T, e *parkingEnv, config func(poll string) string)) {
+	for _, c := range []struct {
+		name, mapping, poll, sql string
+		quick                    bool
+	}{
+		{"time", byColumn + byState, "", "", true},
+		{"path", byPath + "published: sent", "", "", true},
+		{"no index", byColumn + "published: sent_at", "", "DROP INDEX outbox_unpublished_idx", false},
+		{"text", "columns: {aggregate_id: {column: key, default: x}, aggregate_type: {value: o}}, order_by: name", "published: delete, ", "", false},
+		{"list and cut", `columns: {aggregate_id: {column: name, before: "-"}, created_at: millis}, order_by: [millis, name], ` + byState, "", "", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if !c.quick {
+				testkit.Long(t)
+			}
+			t.Parallel()
+			config := func(poll string) string { return mappedConfig(c.mapping, c.poll+poll) }
+			e := newMappedEnv(t, config(""))
+			testkit.Exec(t, e.url, "INSERT INTO outbox (key, tenant) VALUES ('a', 2);"+c.sql) // not ours
+			test(t, e, config)
+		})
+	}
+}
+
+func TestMappedParkedRowBlocksOnlyItsAggregate(t *testing.T) {
+	eachMapping(t, func(t *testing.T, e *parkingEnv, config func(string) string) {
+		testkit.Exec(t, e.url, mappedRows("a", 1, 1, 1)+mappedRows("a", 2, 2, 2000)+mappedRows("a", 3, 600, 1)+mappedRows("b", 1, 2, 1)+
+			mappedRows("c", 0, 0, 2000)+mappedRows("c", 1, 1, 1))
+		e.start(config("batch: 100"))
+		e.wantEvents("b", "1 2")
+		testkit.Eventually(t, time.Minute, func() bool { return len(e.rows()) == 2 }, "two rows are parked")
+		e.requestAndWait(parking.Discard, "0")
+		e.wantEvents("c", "1")
+		testkit.Exec(t, e.url, mappedRows("d", 1, 2, 1)+"UPDATE outbox SET at = '2025-01-01', millis = 1 WHERE name = 'd-00001'") // before passed rows
+		e.wantEvents("d", "1 2")
+		testkit.Exec(t, e.url, mappedRows("b", 3, 3, 1)+mappedRows("b", 4, 4, 1)+`UPDATE outbox SET payload = '{"key": "a"}' WHERE name = 'a-00002'`)
+		e.wantEvents("b", "1 2 3 4")
+		e.wantEvents("a", "1")
+		e.requestAndWait(parking.Retry, "2")
+		e.wantPending(1)
+		e.wantSeries("a", 600)
+	})
+}
+
+func TestMappedInterruptedBatchIsStoredOnce(t *testing.T) {
+	eachMapping(t, func(t *testing.T, e *parkingEnv, config func(string) string) {
+		testkit.Exec(t, e.url, mappedRows("a", 1, 40, 1))
+		b, unlock := e.storeUnmarked(config(""), 40)
+		if err := b.stop(); err != nil {
+			t.Error(err)
+		}
+		// Several batches of rows with the same time now come first.
+		unlock(mappedRows("a", 41, 60, 1) + "UPDATE outbox SET retries = 1 WHERE event_type::int <= 40")
+		e.waitForDuplicateWindow()
+		e.start(config("batch: 7"))
+		e.wantPending(1)
+		e.wantSeries("a", 60)
+	})
+}
+
+func TestRowsWithoutAnAggregateThatAreUpdatedMeanwhileAreMarkedByTheirBatch(t *testing.T) {
+	t.Parallel()
+	config := mappedConfig("order_by: at, "+byState, "")
+	e := newMappedEnv(t, config)
+	testkit.Exec(t, e.url, mappedRows("a", 1, 5, 1))
+	_, unlock := e.storeUnmarked(config, 5)
+	unlock("UPDATE outbox SET retries = 1; UPDATE outbox SET state = 'failed' WHERE event_type = '3'")
+	e.wantPending(1)
+	e.wantSeries("all", 5)
+	m, err := e.conn.Get(t.Context(), parking.PollKey("app", "public.outbox", 0))
+	var note struct{ Interrupted any }
+	if err != nil || m == nil || json.Unmarshal(m.Data, &note) != nil || note.Interrupted != nil {
+		t.Errorf("the rows were read again: %v, %v", note, err)
+	}
+}
+
+func TestRowThatHidesItsAggregateIsParkedAloneAndReleasedAsRepair(t *testing.T) {
+	t.Parallel()
+	config := mappedConfig(byPath+byState, "")
+	e := newMappedEnv(t, config)
+	testkit.Exec(t, e.url, "INSERT INTO outbox (event_type, payload) VALUES ('1', '{');"+mappedRows("a", 2, 2, 1))
+	e.start(config)
+	e.wantStates("parked 1")
+	e.wantPending(1)
+	testkit.Exec(t, e.url, `UPDATE outbox SET payload = '{"key": "a"}' WHERE event_type = '1'`)
+	e.requestAndWait(parking.Retry, "1")
+	e.wantEvents("a", "2 1")
+	if m, err := e.conn.Message(t.Context(), "OUTBOX", 2); err != nil || m.Header.Get(event.HeaderLate) != event.LateRepair {
+		t.Errorf("the message is no repair: %v, %v", m, err)
+	}
+}
+
+func TestAnotherMappingWaitsForTheFirstAndKeepsItsParkedRows(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	config := mappedConfig(byColumn+byState, "")
+	e := newMappedEnv(t, config)
+	testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1))
+	first := e.start(config)
+	e.wantStates("parked 1")
+	e.setMaxMsgSize(-1)
+	// The long delay keeps this one from taking a slow instance for a stopped one.
+	second := e.start(strings.Replace(mappedConfig(byPath+byState, ""), "50ms", "10s", 1))
+	testkit.Eventually(t, time.Minute, func() bool {
+		m, err := e.conn.Get(t.Context(), parking.MappingKey("app", "public.outbox"))
+		return err == nil && m.Seq > e.rows()[0].Revision && !strings.Contains(string(m.Data), "asked")
+	}, "the first instance answers")
+	const differ = `INSERT INTO outbox (key, event_type, payload) VALUES ('column', '3', '{"key": "path"}')`
+	testkit.Exec(t, e.url, differ)
+	e.wantEvents("column", "3")
+	e.start(mappedConfig(byPath+byState, ""))
+	for _, b := range []*bridge{second, first} {
+		if err := b.stop(); err != nil {
+			t.Error(err)
+		}
+	}
+	testkit.Exec(t, e.url, differ)
+	e.wantEvents("path", "3")
+	e.wantStates("parked 1")
+	e.wantEvents("a", "")
+	e.requestAndWait(parking.Retry, "1")
+	e.wantEvents("a", "1 2")
+}
+
+func TestInterruptedBatchSurvivesAnotherMapping(t *testing.T) {
+	testkit.Long(t)
+	numbered := strings.Replace(byColumn, "order_by: at", "order_by: seq", 1)
+	for name, mappings := range map[string][2]string{"to a path": {numbered, byPath}, "to a sequence": {byPath, numbered}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newMappedEnv(t, mappedConfig(byColumn+byState, ""))
+			testkit.Exec(t, e.url, "ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 20, 1))
+			b, unlock := e.storeUnmarked(mappedConfig(mappings[0]+byState, ""), 20)
+			if err := b.stop(); err != nil {
+				t.Error(err)
+			}
+			unlock(mappedRows("a", 21, 30, 1))
+			e.start(mappedConfig(mappings[1]+byState, "batch: 7"))
+			e.wantPending(0)
+			e.wantSeries("a", 30)
+		})
+	}
+}

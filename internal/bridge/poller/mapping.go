@@ -1,0 +1,221 @@
+package poller
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// mappingRecord names the mapping with which a table is polled. Locks, notes and parked rows mean nothing to a poller with another
+// one, so each batch checks the record while it has its locks, and only a poller that has all locks replaces it.
+//
+// A poller with another mapping sets Asked, and those with the recorded one clear it. If it stays set, they have stopped.
+type mappingRecord struct {
+	Mapping  string `json:"mapping"` // "": none yet, or its replacement is incomplete
+	Asked    bool   `json:"asked,omitempty"`
+	revision uint64
+}
+
+// agreement is what a poller knows about the record of a table.
+type agreement struct {
+	agreed, refused bool
+	checkedAt       time.Time
+	asked           uint64 // the revision of the last question that it has seen
+	askedAt         time.Time
+}
+
+// answerWithin, plus twice poll.max_delay, is how long a question has to stay unanswered.
+const answerWithin = 3 * time.Second
+
+func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err error) {
+	r.revision, err = p.getJSON(ctx, parking.MappingKey(p.Config.Source.Name, t.Table.Name), &r)
+	t.agreed = r.Mapping == t.mapping
+	return r, err
+}
+
+func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) error {
+	body, err := json.Marshal(r)
+	if err == nil {
+		r.revision, err = p.Conn.Put(ctx, parking.MappingKey(p.Config.Source.Name, t.Table.Name), body, r.revision)
+	}
+	if errors.Is(err, publish.ErrChanged) {
+		return err
+	}
+	t.agreed = err == nil && r.Mapping == t.mapping
+	return errorpolicy.FromNATS(err)
+}
+
+// agree sets t.agreed, and takes the next step to make or keep it true. The instance stays ready while it waits, or a rolling restart
+// would never stop the others.
+func (p *Poller) agree(ctx context.Context, t *table) error {
+	if t.agreed && time.Since(t.checkedAt) < time.Second {
+		return nil
+	}
+	t.checkedAt = time.Now()
+	r, err := p.getMapping(ctx, t)
+	if err != nil {
+		return err
+	}
+	if !t.agreed && p.first && t.asked != 0 && t.asked != r.revision && r.Mapping != "" && !t.refused {
+		t.refused = true
+		p.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
+			"hint", "stop the other instances, or give this one their configuration")
+	}
+	switch {
+	case t.agreed && !r.Asked:
+	case t.agreed, r.revision == 0 && !t.sql.ByID && len(t.Table.Fields) == 0: // a release without records may be polling in the same way
+		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, revision: r.revision})
+	case !p.first:
+	case r.Mapping == "", r.revision == t.asked && t.checkedAt.Sub(t.askedAt) > answerWithin+2*p.Config.Poll.MaxDelay:
+		err = p.replaceMapping(ctx, t, r.revision)
+	case r.revision != t.asked:
+		if !r.Asked {
+			r.Asked = true
+			err = p.putMapping(ctx, t, &r)
+		}
+		t.asked, t.askedAt = r.revision, time.Now()
+	}
+	why := ""
+	if t.agreed {
+		t.asked, t.refused = 0, false
+	} else if r.Mapping != "" {
+		why = "this instance does not publish " + t.Table.Name + " until those with a different mapping have stopped"
+	}
+	if p.first {
+		p.Health.Degrade("mapping of "+t.Table.Name, why)
+	}
+	if errors.Is(err, publish.ErrChanged) { // the next call reads it again
+		return nil
+	}
+	return err
+}
+
+// replaceMapping adapts parked rows and notes to the poller's mapping and records it, unless a batch is running. If it is interrupted,
+// the next poller does the same, with any mapping.
+func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) (err error) {
+	if err := p.begin(ctx); err != nil {
+		return err
+	}
+	if locked, err := p.lockTable(ctx, t); !locked {
+		return err
+	}
+	defer func() {
+		if _, failed := p.sql.Exec(ctx, "rollback"); err == nil {
+			err = failed
+		}
+	}()
+	if parts, err := p.lockAll(ctx, t); err != nil || len(parts) < partitions {
+		return err
+	}
+	r := mappingRecord{revision: revision}
+	if err := p.putMapping(ctx, t, &r); err != nil {
+		return err
+	}
+	if err := p.remapParked(ctx, t); err != nil {
+		return fmt.Errorf("adapt parked rows: %w", err)
+	}
+	if err := p.remapNotes(ctx, t); err != nil {
+		return fmt.Errorf("adapt notes: %w", err)
+	}
+	if r.Mapping = t.mapping; revision != 0 {
+		p.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
+	}
+	return p.putMapping(ctx, t, &r)
+}
+
+// remapParked makes the parked rows of a table block the aggregates that they have now.
+func (p *Poller) remapParked(ctx context.Context, t *table) error {
+	if _, err := p.readParked(ctx); err != nil {
+		return err
+	}
+	entries := slices.DeleteFunc(slices.Collect(maps.Values(p.parked.rows)), func(e *parking.Row) bool {
+		return e.Table != t.Table.Name || !e.State.Unresolved()
+	})
+	found, err := p.locate(ctx, t, entries)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		r := found[entry.Name]
+		if r == nil || r.aggregate == entry.Hash && r.stamp == entry.Place {
+			continue
+		}
+		p.Health.Beat()
+		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.Place = r.aggregate, r.stamp }); err != nil {
+			return err
+		}
+	}
+	_, err = p.readParked(ctx)
+	return err
+}
+
+// remapNotes moves the rows of interrupted batches to the notes of the partitions that they have now.
+func (p *Poller) remapNotes(ctx context.Context, t *table) error {
+	notes, err := p.readNotes(ctx, t, everyPartition())
+	if err != nil {
+		return err
+	}
+	sentAfter := map[int64]uint64{}
+	for _, n := range notes {
+		after := n.After
+		if n.Interrupted != nil {
+			after = min(after, n.Interrupted.After)
+		}
+		for id := range ranksOf(slices.Concat(n.IDs, n.Seen)) {
+			if other, known := sentAfter[int64(id)]; !known || after < other {
+				sentAfter[int64(id)] = after
+			}
+		}
+	}
+	var due []*row
+	err = p.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
+		due, r.Row = append(due, r), nil
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	var moved [partitions]note
+	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see markOvertaken
+		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
+		if n.Interrupted == nil {
+			n.Interrupted = &span{After: after, Last: r.place}
+		}
+		n.Interrupted.After, n.Interrupted.First = min(n.Interrupted.After, after), r.place
+		n.Seen, n.Open = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id)), append(n.Open, pack([]int64{r.id})...)
+	}
+	// The new notes list the rows before the old ones forget them.
+	for part, n := range notes {
+		if m := moved[part]; m.Interrupted != nil {
+			all := *m.Interrupted
+			if n.Interrupted != nil {
+				all.After = min(all.After, n.Interrupted.After)
+			}
+			if n.After == 0 && len(n.IDs) == 0 {
+				n.After = all.After
+			}
+			n.Interrupted, n.Seen = &all, slices.Concat(n.Seen, m.Seen)
+			notes[part] = n
+		} else if n.revision == 0 {
+			delete(notes, part)
+		}
+	}
+	if err := p.putNotes(ctx, t, notes); err != nil {
+		return err
+	}
+	for part, n := range notes {
+		m := moved[part]
+		m.Stream, m.span, m.Former, m.Recent, m.At = n.Stream, span{n.After, lowest, lowest}, n.Former, n.Recent, n.At
+		notes[part] = savedNote{note: m, revision: n.revision}
+	}
+	return p.putNotes(ctx, t, notes)
+}

@@ -1,0 +1,79 @@
+package poller
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// passed describes the blocked rows at the head of a table whose aggregates SQL cannot tell. The server leaves them out of later reads.
+//
+// Continuing after the last one would miss a row that commits late among them, and its successor would overtake it. So the server still
+// walks them, and sends a checksum of the rows so far after each page. The pages from the first wrong checksum on are read again.
+type passed struct {
+	sums       []int64
+	aggregates map[int64]bool // of the rows: at most as many as are blocked
+	ahead      int            // how many more blocked rows the next read has room for
+}
+
+const (
+	pageRows = 256
+	// quickRead is the time within which a read must end for the next one to be longer.
+	quickRead = 2 * time.Second
+)
+
+// readPaged passes the first due rows of such a table to take, until that returns false. It reports whether there may be more.
+func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
+	k := &t.passed
+	for aggregate := range k.aggregates {
+		if _, still := blocked.from[aggregate]; !still {
+			*k = passed{}
+		}
+	}
+	if k.aggregates == nil {
+		k.aggregates = map[int64]bool{}
+	}
+	var (
+		known                 = len(k.sums)
+		limit                 = known*pageRows + k.ahead + t.limit
+		same, taken, left, at int
+		sum                   int64
+		began                 = time.Now()
+	)
+	query, args := t.readStatement(everyPartition(), blocked, limit)
+	err = p.query(ctx, t, sqltable.SkipPages(query, known, pageRows), args, func(r *row) bool {
+		switch at = r.rank; {
+		case same < known:
+			defer p.pool.Put(r.Row)
+			if r.sum != k.sums[same] {
+				return false
+			}
+			same, sum, began = same+1, r.sum, time.Now()
+		case blocked.has(r):
+			defer p.pool.Put(r.Row)
+			k.aggregates[r.aggregate] = true
+			if left, sum = left+1, sum+r.version; left%pageRows == 0 {
+				k.sums = append(k.sums, sum) // the rows that are taken will be gone
+			}
+		default:
+			taken++
+			more = !take(r) || taken == t.limit
+		}
+		return !more
+	})
+	if same < known {
+		k.sums = slices.Clip(k.sums[:same])
+		return true, err
+	}
+	switch {
+	case more || at < limit:
+		k.ahead = min(left, 4*t.limit+pageRows)
+	case time.Since(began) < quickRead:
+		k.ahead = 2*k.ahead + pageRows
+	default:
+		k.ahead = max(k.ahead, pageRows)
+	}
+	return more || at == limit, err
+}

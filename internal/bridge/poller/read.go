@@ -1,0 +1,150 @@
+package poller
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// lockPartitions locks up to limit partitions that have unpublished rows, the oldest first. It leaves out those that another poller has
+// locked.
+func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRows, limit int) ([]int32, error) {
+	if t.sql.Whole {
+		return p.lockAll(ctx, t)
+	}
+	began := time.Now()
+	query, args := t.sql.Claim(false), []any{blocked.aggregates, blocked.places, t.Table.Name, limit}
+	if !t.sql.ByID && t.floor.applies(began) {
+		query, args = t.sql.Claim(true), append(args, t.floor.place)
+	} else {
+		defer t.floor.searchedAll(began)
+	}
+	rows, err := p.sql.Query(ctx, query, args...)
+	if err != nil {
+		return nil, err
+	}
+	var (
+		parts []int32
+		part  int32
+		head  int64
+	)
+	_, err = pgx.ForEachRow(rows, []any{&part, &head}, func() error {
+		if parts = append(parts, part); len(parts) == 1 {
+			t.floor.place = head
+		}
+		return nil
+	})
+	return parts, err
+}
+
+// lockAll locks all free partitions, or none.
+func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
+	err = p.sql.QueryRow(ctx, sqltable.ClaimAll(), t.Table.Name).Scan(&parts)
+	return parts, err
+}
+
+// query runs a statement of t.sql that returns rows, and calls each until that returns false.
+func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
+	rows, err := p.sql.Query(ctx, query, append([]any{pgx.QueryExecModeExec, pgx.QueryResultFormats{pgx.TextFormatCode}}, args...)...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	var values decoder.Tuple
+	for more := true; more && rows.Next(); {
+		raw := rows.RawValues()
+		number := func(i int) int64 {
+			if i >= len(raw) || raw[i] == nil {
+				return 0
+			}
+			n, _ := strconv.ParseInt(string(raw[i]), 10, 64)
+			return n
+		}
+		end := sqltable.ColValues + len(t.described.Binding.Columns())
+		values = sqltable.Tuple(values[:0], raw[sqltable.ColValues:end])
+		r := &row{
+			Row:  p.pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
+			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
+			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
+			version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
+		}
+		if r.Owner = r; r.Event.ID == nil {
+			r.Unnamed = ";" + string(raw[sqltable.ColStamp]) // no key begins like this
+		}
+		if t.sql.Paged && r.hasAggregate() {
+			sum := sha256.Sum256([]byte(string(r.Event.AggregateType) + "\x00" + string(r.Event.AggregateID)))
+			r.aggregate = int64(binary.BigEndian.Uint64(sum[:]))
+		}
+		more = each(r)
+	}
+	rows.Close()
+	return rows.Err()
+}
+
+// readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole. It is a
+// statement of its own, so that its snapshot sees what the poller that had the partitions locked before has marked.
+func (p *Poller) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
+	query, args := t.readStatement(parts, blocked, limit)
+	return p.query(ctx, t, query, args, each)
+}
+
+// readListed calls each with the due rows whose hash of the id has the same four low bytes as one of ids, in the table's order.
+func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	blocked := p.parked.blocked(t)
+	return p.query(ctx, t, t.sql.Listed(), []any{parts, ids}, func(r *row) bool {
+		entry := p.parked.find(r) // a corrected row that was parked alone waits for its retry
+		return blocked.has(r) || entry != nil && entry.State == parking.Parked && entry.Aggregate == "" || each(r)
+	})
+}
+
+// locate returns the unpublished rows that have the ids of parked entries, by name and without their values.
+func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
+	found, ids := map[string]*row{}, make([]string, len(entries))
+	if len(entries) == 0 {
+		return found, nil
+	}
+	for i, entry := range entries {
+		ids[i] = event.KeyID(entry.Key)
+	}
+	return found, p.query(ctx, t, t.sql.Named(), []any{ids}, func(r *row) bool {
+		if name := nameOf(r.Row); found[name] == nil {
+			found[name] = r
+		}
+		r.Row = nil
+		return true
+	})
+}
+
+// holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same place.
+func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
+	if err := p.begin(ctx); err != nil {
+		return false, err
+	}
+	if t.sql.ByID {
+		var rows map[string]*row
+		rows, err = p.locate(ctx, t, []*parking.Row{entry})
+		found = rows[entry.Name] != nil
+	} else {
+		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.Place}, func(r *row) bool {
+			found = r.Event.Key == nil && entry.Key == "" || nameOf(r.Row) == entry.Name
+			return !found
+		})
+	}
+	if err == nil {
+		_, err = p.sql.Exec(ctx, "commit")
+	}
+	return found, err
+}
