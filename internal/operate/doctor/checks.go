@@ -163,10 +163,17 @@ func tableChecks() []check {
 			checkTables,
 		},
 		{
-			"columns", "whether the mapped columns exist and have suitable types", "without them no row can be published (exit 7)",
-			"correct `outboxes[].columns`, or add the column",
+			"columns", "whether the mapped columns exist, have suitable types, and can hold the values of `only` and `published`", "without them no row can be published (exit 7)",
+			"correct the [mapping](your-outbox.md#mapping)",
 			[]need{sql, server},
 			checkColumns,
+		},
+		{
+			"rows", "whether the newest 100 rows (any 100, if finding those takes 2 s) can be published to their stream, and whether `only` and `published` select any",
+			"a row that cannot be published is parked or stops the bridge, and later rows of its aggregate wait",
+			"correct the mapping, or `streams[].subjects`",
+			[]need{sql, server},
+			checkRows,
 		},
 		{
 			"publication", "whether it publishes every insert, with every column, under the table's name, and nothing else", "rows that it leaves out are lost without an error; PostgreSQL 18 only warns if the publication is missing",
@@ -175,14 +182,14 @@ func tableChecks() []check {
 			checkPublication,
 		},
 		{
-			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, `published_at`, an integer column for the order, the index of unpublished rows, and whether a slot may publish the same table",
+			"polling", "with `source.kind: poll`: whether the role may read and mark the rows, the columns of mark and order, the index of unpublished rows, and whether a slot may publish the same table",
 			"without them `tidegate run` does not start, or each batch reads the whole table; rows that a slot publishes too are stored twice",
 			"the SQL in the finding",
 			[]need{withPolling(), sql, server},
 			checkPolling,
 		},
 		{
-			"order", "whether a column orders the table's rows", "rows read from the table (first start, repair, replay) are published in this order",
+			"order", "whether a column orders the table's rows, exactly or approximately", "rows read from the table (first start, repair, replay) are published in this order",
 			"add a column `seq`, or set `outboxes[].order_by`",
 			[]need{withSlot(), sql, server},
 			checkOrder,

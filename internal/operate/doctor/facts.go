@@ -35,7 +35,7 @@ type Facts struct {
 	skew        clock // of PostgreSQL
 	publication publication
 	pubErr      error
-	tables      map[string]*table // outboxes and feature tables
+	tables      map[string]*tableFacts // outboxes and feature tables
 	tablesErr   error
 
 	replicationErr error

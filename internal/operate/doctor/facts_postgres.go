@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -167,17 +167,17 @@ func readPublication(ctx context.Context, sql *pgx.Conn, name string) (p publica
 		return p, err
 	}
 	p.tables = map[string][]string{}
-	var table, columns string
-	_, err = pgx.ForEachRow(rows, []any{&table, &columns}, func() error {
+	var member, columns string
+	_, err = pgx.ForEachRow(rows, []any{&member, &columns}, func() error {
 		var list []string
-		defer func() { p.tables[table] = list }()
+		defer func() { p.tables[member] = list }()
 		return json.Unmarshal([]byte(columns), &list)
 	})
 	return p, err
 }
 
-// table is a table of the configuration. exists is false if the database does not have it.
-type table struct {
+// tableFacts describes a table of the configuration. exists is false if the database does not have it.
+type tableFacts struct {
 	exists, partitioned bool
 	identity            string // relreplident
 	primaryKey          bool
@@ -187,9 +187,12 @@ type table struct {
 	rows                float64 // the planner's estimate; -1 before the first ANALYZE
 	columns             []event.Column
 	leading             []string // the first column of each index that covers all rows
+
+	outbox    *table.Table // nil for a table of features, and if outboxErr is set
+	outboxErr error
 }
 
-func (t *table) has(column string) bool {
+func (t *tableFacts) has(column string) bool {
 	for _, c := range t.columns {
 		if c.Name == column {
 			return true
@@ -199,7 +202,7 @@ func (t *table) has(column string) bool {
 }
 
 func (f *Facts) readTables(ctx context.Context) error {
-	f.tables = map[string]*table{}
+	f.tables = map[string]*tableFacts{}
 	for _, o := range f.outboxes {
 		names := []string{o.Table.Name}
 		if o.Features != nil {
@@ -213,10 +216,14 @@ func (f *Facts) readTables(ctx context.Context) error {
 			f.tables[name] = t
 		}
 	}
+	for _, o := range f.bridge.Outboxes {
+		t := f.tables[o.Table.Name]
+		t.outbox, t.outboxErr = table.Open(ctx, f.sql, o.Spec())
+	}
 	return nil
 }
 
-func readTable(ctx context.Context, sql *pgx.Conn, name string) (*table, error) {
+func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, error) {
 	const query = `SELECT c.relkind = 'p', c.relreplident::text,
 		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary),
 		row_security_active(c.oid), has_table_privilege(c.oid, 'SELECT'), has_schema_privilege(n.oid, 'USAGE'),
@@ -225,7 +232,7 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*table, error) 
 		      WHERE i.indrelid = c.oid AND i.indisvalid AND i.indpred IS NULL)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')`
 	schema, relation, _ := strings.Cut(name, ".")
-	t := &table{}
+	t := &tableFacts{}
 	rows, err := sql.Query(ctx, query, schema, relation)
 	if err != nil {
 		return nil, err
@@ -237,6 +244,6 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*table, error) 
 	}); err != nil {
 		return nil, err
 	}
-	t.columns, err = source.TableColumns(ctx, sql, name)
+	t.columns, err = table.Columns(ctx, sql, name)
 	return t, err
 }

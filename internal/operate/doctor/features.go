@@ -31,7 +31,7 @@ func (f *Facts) features(ctx context.Context, i int, o relay.Examined) Finding {
 	name := o.Features.Table
 	t := f.tables[name]
 	if t == nil {
-		t = &table{}
+		t = &tableFacts{}
 	}
 	away, err := f.lookUp(ctx, o.Features)
 	switch {
@@ -60,7 +60,7 @@ func (f *Facts) features(ctx context.Context, i int, o relay.Examined) Finding {
 
 // fixFeature returns the fix for a missing version column. Any other error has to be resolved by hand, so its hint is
 // returned.
-func fixFeature(i int, l *lookup.Table, t *table, hint string) []Step {
+func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 	if l.Version != "" && !t.has(l.Version) {
 		return []Step{
 			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", relation(l.Table), ident(l.Version)),
@@ -78,7 +78,7 @@ func idents(names []string) string {
 	return strings.Join(quoted, ", ")
 }
 
-func (f *Facts) slow(t *table, key []string) bool {
+func (f *Facts) slow(t *tableFacts, key []string) bool {
 	return t.exists && !slices.ContainsFunc(key, func(column string) bool { return slices.Contains(t.leading, column) })
 }
 

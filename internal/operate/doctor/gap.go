@@ -67,12 +67,10 @@ func (f *Facts) copyOlder() []Step {
 	return append(f.orderRows(), step(Config, "slot.snapshot: publish"))
 }
 
-// orderRows returns the steps that add an order column to each outbox without one, so that rows can be read from it in order.
+// orderRows returns the steps that give an order column to each outbox without one, so that rows can be read from it in order.
 func (f *Facts) orderRows() (fix []Step) {
-	for _, o := range f.outboxes {
-		if _, err := f.order(o); isUnordered(err) {
-			fix = append(fix, numberRows(err))
-		}
+	for i, o := range f.outboxes {
+		fix = append(fix, f.tables[o.Table.Name].defineOrder(i)...)
 	}
 	return fix
 }

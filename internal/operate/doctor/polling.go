@@ -52,6 +52,9 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		} else if p.Or != "" {
 			fix = append(fix, step(Do, "or %s", p.Or))
 		}
+		if t := f.tables[name]; t.mapped() && strings.Contains(fix[0].Text, " ADD COLUMN ") {
+			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
+		}
 		all = append(all, found(level, p.Seen, fix...))
 	}
 	all = append(all, f.publishedToo(ctx, name)...)

@@ -203,8 +203,8 @@ func tableCases() []fixCase {
 			want: expected{check: "columns", level: doctor.Fail, seen: "event_type"},
 		},
 		{
-			name: "missing column", do: func(s *setup) { s.exec("ALTER TABLE outbox DROP aggregate_id") },
-			want: expected{check: "columns", level: doctor.Fail, seen: "aggregate_id"},
+			name: "missing column", do: func(s *setup) { s.set("outboxes[0].columns.traceparent", "trace") },
+			want: expected{check: "columns", level: doctor.Fail, seen: "column trace"},
 		},
 		{
 			name: "no primary key", do: func(s *setup) { s.exec("ALTER TABLE outbox DROP CONSTRAINT outbox_pkey") },

@@ -56,7 +56,7 @@ func (f *Facts) readOutboxes() (fix []Step) {
 	return fix
 }
 
-func (f *Facts) letRead(name string, t *table) (fix []Step) {
+func (f *Facts) letRead(name string, t *tableFacts) (fix []Step) {
 	if !t.usage {
 		schema, _, _ := strings.Cut(name, ".")
 		fix = append(fix, step(SQL, "GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(f.database.role)))

@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 // bytesPerSubject is the server memory that a subject takes. Measured with nats-server 2.15: 230 to 245 bytes.
@@ -22,15 +25,19 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(o.Table.Name))
 			continue
 		}
+		if t.outbox == nil {
+			all = append(all, found(Unknown, "not checked: the mapping does not fit the table (columns)").of(o.Table.Name))
+			continue
+		}
 		all = append(all, f.subjects(ctx, i, o, t).of(o.Table.Name))
 	}
 	return all
 }
 
-func (f *Facts) subjects(ctx context.Context, i int, o relay.Examined, t *table) Finding {
+func (f *Facts) subjects(ctx context.Context, i int, o relay.Examined, t *tableFacts) Finding {
 	template := f.config.Outboxes[i].Subject
-	columns, known := f.columnsOf(template, i, t)
-	if len(columns) == 0 && known == 0 {
+	columns, known := columnsOf(template, t.outbox.Binding)
+	if !strings.Contains(template, "{") {
 		return ok("one subject: %s", template)
 	}
 	count, err := f.distinct(ctx, o.Table.Name, columns, t)
@@ -60,26 +67,18 @@ func fewer(template, collection string) string {
 }
 
 // columnsOf returns the columns that a template's tokens stand for, and the N of {partition:N}, or 0.
-func (f *Facts) columnsOf(template string, i int, t *table) (columns []string, known float64) {
-	c := f.config.Outboxes[i].Columns
-	or := func(given string, defaults ...string) string {
-		for _, name := range append([]string{given}, defaults...) {
-			if name != "" && t.has(name) {
-				return name
-			}
-		}
-		return ""
-	}
-	for token, column := range map[string]string{
-		"{aggregate_type}": or(c.AggregateType, "aggregate_type", "aggregatetype"),
-		"{aggregate_id}":   or(c.AggregateID, "aggregate_id", "aggregateid"),
-		"{event_type}":     or(c.EventType, "event_type", "type"),
-		"{feature_id}":     or(c.FeatureID, "feature_id"),
-		"{routing_key}":    or(c.RoutingKey, "routing_key"),
-		"{h3}":             or(c.FeatureID, "feature_id"), // a feature has one cell at a time
+func columnsOf(template string, b *event.Binding) (columns []string, known float64) {
+	columns = router.Columns(template)
+	for token, key := range map[string]string{
+		"aggregate_type": "aggregate_type", "aggregate_id": "aggregate_id", "event_type": "event_type", "feature_id": "feature_id", "routing_key": "routing_key",
+		"h3": "feature_id", // a feature has one cell at a time
 	} {
-		if column != "" && strings.Contains(template, token) {
-			columns = append(columns, column)
+		if !strings.Contains(template, "{"+token+"}") && !strings.Contains(template, "{"+token+"...}") {
+			continue
+		}
+		// SQL does not look into JSON. A member has at most as many values as its column, but that says nothing about a type.
+		if f := b.Field(key); f.Column != "" && (f.Path == "" || key == "aggregate_id") && !slices.Contains(columns, f.Column) {
+			columns = append(columns, f.Column)
 		}
 	}
 	if _, rest, ok := strings.Cut(template, "{partition:"); ok {
@@ -90,7 +89,7 @@ func (f *Facts) columnsOf(template string, i int, t *table) (columns []string, k
 
 // distinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
 // most two seconds.
-func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *table) (float64, error) {
+func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
 	if len(columns) == 0 {
 		return 1, nil
 	}
@@ -100,7 +99,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	}
 	quoted := make([]string, len(columns))
 	for i, c := range columns {
-		quoted[i] = ident(c)
+		quoted[i] = ident(c) + "::text" // json has no equality
 	}
 	tx, err := f.sql.Begin(ctx)
 	if err != nil {
@@ -116,7 +115,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 }
 
 // planned returns the planner's estimate of distinct values, or 0 if a column has no statistics.
-func (f *Facts) planned(ctx context.Context, name string, columns []string, t *table) (float64, error) {
+func (f *Facts) planned(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
 	const query = `SELECT count(*)::int, coalesce(exp(sum(ln(greatest(CASE WHEN n_distinct < 0 THEN -n_distinct * greatest($4::float8, 1) ELSE n_distinct END, 1)))), 0)::float8
 		FROM pg_stats WHERE schemaname = $1 AND tablename = $2 AND attname = ANY($3::text[]) AND NOT inherited`
 	schema, table, _ := strings.Cut(name, ".")

@@ -7,13 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -59,6 +58,9 @@ func noTable(name, seen, key string) Finding {
 
 // checkColumns binds the configured columns to those in the catalog, as run binds them to those in the replication stream.
 func checkColumns(ctx context.Context, f *Facts) []Finding {
+	if f.tablesErr != nil {
+		return one(unseen("the tables", f.tablesErr))
+	}
 	var all []Finding
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
@@ -66,23 +68,25 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(o.Table.Name))
 			continue
 		}
-		all = append(all, f.shape(i, o, t).of(o.Table.Name))
+		all = append(all, f.shape(ctx, i, o, t).of(o.Table.Name))
 		all = append(all, f.generated(ctx, i, o.Table)...)
 	}
 	return all
 }
 
-func (f *Facts) shape(i int, o relay.Examined, t *table) Finding {
-	binding, err := o.Table.BindColumns(t.columns)
+func (f *Facts) shape(ctx context.Context, i int, o relay.Examined, t *tableFacts) Finding {
+	err := t.outboxErr
+	if err == nil && t.usage {
+		err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
+	}
 	var schema *event.SchemaError
 	switch {
-	case errors.As(err, &schema) && schema.Column != "" && !t.has(schema.Column):
-		return found(Fail, oneLine(err), mapColumn(i, o, schema, t)...)
+	case errors.As(err, &schema):
+		return found(Fail, oneLine(err), mapColumn(i, o, schema, t))
 	case err != nil:
-		return found(Fail, oneLine(err), step(Do, "map another column in outboxes[%d].columns, or change its type: ALTER TABLE %s", i, relation(o.Table.Name)))
-	case o.OrderBy != "" && !t.has(o.OrderBy):
-		return found(Fail, fmt.Sprintf("order_by names column %s, which does not exist", o.OrderBy), step(Config, "outboxes[%d].order_by: \"\"", i))
+		return unseen("the columns", err)
 	}
+	binding := t.outbox.Binding
 	unnamed := ""
 	if names := source.UnnamedColumns(binding); len(names) > 0 {
 		unnamed = "; published by default: " + strings.Join(names, ", ")
@@ -96,91 +100,77 @@ func (f *Facts) shape(i int, o relay.Examined, t *table) Finding {
 	return ok("%d columns, including all that are mapped%s", len(t.columns), unnamed)
 }
 
-// missingColumns returns how many mapped columns the table lacks.
-func missingColumns(o relay.Examined, t *table) (n int) {
-	columns := slices.Clone(t.columns)
-	for schema := (*event.SchemaError)(nil); ; n++ {
-		_, err := o.Table.BindColumns(columns)
-		if !errors.As(err, &schema) || schema.Column == "" || slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == schema.Column }) {
-			return n
+// mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.
+// It never changes the table, because the application would not fill a new column.
+func mapColumn(i int, o relay.Examined, e *event.SchemaError, t *tableFacts) Step {
+	if _, key, named := strings.Cut(e.Reason, "columns."); named && !t.has(e.Column) && len(o.Table.Fields[key].Columns) == 0 {
+		plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+		path := key
+		if f := o.Table.Fields[key]; f.Path+f.Before+f.After != "" || f.Default != nil {
+			path += ".column"
 		}
-		columns = append(columns, event.Column{Name: schema.Column, TypeOID: pgtype.TimestamptzOID}) // every mapping accepts it
+		for _, c := range t.columns {
+			if plain(c.Name) == plain(key) || plain(c.Name) == plain(e.Column) {
+				return step(Config, "outboxes[%d].columns.%s: %s", i, path, c.Name)
+			}
+		}
+		if event.IsOptional(o.Table.Kind, key) {
+			return step(Config, "outboxes[%d].columns.%s: \"\"", i, key)
+		}
 	}
+	return step(Do, "correct the mapping in outboxes[%d], or set outboxes[%[1]d].table to an outbox; tidegate init --url proposes both", i)
 }
 
-// mapColumn returns the fix for a missing column: map a column with a similar name, or none if the mapping is optional.
-// It proposes to add a column only if no other is missing, because a table that lacks several is an application table
-// and not an outbox.
-func mapColumn(i int, o relay.Examined, e *event.SchemaError, t *table) []Step {
-	_, key, named := strings.Cut(e.Reason, "columns.")
-	if named && event.IsOptional(o.Table.Kind, key) {
-		return []Step{step(Config, "outboxes[%d].columns.%s: \"\"", i, key)}
-	}
-	for _, c := range t.columns {
-		if named && strings.EqualFold(strings.ReplaceAll(c.Name, "_", ""), strings.ReplaceAll(key, "_", "")) {
-			return []Step{step(Config, "outboxes[%d].columns.%s: %s", i, key, c.Name)}
-		}
-	}
-	if missingColumns(o, t) > 1 {
-		return []Step{step(Do, "it lacks other columns too: set outboxes[%d].table to an outbox, or map this table's columns in outboxes[%[1]d].columns; tidegate init --url proposes both", i)}
-	}
-	return []Step{step(SQL, "ALTER TABLE %s ADD COLUMN %s text", relation(e.Table), ident(e.Column)), step(Do, "or map an existing column in outboxes[%d].columns.%s", i, key)}
+// mapped reports whether the configuration does more than name an outbox's columns. Such a table probably belongs to a framework,
+// whose statements and migrations may fail if it is altered.
+func (t *tableFacts) mapped() bool {
+	o := t.outbox
+	return o != nil && (o.Published.Column != "" || len(o.Fields)+len(o.Headers)+len(o.Only)+len(o.Carried) > 0)
 }
 
 // checkOrder checks that each outbox has a column that orders its rows. First starts and repairs read rows from the table.
-func checkOrder(ctx context.Context, f *Facts) []Finding {
+func checkOrder(_ context.Context, f *Facts) []Finding {
 	var all []Finding
-	for _, o := range f.outboxes {
-		column, err := f.order(o)
-		switch {
-		case isUnordered(err):
-			all = append(all, found(Warn, "no column orders its rows", numberRows(err)).of(o.Table.Name))
-		case err == nil && column != "":
-			all = append(all, f.ordered(ctx, o, column).of(o.Table.Name))
+	for i, o := range f.outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil { // the checks of table and columns report it
+			continue
 		}
+		order, err := t.outbox.Order()
+		finding := ok("column %s orders its rows", order)
+		switch {
+		case err != nil:
+			finding = found(Warn, "no column orders its rows", t.defineOrder(i)...)
+		case order.ByTime:
+			finding = found(Warn, order.Doubt(), step(Do, "none is needed for new rows, which the slot sends in commit order; for the others, %s", table.OrderHint))
+		case order.Doubt() != "":
+			finding = found(Warn, order.Doubt(), step(Do, "%s", table.OrderHint))
+		}
+		all = append(all, finding.of(o.Table.Name))
 	}
 	return all
 }
 
-// order returns the column that orders an outbox's rows, or "" if the table or its columns have findings of their own.
-func (f *Facts) order(o relay.Examined) (string, error) {
-	t := f.tables[o.Table.Name]
-	if t == nil || !t.exists {
-		return "", nil
+// defineOrder returns the fix for outbox i if no column orders its rows, else nil.
+func (t *tableFacts) defineOrder(i int) []Step {
+	if t == nil || t.outbox == nil {
+		return nil
 	}
-	b, err := o.Table.BindColumns(t.columns)
-	if err != nil {
-		return "", nil //nolint:nilerr // the finding of columns
-	}
-	return backfill.Table{Table: o.Table, OrderBy: o.OrderBy}.Order(b)
-}
-
-func isUnordered(err error) bool {
-	var unordered *backfill.OrderError
-	return errors.As(err, &unordered)
-}
-
-// ordered returns the finding about an outbox's order column.
-func (f *Facts) ordered(ctx context.Context, o relay.Examined, column string) Finding {
-	order, err := roworder.Read(ctx, f.sql, o.Table.Name, column, nil)
+	_, err := t.outbox.Order()
+	var unordered *table.OrderError
 	switch {
-	case err != nil:
-		return unseen("column "+column, err)
-	case order.Doubt() != "":
-		return found(Warn, order.Doubt(), step(Do, "%s", roworder.Hint))
+	case !errors.As(err, &unordered):
+		return nil
+	case !t.mapped():
+		return []Step{step(SQL, "%s", unordered.SQL())}
+	case unordered.Created != "":
+		return []Step{step(Config, "outboxes[%d].order_by: %s", i, unordered.Created)}
 	}
-	return ok("column %s orders its rows", column)
-}
-
-// numberRows returns the fix for an error for which isUnordered is true.
-func numberRows(err error) Step {
-	unordered := &backfill.OrderError{}
-	errors.As(err, &unordered)
-	return step(SQL, "%s", unordered.SQL())
+	return []Step{step(Do, "set outboxes[%d].order_by to a column that grows with every insert; or, if the application tolerates another column: %s", i, unordered.SQL())}
 }
 
 // addKey returns the fix for a missing primary key. That of a partitioned table must contain the columns that it is partitioned by.
-func (f *Facts) addKey(ctx context.Context, table, id string) Step {
+func (f *Facts) addKey(ctx context.Context, name, id string) Step {
 	const query = `SELECT coalesce(string_agg(DISTINCT ', ' || quote_ident(a.attname), '') FILTER (WHERE a.attname <> $2), ''), coalesce(bool_or(p.partexprs IS NOT NULL), false)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, pg_partition_tree(c.oid) t JOIN pg_partitioned_table p ON p.partrelid = t.relid
 		LEFT JOIN pg_attribute a ON a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) WHERE n.nspname || '.' || c.relname = $1`
@@ -188,10 +178,10 @@ func (f *Facts) addKey(ctx context.Context, table, id string) Step {
 		more       string
 		expression bool
 	)
-	if err := f.sql.QueryRow(ctx, query, table, id).Scan(&more, &expression); err != nil || expression {
+	if err := f.sql.QueryRow(ctx, query, name, id).Scan(&more, &expression); err != nil || expression {
 		return step(Do, "add a primary key on column %s to the table, or to each of its partitions", id)
 	}
-	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", relation(table), ident(id), more)
+	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", relation(name), ident(id), more)
 }
 
 func checkKeys(ctx context.Context, f *Facts) []Finding {
@@ -202,6 +192,9 @@ func checkKeys(ctx context.Context, f *Facts) []Finding {
 		case t == nil || !t.exists:
 		case t.primaryKey:
 			all = append(all, ok("it has a primary key").of(o.Table.Name))
+		case t.mapped():
+			all = append(all, found(Warn, "it has no primary key, so an id can be used twice",
+				step(Do, "make sure that the application writes each value of column %s once", t.outbox.IDName())).of(o.Table.Name))
 		default:
 			id := "id"
 			if b, err := o.Table.BindColumns(t.columns); err == nil {

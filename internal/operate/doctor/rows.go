@@ -1,0 +1,139 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	sampleRows    = 100
+	sampleTimeout = 2 * time.Second // of one statement
+)
+
+// sample is what some rows of an outbox would become.
+type sample struct {
+	rows, pending, done int
+	refused             int
+	reason              error // of the first refused row
+	othersOnly          bool  // the table has rows, and outboxes[].only selects none
+}
+
+// checkRows makes the messages of each outbox's newest rows, with run's own code.
+func checkRows(ctx context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
+			continue // other checks report these
+		}
+		s, err := f.sample(ctx, o, t.outbox, true)
+		const canceled = "57014"
+		if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == canceled { // no index has the order
+			s, err = f.sample(ctx, o, t.outbox, false)
+		}
+		if err != nil {
+			all = append(all, unseen("its rows", err).of(o.Table.Name))
+			continue
+		}
+		all = append(all, s.finding(i).of(o.Table.Name))
+	}
+	return all
+}
+
+func (s sample) finding(outbox int) Finding {
+	var finding Finding
+	switch {
+	case s.refused > 0:
+		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, oneLine(s.reason)),
+			step(Do, "remove the cause, or leave such rows out with outboxes[%d].only; tidegate explain shows the message of a row", outbox))
+	case s.othersOnly:
+		finding = found(Warn, "it has rows, but only selects none of them", step(Do, "compare outboxes[%d].only with the rows; case matters", outbox))
+		finding.Why = "other rows are never published"
+	case s.pending == 0 && s.done < s.rows:
+		finding = found(Warn, fmt.Sprintf("%d of %d sampled rows are neither pending nor done, and none is pending", s.rows-s.done, s.rows),
+			step(Do, "if they are to be published, add their value to outboxes[%d].published.pending; case matters", outbox))
+		finding.Why = "polling and the first copy publish only pending rows"
+	default:
+		return ok("rows sampled: %d, all can be published", s.rows)
+	}
+	return finding
+}
+
+func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *table.Table, newest bool) (s sample, err error) {
+	if end, _ := ctx.Deadline(); time.Until(end) < sampleTimeout+time.Second { // its end would close the connection of later checks
+		return s, context.DeadlineExceeded
+	}
+	err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", sampleTimeout.Milliseconds())); err != nil {
+			return err
+		}
+		err := t.Sample(ctx, tx, table.Sample{Rows: sampleRows, Newest: newest, MaxRow: f.config.Publish.MaxRow}, func(r table.Row, large bool) error {
+			s.add(r, f.refusal(ctx, o, r, large))
+			return nil
+		})
+		if err != nil || s.rows > 0 || len(t.Only) == 0 {
+			return err
+		}
+		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+")").Scan(&s.othersOnly)
+	})
+	return s, err
+}
+
+func (s *sample) add(r table.Row, refusal error) {
+	s.rows++
+	if r.Unpublished {
+		s.pending++
+	} else if r.Done {
+		s.done++
+	}
+	if refusal != nil {
+		s.refused++
+		s.reason = cmp.Or(s.reason, refusal)
+	}
+}
+
+// refusal returns why a row cannot be published, or nil. It looks no geometry up.
+func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read table.Row, large bool) error {
+	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
+	if large {
+		return fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID)
+	}
+	if o.Table.Kind == event.KindFeature {
+		return r.Unpublishable
+	}
+	if err := new(inflight.Builder).Build(ctx, []*inflight.Row{r}); err != nil || r.Unpublishable != nil {
+		return cmp.Or(err, r.Unpublishable)
+	}
+	stream, maxPayload := f.limitsOf(o.StreamName)
+	if subject := r.Pub.Msg.Subject; !stream.Covers(subject) {
+		return fmt.Errorf("row %.100q: the subject %.200q is outside stream %s (%s): add it to the stream's subjects, and to streams[].subjects if that is set",
+			r.Event.ID, subject, stream.Name, strings.Join(stream.Subjects, ", "))
+	}
+	if err := stream.Check(&r.Pub.Msg, maxPayload); err != nil {
+		return fmt.Errorf("row %.100q: %w", r.Event.ID, err)
+	}
+	return nil
+}
+
+// limitsOf returns a stream as run would find or create it. Without NATS, it has only the configured subjects.
+func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
+	limits = &publish.Stream{Name: name, Subjects: f.bridge.Subjects(name), MaxMsgSize: -1}
+	for _, s := range f.streams {
+		if s.name == name && s.info != nil {
+			limits.Subjects, limits.MaxMsgSize, maxPayload = s.subjects, cmp.Or(int(s.info.Config.MaxMsgSize), -1), f.nats.MaxPayload()
+		}
+	}
+	return limits, maxPayload
+}
