@@ -252,7 +252,7 @@ func checkEvents(t *testing.T, url string, js jetstream.JetStream) {
 	}
 	version, byTidegate := map[string]int{}, 0
 	for i, m := range messages(t, js, "EVENTS", len(committed)) {
-		id := eventID(m.Headers())
+		id := m.Headers().Get("id")
 		r, left := committed[id]
 		if !left {
 			t.Errorf("message %d: row %q is stored twice, or was never committed", i+1, id)

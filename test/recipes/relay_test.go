@@ -66,10 +66,10 @@ CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_type text NOT NULL, agg
 	payload jsonb, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 CREATE TABLE orders (id int PRIMARY KEY, version int NOT NULL);`
 
-// The steps of docs/recipes/own-relay.md, under continuous writes.
+// The steps of "Take over" in docs/your-outbox.md, under continuous writes.
 func TestCutoverFromACustomRelayNeitherLosesNorDuplicatesEvents(t *testing.T) {
 	testkit.Long(t)
-	tidegate, page := testkit.Binary(t), readPage(t, "own-relay.md")
+	tidegate, page := testkit.Binary(t), readPage(t, "../your-outbox.md")
 	pg, server := testkit.Postgres(t), testkit.NATS(t)
 	url := pg.PlainDatabase(t)
 	js := server.JetStream(t)
@@ -87,9 +87,7 @@ func TestCutoverFromACustomRelayNeitherLosesNorDuplicatesEvents(t *testing.T) {
 		t.Errorf("doctor ended with %d: %s", code, out)
 	}
 	stop()
-	w.awaitMore(t, 100)
-	page.run(t, url, "2. Stop the relay")
-	w.awaitMore(t, 100)
+	w.awaitMore(t, 200)
 	bridge := tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
 	bridge.WaitLog(t, time.Minute, `"msg":"streaming"`)
 	w.awaitMore(t, 100)
