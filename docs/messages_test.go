@@ -99,7 +99,7 @@ func TestHeadersAreAsDocumented(t *testing.T) {
 	ev := example(t, event.KindEvent, "id", "1", "aggregate_type", "order", "aggregate_id", "4711", "event_type", "OrderPlaced",
 		"payload", "", "created_at", "2026-11-30 23:55:56+00", "aggregate_version", "3", "traceparent", "00-00-00-01")
 	ev.Late = "initial"
-	ev.PayloadNull = true
+	ev.PayloadNull, ev.Tracestate = true, []byte("a=b")
 	var names, documented []string
 	for _, h := range publish(t, ev.Table, "outbox.{aggregate_id}", ev, nil).Headers {
 		names = append(names, h.Name)
