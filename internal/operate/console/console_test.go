@@ -38,7 +38,7 @@ nats: {url: "{{.nats}}"}
 streams: [{name: OUTBOX, duplicate_window: 100ms}]
 outboxes:
   - {table: public.outbox, subject: "outbox.{aggregate_type}.{aggregate_id}"}
-  - {table: public.feature_outbox, kind: feature, subject: "geo.{collection}.{event_type}.{h3}", feature: {table: public.features}}
+  - {table: public.feature_outbox, kind: feature, format: cloudevents, subject: "geo.{collection}.{event_type}.{h3}", feature: {table: public.features}}
 `
 
 func load(t *testing.T, postgres, nats string) *config.Config {
