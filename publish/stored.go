@@ -186,6 +186,9 @@ func (r *Row) isIn(stored *Message) bool {
 }
 
 func (r *Row) mayDiffer(header string) bool {
+	if strings.HasPrefix(header, "ce-") { // derived from the others, and absent before a change of the format
+		return true
+	}
 	return varyingHeaders[header] || slices.ContainsFunc(r.VaryingHeaders, func(h event.HeaderField) bool { return strings.EqualFold(h.Name, header) })
 }
 

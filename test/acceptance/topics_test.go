@@ -53,6 +53,12 @@ func TestRowsOutsideTheStreamAreParked(t *testing.T) {
 			s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
 			s.awaitSubjects(t, "shop.order.placed shop.cart.filled")
 			s.awaitParked(t, 4)
+			id := testkit.Value[string](t, s.url, "SELECT id::text FROM outbox WHERE topic = 'billing.due'")
+			for want, args := range map[string][]string{"2 messages": {"verify"}, "is outside stream": {"explain", id}} {
+				if _, out := s.bin.Run(t, time.Minute, testkit.Call{Args: args, Config: s.config}); !contains(out, want) {
+					t.Errorf("%s: %s", args[0], out)
+				}
+			}
 			stop(t, p)
 			if other := s.readStream(t, "OTHER"); len(other) > 0 {
 				t.Errorf("another stream has stored %s", other[0].Subject)
