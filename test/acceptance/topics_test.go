@@ -44,7 +44,7 @@ func TestRowsOutsideTheStreamAreParked(t *testing.T) {
 				}
 			}
 			s.awaitSubjects(t, "shop.order.placed")
-			if _, out := s.bin.Run(t, time.Minute, testkit.Call{Args: []string{"doctor"}, Config: s.config}); !contains(out, "it covers shop.order.>") {
+			if _, out := s.bin.Run(t, time.Minute, testkit.Call{Args: []string{"doctor", "--json"}, Config: s.config}); !contains(out, "it covers shop.order.") {
 				t.Errorf("doctor: %s", out)
 			}
 
