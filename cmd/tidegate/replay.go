@@ -77,6 +77,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if f.redeliver && window == (backfill.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
+	f.leftOut = v.LeftOut()
 	end := showElapsed(cmd.ErrOrStderr(), "checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	end()
@@ -126,14 +127,18 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		return err
 	}
 	if *f.json {
-		return printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing})
+		return printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing, "left_out": f.leftOut})
 	}
+	f.printLeftOut(cmd.OutOrStdout())
 	fmt.Fprintf(cmd.OutOrStdout(), "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing), "row", "rows"))
 	return nil
 }
 
 // deliverAgain publishes the selected rows once more, even if the streams have them.
 func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
+	if !*f.json {
+		f.printLeftOut(cmd.OutOrStdout())
+	}
 	if f.dryRun {
 		end := showElapsed(cmd.ErrOrStderr(), "counting rows")
 		n, err := v.Count(ctx, window)
@@ -142,7 +147,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 			return err
 		}
 		if *f.json {
-			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n})
+			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "left_out": f.leftOut})
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "%s would be published again\n", count(int(n), "row", "rows"))
 		return nil
@@ -155,7 +160,7 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		return err
 	}
 	if *f.json {
-		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused}); err != nil {
+		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "left_out": f.leftOut}); err != nil {
 			return err
 		}
 	} else {

@@ -27,7 +27,8 @@ type verifyFlags struct {
 	late       string // value of the Tidegate-Late header on rows that a repair publishes
 	rate       float64
 	list, json *bool
-	polls      bool // the messages have no position, so their order is not checked
+	polls      bool     // the messages have no position, so their order is not checked
+	leftOut    []string // outboxes whose rows are deleted
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {
@@ -76,7 +77,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
-	f.polls = v.Polls()
+	f.polls, f.leftOut = v.Polls(), v.LeftOut()
 	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: showPublished(prog)})
@@ -205,7 +206,7 @@ func (k *findings) addMissing(found *backfill.Found) error {
 func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, took time.Duration) error {
 	found := r.Before
 	if *f.json {
-		out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds()}
+		out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}
 		if f.repair {
 			out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
 		}
@@ -225,6 +226,7 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	f.printLeftOut(w)
 	for _, one := range kept.kept {
 		fmt.Fprintf(w, "%s: %s:%s", one.Kind, one.Table, printable([]byte(one.ID)))
 		if one.Seq != 0 {
@@ -241,7 +243,8 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 	}
 	if r.After.Clean() {
 		rows := "every row"
-		if slices.ContainsFunc(r.After.Tables, func(c backfill.Counts) bool { return c.Older > 0 || c.Parked > 0 || c.Unpublished > 0 }) {
+		unchecked := func(c backfill.Counts) bool { return c.Older+c.Parked+c.Unpublished+c.DoneBefore+c.Excluded > 0 }
+		if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
 			rows += " that was checked"
 		}
 		how := "stored once, in order"
@@ -252,6 +255,12 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 		return err
 	}
 	return nil
+}
+
+func (f *verifyFlags) printLeftOut(w io.Writer) {
+	for _, name := range f.leftOut {
+		fmt.Fprintf(w, "left out: %s: the application deletes its rows (rows: deleted), so missing events cannot be found or published\n", name)
+	}
 }
 
 type line struct {
@@ -270,6 +279,8 @@ func linesOf(c *backfill.Counts) []line {
 		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},
 		{"superseded", c.Superseded, "the stream keeps only the newest messages of a subject"},
 		{"older", c.Older, "rows older than the stream's first message: not checked without --all"},
+		{"done before", c.DoneBefore, "rows that were not pending at the first start: not checked without --from-id"},
+		{"excluded", c.Excluded, "rows outside outboxes[].only, or neither pending nor done: not checked"},
 		{"before table", c.BeforeTable, "messages older than the table's oldest row: not checked"},
 		{"without id", c.WithoutID, "rows whose id is NULL, which cannot be published: not checked"},
 	} {

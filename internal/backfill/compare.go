@@ -1,3 +1,4 @@
+// Package backfill compares outbox tables with their streams, and reads the rows that a stream lacks.
 package backfill
 
 import (
@@ -11,13 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Side is an outbox table and the stream that its rows are published to.
 type Side struct {
-	Table  Table
-	Stream *publish.Stream
+	Table    table.Spec
+	Takeover table.Takeover // its rows are left out, unless the window begins at an id
+	Stream   *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked.
 	ForeignUpTo uint64
@@ -111,6 +114,8 @@ type Counts struct {
 	Older       int64 `json:"older"`        // rows older than the stream's first message: not judged
 	BeforeTable int64 `json:"before_table"` // messages without a row, older than the table's oldest row or than DeletedBefore: not judged
 	WithoutID   int64 `json:"without_id"`   // selected rows without an id, which cannot be published: not judged
+	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
+	Excluded    int64 `json:"excluded"`     // rows outside outboxes[].only or, with polling, neither pending nor done: not judged
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -185,7 +190,7 @@ type run struct {
 	*Comparison
 	found    *Found
 	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate, its id; the row's key. The bucket is that of the row's id
+	rows     *spool // side, ordinal, place, aggregate, its id, address; the row's key. The bucket is that of the row's id
 	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
 	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
 	key      []byte

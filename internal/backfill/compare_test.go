@@ -17,9 +17,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // setup is a table and a stream, without a bridge.
 type setup struct {
@@ -105,7 +108,7 @@ func (s *setup) compare(change func(*backfill.Comparison)) (backfill.Counts, []s
 func (s *setup) tryCompare(change func(*backfill.Comparison)) (found *backfill.Found, findings []string, err error) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	tx, _, err := backfill.Look(ctx, testkit.Connect(s.t, s.url))
+	tx, _, err := table.Look(ctx, testkit.Connect(s.t, s.url))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -116,7 +119,7 @@ func (s *setup) tryCompare(change func(*backfill.Comparison)) (found *backfill.F
 	}
 	c := backfill.Comparison{
 		Source: "app", Tx: tx, Now: testkit.Connect(s.t, s.url), Upto: 1 << 40, Dir: s.t.TempDir(),
-		Sides: []backfill.Side{{Table: backfill.Table{Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}}, Stream: st}},
+		Sides: []backfill.Side{{Table: table.Spec{Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}}, Stream: st}},
 		Each:  func(f *backfill.Finding) { findings = append(findings, fmt.Sprintf("%s %s", f.Kind, f.ID)) },
 	}
 	if change != nil {

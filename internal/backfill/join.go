@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // pair is a row and its first message.
@@ -18,6 +19,7 @@ type pair struct {
 	aggregate   uint64
 	aggregateID uint64 // see storedKey
 	seq         uint64 // stream sequence of its first message; 0: none
+	at          table.Address
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -42,6 +44,7 @@ type record struct {
 	side    int
 	ordinal int64
 	key     string
+	at      table.Address
 }
 
 // join compares the buckets one after the other. In a stream that keeps only the newest messages, a row without a message may
@@ -80,8 +83,13 @@ func (r *run) join(ctx context.Context) error {
 // load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
 func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
 	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 5, func(n []uint64, key []byte) error {
-		p := b.pair(r.rowKey(int(n[0]), string(key)), key)
+	err := r.rows.read(bucket, 7, func(n []uint64, key []byte) error {
+		index := r.rowKey(int(n[0]), string(key))
+		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
+			return nil
+		}
+		p := b.pair(index, key)
+		p.at = table.Address{Table: n[5], Row: n[6]}
 		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
@@ -134,14 +142,14 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 			counts.Superseded++
 		default:
 			counts.Missing++
-			b.missing = append(b.missing, record{p.side, p.ordinal, b.keys[i]})
+			b.missing = append(b.missing, record{p.side, p.ordinal, b.keys[i], p.at})
 		}
 	}
 	slices.SortFunc(b.missing, func(a, b record) int {
 		return cmp.Or(cmp.Compare(a.side, b.side), cmp.Compare(a.ordinal, b.ordinal))
 	})
 	for _, m := range b.missing {
-		if err := r.found.missing.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal)); err != nil {
+		if err := r.found.missing.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package backfill
 import (
 	"container/heap"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 
@@ -11,18 +10,20 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // MissingRow is a row without a stored message. Ordinal is its position among the selected rows, in the table's order, from 1.
 type MissingRow struct {
 	Ordinal int64
 	Key     string // event.AppendKey
+	at      table.Address
 }
 
 // MissingOf yields the missing rows of a table, in the table's order. It may be called again.
-func (f *Found) MissingOf(table string) iter.Seq2[MissingRow, error] {
+func (f *Found) MissingOf(name string) iter.Seq2[MissingRow, error] {
 	return func(yield func(MissingRow, error) bool) {
-		side := f.sideOf(table)
+		side := f.sideOf(name)
 		m, err := f.merge(side)
 		if err != nil {
 			yield(MissingRow{}, err)
@@ -30,7 +31,7 @@ func (f *Found) MissingOf(table string) iter.Seq2[MissingRow, error] {
 		}
 		for m.Len() > 0 && int(m[0].numbers[0]) == side {
 			head := m[0]
-			if !yield(MissingRow{int64(head.numbers[1]), string(head.bytes)}, nil) {
+			if !yield(MissingRow{int64(head.numbers[1]), string(head.bytes), table.Address{Table: head.numbers[2], Row: head.numbers[3]}}, nil) {
 				return
 			}
 			if err := m.advance(); err != nil {
@@ -41,9 +42,9 @@ func (f *Found) MissingOf(table string) iter.Seq2[MissingRow, error] {
 	}
 }
 
-func (f *Found) sideOf(table string) int {
+func (f *Found) sideOf(name string) int {
 	for i, s := range f.sides {
-		if s.Table.Name == table {
+		if s.Table.Name == name {
 			return i
 		}
 	}
@@ -52,36 +53,26 @@ func (f *Found) sideOf(table string) int {
 
 // ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the
 // comparison, because rows are found by their position in its snapshot.
-func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, table string, each func(*event.Binding, decoder.Tuple) error) error {
-	s := f.sides[f.sideOf(table)]
-	next, stop := iter.Pull2(f.MissingOf(table))
-	defer stop()
-	wanted, err, more := next()
-	if !more || err != nil {
-		return err
-	}
-	var ordinal int64
-	sql := selection(s.name, s.binding.Columns()) + " WHERE " + s.selected() + s.orderBy()
-	err = readRows(ctx, tx, sql, s.cond.args, func(row decoder.Tuple) error {
-		if ordinal++; ordinal != wanted.Ordinal {
-			return nil
+func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, each func(*event.Binding, decoder.Tuple) error) error {
+	s := f.sides[f.sideOf(name)]
+	var addresses []table.Address
+	read := func() error {
+		if err := s.t.At(ctx, tx, addresses, func(row decoder.Tuple) error { return each(s.t.Binding, row) }); err != nil {
+			return fmt.Errorf("read missing rows of %s: %w", name, err)
 		}
-		if err := each(s.binding, row); err != nil {
+		addresses = addresses[:0]
+		return nil
+	}
+	for row, err := range f.MissingOf(name) {
+		if addresses = append(addresses, row.at); err == nil && len(addresses) == askedAtOnce {
+			err = read()
+		}
+		if err != nil {
 			return err
 		}
-		if wanted, err, more = next(); !more && err == nil {
-			return errEnough
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return fmt.Errorf("read missing rows of %s: %w", table, err)
 	}
-	return nil
+	return read()
 }
-
-// errEnough ends a query after the last row that is needed.
-var errEnough = errors.New("enough")
 
 // merger merges the missing rows of all buckets into one order.
 type merger []*recordReader
@@ -89,7 +80,7 @@ type merger []*recordReader
 func (f *Found) merge(side int) (merger, error) {
 	var m merger
 	for bucket := range buckets {
-		r, err := f.missing.reader(bucket, 2)
+		r, err := f.missing.reader(bucket, 4)
 		if err != nil {
 			return nil, err
 		}

@@ -7,20 +7,26 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // Select calls each with the keys (event.AppendKey) of the rows that a window selects, in the table's order.
-func Select(ctx context.Context, tx pgx.Tx, t Table, w Window, each func(key string) error) error {
-	s := side{Side: Side{Table: t}}
+func Select(ctx context.Context, tx pgx.Tx, of Side, w Window, each func(key string) error) error {
+	s := side{Side: of}
 	err := s.open(ctx, tx, w)
 	if err == nil {
-		sql := "SELECT " + s.idAndCreated() + " FROM " + s.name + " AS t WHERE " + s.cond.sql() + s.orderBy()
-		err = readRows(ctx, tx, sql, s.cond.args, func(row decoder.Tuple) error {
-			return each(string(s.binding.AppendKey(nil, row[0].Data, row[1].Data)))
+		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + table.And(s.terms...) + " ORDER BY " + s.order.SQL()
+		var ev event.Event
+		err = table.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			if !s.identify(&ev, row) {
+				return nil
+			}
+			return each(string(ev.Key))
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("select rows of %s: %w", t.Name, err)
+		return fmt.Errorf("select rows of %s: %w", of.Table.Name, err)
 	}
 	return nil
 }

@@ -131,17 +131,17 @@ func earlier(a, b time.Time) time.Time {
 // begin leaves out the rows that are older than the stream's first message, unless the window has a start of its own.
 func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	s := r.found.sides[i]
-	created := s.binding.CreatedAtColumn()
+	created := s.t.CreatedName()
 	if r.Window.bounded() {
 		return nil
 	}
 	if !r.NotBefore.IsZero() && created != "" {
-		s.cond.add(created, ">=", r.NotBefore.UTC().Format(time.RFC3339Nano))
+		s.terms = append(s.terms, s.t.Created(">=", r.NotBefore))
 	}
 	if state.First <= 1 && (!r.Begun || len(r.firsts[i].keys) == 0) {
 		return nil
 	}
-	if s.order != "" {
+	if s.ordered {
 		for _, m := range r.firsts[i].keys {
 			place, err := s.lookUpPlace(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
 				return m.isOf(string(key), hashID(aggregateID))
@@ -152,14 +152,14 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 			if err != nil {
 				return err
 			}
-			s.cond.add(s.order, ">=", place)
+			s.terms = append(s.terms, s.order.Compare(">=", place))
 			return nil
 		}
 	}
 	if created == "" || state.Messages == 0 { // nothing shows where the stream begins: no row is selected
-		s.cond.terms = append(s.cond.terms, "false")
+		s.terms = append(s.terms, "false")
 		return nil
 	}
-	s.cond.add(created, ">=", state.FirstAt.UTC().Format(time.RFC3339Nano))
+	s.terms = append(s.terms, s.t.Created(">=", state.FirstAt))
 	return nil
 }

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
-	"strings"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // readTables reads the ids of all rows. Rows that are not selected are needed too: their messages are not extra.
@@ -28,73 +26,62 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var place, ordinal int64
-	return readRows(ctx, r.Tx, s.keys(), s.cond.args, func(row decoder.Tuple) error {
+	var ev event.Event
+	sql := "SELECT " + s.state() + ", " + table.AddressColumns + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
+	return table.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
 		place++
 		r.showProgress(doing, place, 0)
-		id, meant := row[0].Data, string(row[2].Data) == "t"
-		if row[0].Kind == decoder.ValueNull { // no message can have its id, so only a parked row can be it
+		state, at := string(row[0].Data), table.AddressOf(row[1], row[2])
+		meant := s.identify(&ev, row[3:]) && state == selected
+		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
 				counts.WithoutID++
 			}
 			return nil
 		}
 		n := int64(0)
-		key := s.binding.AppendKey(nil, id, row[1].Data)
 		switch {
-		case s.Table.PublishedAt != "" && string(row[3].Data) == "t":
-			if r.Parked != nil && r.Parked(s.Table.Name, string(key)) {
-				counts.Parked++
-			} else {
-				counts.Unpublished++
-			}
 		case meant:
 			ordinal++
 			n = ordinal
 			counts.Rows++
+		case state == pending && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
+			counts.Parked++
+		case state == pending:
+			counts.Unpublished++
+		case state == excluded:
+			counts.Excluded++
+		case state == doneBefore:
+			counts.DoneBefore++
 		case older:
 			counts.Older++
 		}
 		aggregate := uint64(0)
 		if s.limited {
-			r.key = event.AggregateKey(r.key[:0], s.Table.Name, row[5].Data, row[4].Data)
+			r.key = event.AggregateKey(r.key[:0], s.Table.Name, ev.AggregateType, ev.AggregateID)
 			aggregate = maphash.Bytes(r.rows.seed, r.key)
 		}
 		rank := place
-		if s.order == "" {
+		if !s.ordered {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}
-		return r.rows.add(r.rowKey(i, undated(string(key))), key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(row[4].Data))
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row)
 	})
 }
 
-// selected returns the condition for the rows to which readTable gives an ordinal: those of the window that have an id.
-func (s *side) selected() string {
-	return s.cond.sql() + " AND " + column(s.binding.IDColumn()) + " IS NOT NULL"
-}
+// What a comparison makes of a row. A row outside the window has none of these states.
+const (
+	selected   = "1"
+	pending    = "2" // polling has yet to publish it
+	doneBefore = "3"
+	excluded   = "4"
+)
 
-// keys returns a SELECT of id, created_at, whether the row is selected, whether it is unpublished, the aggregate's id and, if
-// needed, its type, in the table's order.
-func (s *side) keys() string {
-	typ, id := s.binding.AggregateColumns()
-	columns := []string{s.idAndCreated(), s.cond.sql(), column(s.Table.PublishedAt) + " IS NULL", column(id)}
-	if s.limited {
-		columns = append(columns, column(typ))
+// state returns the expression for the state of a row.
+func (s *side) state() string {
+	sql := "CASE WHEN " + table.And(s.terms...) + " THEN " + selected
+	if s.t.Marks {
+		sql += " WHEN " + s.t.Unpublished() + " THEN " + pending
 	}
-	return "SELECT " + strings.Join(columns, ", ") + " FROM " + s.name + " AS t" + s.orderBy()
+	return sql + " WHEN " + s.before + " THEN " + doneBefore + " WHEN (" + s.published() + ") IS NOT TRUE THEN " + excluded + " END"
 }
-
-// idAndCreated returns the columns that a row's key is made of.
-func (s *side) idAndCreated() string {
-	return column(s.binding.IDColumn()) + ", " + column(s.binding.CreatedAtColumn())
-}
-
-// column returns a column of the table t as SQL; NULL if none is mapped.
-func column(name string) string {
-	if name == "" {
-		return "NULL"
-	}
-	return "t." + pgx.Identifier{name}.Sanitize()
-}
-
-// orderBy sorts the rows. Two reads of a snapshot must have the same order.
-func (s *side) orderBy() string { return " ORDER BY " + s.by.Repeatable() }

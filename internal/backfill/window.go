@@ -1,7 +1,6 @@
 package backfill
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // Window selects rows of the tables. Its zero value selects the rows that are not older than the stream's first message.
@@ -35,33 +34,15 @@ func (e *WindowError) Error() string { return "select rows of " + e.Table + ": "
 // Hint returns how to fix it.
 func (e *WindowError) Hint() string { return e.Fix }
 
-// condition is a Window as SQL, for a table with the alias t.
-type condition struct {
-	terms []string
-	args  []any
-}
-
-func (c *condition) add(column, operator, value string) {
-	c.args = append(c.args, value)
-	c.terms = append(c.terms, fmt.Sprintf("t.%s %s $%d", pgx.Identifier{column}.Sanitize(), operator, len(c.args)))
-}
-
-// sql returns an expression that is true for selected rows and false for all others.
-func (c *condition) sql() string {
-	if len(c.terms) == 0 {
-		return "true"
-	}
-	return "coalesce(" + strings.Join(c.terms, " AND ") + ", false)"
-}
-
 // side is a table that is being compared.
 type side struct {
 	Side
-	name    string // quoted
-	binding *event.Binding
-	order   string         // "": no column defines the order
-	by      roworder.Order // by that column, else by created_at, else by id
-	cond    condition
+	t         *table.Table
+	order     table.Order
+	ordered   bool     // order is more than a guess
+	before    string   // the condition for the rows of the Takeover
+	terms     []string // the conditions for selected rows
+	aggregate string   // type/id of the selected rows, if terms cannot tell them from others
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.
@@ -70,10 +51,9 @@ type side struct {
 
 // open reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.
 func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
-	s.name = s.Table.quoted()
 	s.limited = s.Stream != nil && s.Stream.MaxMsgsPerSubject > 0
-	columns, err := describe(ctx, tx, s.name)
-	if err != nil {
+	var err error
+	if s.t, err = table.OpenToRead(ctx, tx, s.Table); err != nil {
 		return err
 	}
 	if s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy {
@@ -82,20 +62,21 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 			"compare with a mirror of the stream that has retention limits",
 		}
 	}
-	if s.binding, err = s.Table.BindColumns(columns); err != nil {
-		return err
+	s.order, err = s.t.Order()
+	s.ordered, s.before = err == nil, "false"
+	if w.FromID == "" {
+		s.before = s.t.Before(s.Takeover)
 	}
-	none := (*OrderError)(nil)
-	if s.order, err = s.Table.Order(s.binding); err != nil && !errors.As(err, &none) {
-		return err
-	}
-	if s.by, err = roworder.Read(ctx, tx, s.Table.Name, cmp.Or(s.order, s.binding.CreatedAtColumn(), s.binding.IDColumn()), s.binding); err != nil {
-		return err
-	}
-	if s.Table.PublishedAt != "" {
-		s.cond.terms = append(s.cond.terms, column(s.Table.PublishedAt)+" IS NOT NULL")
-	}
+	s.terms = []string{s.published(), "(" + s.before + ") IS NOT TRUE"}
 	return s.choose(ctx, tx, w)
+}
+
+// published returns the condition for rows that should have a message.
+func (s *side) published() string {
+	if s.t.Marks {
+		return s.t.Done()
+	}
+	return s.t.Ours()
 }
 
 // Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
@@ -103,7 +84,7 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 	opened := &side{Side: s}
 	err := opened.open(ctx, tx, w)
-	if err == nil && opened.order == "" && opened.binding.CreatedAtColumn() == "" && !w.bounded() {
+	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.bounded() {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
 	}
 	if err != nil {
@@ -114,9 +95,8 @@ func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 
 // choose sets the condition for a window.
 func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
-	created := s.binding.CreatedAtColumn()
-	if created != "" {
-		oldest := "SELECT coalesce(min(" + pgx.Identifier{created}.Sanitize() + ")::timestamptz, now()) FROM " + s.name
+	if s.t.CreatedName() != "" {
+		oldest := "SELECT coalesce(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + s.t.Ours()
 		if err := tx.QueryRow(ctx, oldest).Scan(&s.began); err != nil {
 			return err
 		}
@@ -124,10 +104,10 @@ func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
 	}
 	if !w.Since.IsZero() {
-		s.cond.add(created, ">=", w.Since.UTC().Format(time.RFC3339Nano))
+		s.terms = append(s.terms, s.t.Created(">=", w.Since))
 	}
 	if !w.Until.IsZero() {
-		s.cond.add(created, "<", w.Until.UTC().Format(time.RFC3339Nano))
+		s.terms = append(s.terms, s.t.Created("<", w.Until))
 	}
 	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
 		if end.id == "" {
@@ -137,7 +117,7 @@ func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 		if err != nil {
 			return err
 		}
-		s.cond.add(s.order, end.operator, place)
+		s.terms = append(s.terms, s.order.Compare(end.operator, place))
 	}
 	return s.chooseAggregate(w.Aggregate)
 }
@@ -150,43 +130,50 @@ func (s *side) chooseAggregate(name string) error {
 	if !ok {
 		return &WindowError{s.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", name), "write it as order/1001"}
 	}
-	typeColumn, idColumn := s.binding.AggregateColumns()
-	switch {
-	case typeColumn != "":
-		s.cond.add(typeColumn, "=", typ)
-	case typ != string(s.binding.Collection()):
-		s.cond.terms = append(s.cond.terms, "false")
+	condition, exact := s.t.OfAggregate(typ, id)
+	if s.terms = append(s.terms, condition); !exact {
+		s.aggregate = name
 	}
-	s.cond.add(idColumn, "=", id)
 	return nil
 }
 
-func (s *side) isID(c event.Column) bool { return c.Name == s.binding.IDColumn() }
+// identity returns the list for SELECT that identify reads.
+func (s *side) identity() string { return s.t.Identity(s.limited || s.aggregate != "") }
 
-// placeOf returns the value of the order column in the row that has an id.
-func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) (string, error) {
-	if s.order == "" {
-		return "", &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
+// identify reads the key and the aggregate of a row into ev. It returns false if the window selects another aggregate.
+func (s *side) identify(ev *event.Event, row decoder.Tuple) bool {
+	_ = s.t.Binding.Fill(ev, row) // the other columns are NULL
+	return s.aggregate == "" || s.aggregate == string(ev.AggregateType)+"/"+string(ev.AggregateID)
+}
+
+// placeOf returns the values of the order columns in the row that has an id.
+func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
+	if !s.ordered {
+		return nil, &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
 	}
 	place, err := s.lookUpPlace(ctx, tx, id, nil)
-	if errors.Is(err, pgx.ErrNoRows) || notOfType(err) {
-		return "", &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
+	if errors.Is(err, pgx.ErrNoRows) || table.NotOfType(err) {
+		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
 	}
 	return place, err
 }
 
 // lookUpPlace does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
 // none.
-func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place string, err error) {
-	_, aggregateID := s.binding.AggregateColumns()
-	sql := fmt.Sprintf("SELECT %s, %s::text, %s FROM %s AS t WHERE %s = $1", s.idAndCreated(), column(s.order), column(aggregateID), s.name, column(s.binding.IDColumn()))
-	err = readRows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
-		if matches == nil || matches(s.binding.AppendKey(nil, row[0].Data, row[1].Data), row[3].Data) {
-			place = string(row[2].Data)
+func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place []string, err error) {
+	keys := s.order.Keys()
+	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
+	var ev event.Event
+	err = table.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
+		if s.identify(&ev, row[len(keys):]); matches != nil && !matches(ev.Key, ev.AggregateID) {
+			return nil
+		}
+		for place = nil; len(place) < len(keys) && row[len(place)].Kind != decoder.ValueNull; {
+			place = append(place, string(row[len(place)].Data))
 		}
 		return nil
 	})
-	if err == nil && place == "" {
+	if err == nil && place == nil {
 		err = pgx.ErrNoRows
 	}
 	return place, err

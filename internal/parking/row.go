@@ -116,6 +116,10 @@ func MappingKey(source, table string) string { return pollKey + source + ".mappi
 // PolledKey returns the key that exists if a source is polled.
 func PolledKey(source string) string { return pollKey + source + ".polled" }
 
+// TakeoverKey returns the key that describes the rows of a table that were done before the first start. Every bridge may write it, and
+// Answers does not match it.
+func TakeoverKey(source, table string) string { return answerKey + source + ".takeover." + hash(table) }
+
 // RequestPrefix returns how the keys of a source's requests begin. Operators write no other keys.
 func RequestPrefix(source string) string { return requestKey + source }
 

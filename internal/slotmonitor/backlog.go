@@ -1,7 +1,6 @@
 package slotmonitor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,16 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
-
-// Outbox is a table whose unpublished rows are counted.
-type Outbox struct {
-	Table     string // schema.table
-	ID        string // the id column; "": id
-	OrderBy   string // column that increases with each insert; "": seq, or an integer id
-	CreatedAt string // "": the age is estimated from marks alone
-}
 
 // Backlog is the number and age of outbox rows that are not published. Rows committed shortly before the last confirmed LSN may
 // be counted too. Rows that were committed late are missed if hundreds of newer rows are already published.
@@ -99,7 +90,7 @@ func (m *Marks) Confirm(lsn decoder.LSN) (all bool) {
 
 // backlog counts the unpublished rows of outboxes.
 type backlog struct {
-	outboxes []Outbox
+	outboxes []table.Spec
 	marks    Marks
 	plans    map[string]string // the query of each table, once it is planned
 }
@@ -140,8 +131,8 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 		var refusal *pgconn.PgError
 		switch {
 		case errors.As(err, &refusal) || errors.Is(err, errNoOrder) || errors.Is(err, errNotReadable):
-			delete(b.plans, o.Table)
-			all.Rows, all.Age, all.Why = Unknown(), Unknown(), o.Table+": "+err.Error()
+			delete(b.plans, o.Name)
+			all.Rows, all.Age, all.Why = Unknown(), Unknown(), o.Name+": "+err.Error()
 			return all, nil
 		case err != nil:
 			return nil, err
@@ -157,31 +148,32 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 
 // countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
 // published.
-func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o Outbox, s *Slot, all *Backlog) error {
-	query, known := b.plans[o.Table]
+func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o table.Spec, s *Slot, all *Backlog) error {
+	query, known := b.plans[o.Name]
 	if !known {
 		var err error
 		if query, err = planCount(ctx, conn, o); err != nil {
 			return err
 		}
-		b.plans[o.Table] = query
+		b.plans[o.Name] = query
 	}
 	for n := firstCount; ; n *= 8 {
 		n = min(n, 2*countTo)
 		var (
-			seen, rows int
-			age        *float64
+			seen, open, rows int // rows: those of the open ones that are ours
+			age              *float64
 		)
 		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error {
-			return tx.QueryRow(ctx, query, s.CatalogXmin, b.marks.proven.Snapshot, n).Scan(&seen, &rows, &age)
+			return tx.QueryRow(ctx, query, s.CatalogXmin, b.marks.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
 		})
 		if err != nil {
 			return err
 		}
-		if 2*rows > seen && seen == n && n < 2*countTo && rows < countTo {
+		if 2*open > seen && seen == n && n < 2*countTo && rows < countTo {
 			continue
 		}
 		all.Rows += Number(rows)
+		all.More = all.More || open == 2*countTo // rows of others have filled the count
 		if all.Rows >= countTo {
 			all.Rows, all.More = countTo, true
 		}
@@ -203,19 +195,18 @@ var (
 // countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
 // neither the slot's catalog_xmin nor the snapshot of the newest confirmed mark proves that its transaction is confirmed.
 const countSQL = `
-SELECT count(*), count(*) FILTER (WHERE open), extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open))::float8
-  FROM (SELECT created, ($1 = '' OR age(x) BETWEEN 0 AND age(nullif($1, '')::xid))
+SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND ours),
+       extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open AND ours))::float8
+  FROM (SELECT created, ours, ($1 = '' OR age(x) BETWEEN 0 AND age(nullif($1, '')::xid))
                AND ($2 = '' OR NOT pg_visible_in_snapshot((base - ((base - x::text::bigint) & 4294967295))::text::xid8, nullif($2, '')::pg_snapshot)) AS open
-          FROM (SELECT xmin AS x, %s AS created FROM %s%s LIMIT %s) newest,
+          FROM (SELECT xmin AS x, %s AS created, %s AS ours%s%s LIMIT %s) newest,
                (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647 AS base) horizon) rows`
 
 // planCount returns the query for the newest rows of a table. It checks the privileges first: a query that is refused at every
 // look would fill the server's log.
-func planCount(ctx context.Context, conn *pgx.Conn, o Outbox) (string, error) {
+func planCount(ctx context.Context, conn *pgx.Conn, o table.Spec) (string, error) {
 	const query = `
-		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL
-		           AND (a.attname = $3 OR a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) AND a.attname = ANY ($5::text[]))), '{}'),
-		       coalesce(bool_or(a.attname = $4 AND a.atttypid = 'timestamptz'::regtype), false), coalesce(max(pg_relation_size(c.oid)), 0),
+		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL), '{}'), coalesce(max(pg_relation_size(c.oid)), 0),
 		       coalesce(bool_and(has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)), false)
 		  FROM pg_class c
 		  JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -224,23 +215,24 @@ func planCount(ctx context.Context, conn *pgx.Conn, o Outbox) (string, error) {
 		 WHERE n.nspname = $1 AND c.relname = $2`
 	var (
 		ordered  []string
-		created  bool
 		size     int64
 		readable bool
 	)
-	// If the configured column has no index, a default one finds the newest rows too.
-	candidates := append([]string{o.OrderBy}, roworder.Candidates("", cmp.Or(o.ID, "id"))...)
-	schema, table, _ := strings.Cut(o.Table, ".")
-	if err := conn.QueryRow(ctx, query, schema, table, o.OrderBy, o.CreatedAt, candidates).Scan(&ordered, &created, &size, &readable); err != nil {
+	schema, name, _ := strings.Cut(o.Name, ".")
+	if err := conn.QueryRow(ctx, query, schema, name).Scan(&ordered, &size, &readable); err != nil {
 		return "", err
 	}
 	if !readable {
 		return "", errNotReadable
 	}
-	order := ""
-	for _, column := range candidates {
+	columns, err := table.Columns(ctx, conn, o.Name)
+	if err != nil {
+		return "", err
+	}
+	t, order := table.Partial(o, columns), ""
+	for _, column := range t.Growing() {
 		if slices.Contains(ordered, column) {
-			order = " ORDER BY " + pgx.Identifier{column}.Sanitize() + " DESC"
+			order = " ORDER BY " + table.Column(column) + " DESC"
 			break
 		}
 	}
@@ -248,12 +240,12 @@ func planCount(ctx context.Context, conn *pgx.Conn, o Outbox) (string, error) {
 		return "", errNoOrder
 	}
 	at := "NULL::timestamptz"
-	if created {
-		at = pgx.Identifier{o.CreatedAt}.Sanitize()
+	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
+		at = t.CreatedAt()
 	}
 	limit := "$3::bigint"
 	if order == "" { // without an order, all rows are read
 		limit = "greatest($3::bigint, 1000000000)"
 	}
-	return fmt.Sprintf(countSQL, at, pgx.Identifier{schema, table}.Sanitize(), order, limit), nil
+	return fmt.Sprintf(countSQL, at, t.Ours(), t.From(), order, limit), nil
 }

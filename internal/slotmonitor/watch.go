@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/login"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -25,7 +26,7 @@ type Options struct {
 	// Again triggers an extra look at once, because the last report is known to be out of date.
 	Again    <-chan struct{}
 	Limits   Limits
-	Outboxes []Outbox
+	Outboxes []table.Spec
 	// Publication is the one through which the bridge reads the outboxes. It is checked if the slot exists.
 	Publication string
 	// Bridge returns what the bridge that reads Slot reports about itself. If Bridge or its result is nil, no bridge answers.
@@ -209,7 +210,7 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
 	var tables []string
 	for _, o := range w.Outboxes {
-		tables = append(tables, o.Table)
+		tables = append(tables, o.Name)
 	}
 	_, err := slot.EnsurePublication(ctx, conn, w.Publication, tables, false)
 	if err == nil {

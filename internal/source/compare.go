@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,31 +15,49 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// RequireKeptRows returns an error if the application deletes the rows of an outbox (rows: deleted): committed rows then cannot
-// be read any more. doing names the operation in the error.
-func (s *Source) RequireKeptRows(doing string) error {
-	if s.Polls() && s.Config.Poll.Published == "delete" {
-		return &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("%s: published rows are deleted (poll.published: delete), so there is nothing to compare or to publish again", doing),
-			Hint: "tidegate status shows the rows that are still unpublished",
-		}
-	}
-	for i := range s.Config.Outboxes {
-		if o := &s.Config.Outboxes[i]; o.Rows == "deleted" {
-			return &exitcode.Error{
-				Code: exitcode.Usage,
-				Err:  fmt.Errorf("%s: the application deletes the rows of outbox %s (rows: deleted), so they can no longer be read", doing, o.Table),
-				Hint: "only an outbox that keeps its rows can be compared with its stream or published again",
-			}
-		}
+// Replayable returns why the published rows of the outbox cannot be read again, or nil.
+func (o *Outbox) Replayable() error {
+	switch {
+	case o.spec.Deletes:
+		return errors.New("published rows are deleted (poll.published: delete), so there is nothing to compare or to publish again")
+	case o.Config.Rows == "deleted":
+		return fmt.Errorf("the application deletes the rows of outbox %s (rows: deleted), so they can no longer be read", o.Table.Name)
 	}
 	return nil
 }
 
-// Sides opens the streams of the outboxes for a comparison. cp may be nil.
+// Kept returns the outboxes that are Replayable.
+func (s *Source) Kept() []*Outbox {
+	return slices.DeleteFunc(slices.Clone(s.Outboxes), func(o *Outbox) bool { return o.Replayable() != nil })
+}
+
+// LeftOut returns the tables of the other outboxes.
+func (s *Source) LeftOut() []string {
+	tables := []string{}
+	for _, o := range s.Outboxes {
+		if o.Replayable() != nil {
+			tables = append(tables, o.Table.Name)
+		}
+	}
+	return tables
+}
+
+// RequireKeptRows returns an error if no outbox is Replayable. doing names the operation in the error.
+func (s *Source) RequireKeptRows(doing string) error {
+	if len(s.Kept()) > 0 {
+		return nil
+	}
+	o, hint := s.Outboxes[0], "only an outbox that keeps its rows can be compared with its stream or published again"
+	if o.spec.Deletes {
+		hint = "tidegate status shows the rows that are still unpublished"
+	}
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("%s: %w", doing, o.Replayable()), Hint: hint}
+}
+
+// Sides opens the streams of the Kept outboxes for a comparison. cp may be nil.
 func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (sides []backfill.Side, err error) {
 	streams := map[string]*publish.Stream{}
-	for _, o := range s.Outboxes {
+	for _, o := range s.Kept() {
 		st := streams[o.StreamName]
 		if st == nil {
 			if st, err = conn.OpenStream(ctx, o.StreamName, s.Subjects(o.StreamName)); err != nil {
@@ -49,18 +68,23 @@ func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Chec
 			}
 			streams[st.Name] = st
 		}
-		sides = append(sides, o.Side(st, cp))
+		side, err := s.Side(ctx, conn, o, st, cp)
+		if err != nil {
+			return nil, err
+		}
+		sides = append(sides, side)
 	}
 	return sides, nil
 }
 
-// Side returns the outbox with its stream, for a comparison. cp may be nil.
-func (o *Outbox) Side(st *publish.Stream, cp *publish.Checkpoint) backfill.Side {
-	side := backfill.Side{Table: o.Rows(), Stream: st}
+// Side returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
+func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side backfill.Side, err error) {
+	side = backfill.Side{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
-	return side
+	side.Takeover, err = s.takeover(ctx, conn, o)
+	return side, errorpolicy.FromNATS(err)
 }
 
 // ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows

@@ -1,11 +1,9 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/roworder"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -43,21 +41,8 @@ func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n 
 
 // TableColumns reads the columns of a table from the catalog, which needs no privilege on the table. It returns none if the table
 // does not exist. For a domain, it returns the base type.
-func TableColumns(ctx context.Context, sql *pgx.Conn, table string) ([]event.Column, error) {
-	schema, name, _ := strings.Cut(table, ".")
-	const query = `SELECT a.attname, coalesce(nullif(t.typbasetype, 0), t.oid)
-		FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
-		JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE n.nspname = $1 AND c.relname = $2 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
-	rows, err := sql.Query(ctx, query, schema, name)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (event.Column, error) {
-		var c event.Column
-		err := row.Scan(&c.Name, &c.TypeOID)
-		return c, err
-	})
+func TableColumns(ctx context.Context, sql *pgx.Conn, name string) ([]event.Column, error) {
+	return table.Columns(ctx, sql, name)
 }
 
 // ReadTimeZone reads the server's time zone and applies it to created_at columns without a time zone. Values are wrong if the
@@ -85,32 +70,19 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	for _, o := range s.Outboxes {
-		columns, err := TableColumns(ctx, sql, o.Table.Name)
-		if err != nil {
-			return fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
-		}
-		if len(columns) == 0 {
+		t, err := table.Open(ctx, sql, o.Spec())
+		if errors.Is(err, table.ErrMissing) {
 			continue
 		}
-		binding, err := o.Table.BindColumns(columns)
 		if err != nil {
 			return err
 		}
 		if err := s.requireSent(ctx, sql, o); err != nil {
 			return err
 		}
-		s.LogUnnamed(o, binding)
-		if o.OrderBy != "" && !slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == o.OrderBy }) {
-			return &event.SchemaError{Table: o.Table.Name, Column: o.OrderBy, Reason: "set as order_by, but not in the table"}
-		}
-		if column := roworder.Column(o.OrderBy, binding.IDColumn(), columns); column != "" {
-			order, err := roworder.Read(ctx, sql, o.Table.Name, column, binding)
-			if err != nil {
-				return err
-			}
-			if doubt := order.Doubt(); doubt != "" {
-				s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", doubt, "hint", roworder.Hint)
-			}
+		s.LogUnnamed(o, t.Binding)
+		if order, err := t.Order(); err == nil && order.Doubt() != "" {
+			s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", table.OrderHint)
 		}
 	}
 	return nil
@@ -119,35 +91,32 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 // RequireOrder returns an error if no column defines the order of an outbox's rows, unless allowed is set. Such rows are then
 // published by created_at, which is when their transactions began, or by id if created_at is not mapped.
 func (s *Source) RequireOrder(ctx context.Context, sql *pgx.Conn, allowed bool) error {
-	for _, o := range s.Outboxes {
-		by, unordered, err := o.Order(ctx, sql)
-		switch {
-		case err != nil:
+	for _, o := range s.Kept() {
+		t, err := o.Fitting(ctx, sql)
+		if err != nil {
 			return err
+		}
+		if t == nil {
+			continue
+		}
+		switch by, unordered := t.Order(); {
 		case unordered == nil:
 		case !allowed:
 			return errorpolicy.Fatal(unordered)
 		default:
-			s.Log.Warn("no column defines the order of the rows; they may be published out of commit order", "table", o.Table.Name, "order_by", by)
+			s.Log.Warn("no column defines the order of the rows; they may be published out of commit order", "table", o.Table.Name, "order_by", by.String())
 		}
 	}
 	return nil
 }
 
-// Order returns the column by which rows are published from the table. unordered is not nil if that column does not give their
-// order.
-func (o *Outbox) Order(ctx context.Context, sql *pgx.Conn) (by string, unordered *backfill.OrderError, err error) {
-	columns, err := TableColumns(ctx, sql, o.Table.Name)
-	if err != nil {
-		return "", nil, fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
+// Fitting opens the outbox's table. It returns nil if the table is missing or does not fit, which other checks report.
+func (o *Outbox) Fitting(ctx context.Context, q table.Querier) (*table.Table, error) {
+	t, err := table.Open(ctx, q, o.Spec())
+	if errorpolicy.IsSchema(err) || errors.Is(err, table.ErrMissing) {
+		return nil, nil
 	}
-	binding, err := o.Table.BindColumns(columns)
-	if err != nil { // CheckColumns reports it
-		return "", nil, nil
-	}
-	by, err = o.Rows().Order(binding)
-	errors.As(err, &unordered)
-	return cmp.Or(by, binding.CreatedAtColumn(), binding.IDColumn()), unordered, nil
+	return t, err
 }
 
 // Rows returns the table for reading its rows in order.

@@ -80,9 +80,13 @@ func hash(column, null string) string {
 }
 
 // Identity returns a list for SELECT like All, with NULL for the columns that neither a row's key nor its aggregate is read from.
-// event.Binding.Fill finds both in such a row, although it returns an error.
-func (t *Table) Identity() string {
+// event.Binding.Fill finds both in such a row, although it returns an error. Unless parts is set, an aggregate that is only a part of a
+// column is left out, because that column may be the payload.
+func (t *Table) Identity(parts bool) string {
 	typ, id := t.aggregateFields()
+	if !parts && (!whole(typ) || !whole(id)) {
+		typ, id = event.Field{}, event.Field{}
+	}
 	return list(t.names(), func(name string) string {
 		switch name {
 		case t.IDName(), t.CreatedName(), typ.Column, id.Column:

@@ -21,6 +21,9 @@ func (t *Table) CreatedName() string {
 // CreatedInMillis reports whether that column holds milliseconds since 1970.
 func (t *Table) CreatedInMillis() bool { return isInteger(t.typeOf(t.CreatedName())) }
 
+// CreatedWithoutZone reports whether that column is a timestamp whose time zone has to be assumed.
+func (t *Table) CreatedWithoutZone() bool { return t.typeOf(t.CreatedName()) == pgtype.TimestampOID }
+
 // CreatedAt returns when a row was created, as a timestamptz. It is NULL if no column shows that.
 func (t *Table) CreatedAt() string { return t.asTime(Column(t.CreatedName())) }
 
@@ -31,7 +34,7 @@ func (t *Table) asTime(value string) string {
 	switch {
 	case t.CreatedInMillis(): // to_timestamp fails for a value out of range
 		return "CASE WHEN " + value + " BETWEEN -62135596800000 AND 253402300799999 THEN to_timestamp(" + value + " / 1000.0) END"
-	case t.typeOf(t.CreatedName()) == pgtype.TimestampOID:
+	case t.CreatedWithoutZone():
 		return "(" + value + inServerZone + ")"
 	}
 	return value + "::timestamptz"
@@ -43,7 +46,7 @@ func (t *Table) Created(operator string, at time.Time) string {
 	switch {
 	case t.CreatedInMillis():
 		value = strconv.FormatInt(at.UnixMilli(), 10)
-	case t.typeOf(t.CreatedName()) == pgtype.TimestampOID:
+	case t.CreatedWithoutZone():
 		value = "(" + value + inServerZone + ")"
 	}
 	return Column(t.CreatedName()) + " " + operator + " " + value

@@ -61,6 +61,15 @@ func (t *Table) Counters() []string {
 	return slices.DeleteFunc([]string{Seq, t.IDName()}, func(name string) bool { return !isInteger(t.typeOf(name)) })
 }
 
+// Growing returns the columns whose values grow with newer rows, the best first, for a caller that looks for one with an index.
+func (t *Table) Growing() []string {
+	names := append(t.Counters(), t.CreatedName())
+	if !t.order.guessed {
+		names = slices.Insert(names, 0, t.order.Columns[0])
+	}
+	return names
+}
+
 func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 	const query = `SELECT nullable, counted, EXISTS (SELECT FROM pg_index i WHERE i.indrelid = o.oid AND i.indisunique AND i.indisvalid
    AND i.indpred IS NULL AND (i.indkey::int2[])[0:i.indnkeyatts - 1] <@ o.numbers)

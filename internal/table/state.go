@@ -155,6 +155,18 @@ func (t *Table) Done() string {
 	return And("NOT ("+column+t.Published.isPending(t.flagged())+")", t.Ours())
 }
 
+// Stays returns the condition for rows that must not be deleted, however old: those of others, those in a third state and, if polling
+// marks rows, pending ones. It is never NULL.
+func (t *Table) Stays() string {
+	switch {
+	case !t.Marks:
+		return "(" + t.Unpublished() + " OR " + t.Done() + ") IS NOT TRUE"
+	case len(t.Only) == 0 && !t.Published.hasValues(): // the same, in the form that the index has
+		return t.Unpublished()
+	}
+	return "(" + t.Done() + ") IS NOT TRUE"
+}
+
 // Finish returns the statement that marks published rows, or deletes them. The caller adds WHERE, with Unpublished.
 func (t *Table) Finish() string {
 	if t.Deletes {

@@ -88,6 +88,14 @@ func Describe(s Spec, columns []event.Column) (*Table, error) {
 	return t, nil
 }
 
+// Partial is Describe for a caller that only counts rows, also while the table does not fit s.
+func Partial(s Spec, columns []event.Column) *Table {
+	t := &Table{Spec: s}
+	t.Binding, _ = s.BindColumns(columns) // it has the columns that fit
+	t.order = t.chooseOrder()
+	return t
+}
+
 // Columns reads the columns of a table from the catalog. It returns none if the table does not exist. For a domain, it returns the base
 // type.
 func Columns(ctx context.Context, q Querier, table string) ([]event.Column, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -80,14 +81,18 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 		return b.RequireOrder(ctx, sql, b.replayOptions().Unordered)
 	}
 	for _, o := range b.Outboxes {
-		_, unordered, err := o.Order(ctx, sql)
+		t, err := o.Fitting(ctx, sql)
 		if err != nil {
 			return err
 		}
-		if unordered == nil {
+		if t == nil {
 			continue
 		}
-		rows, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT FROM "+o.QuotedName()+" LIMIT 1) AS one")
+		var unordered *table.OrderError
+		if _, err := t.Order(); !errors.As(err, &unordered) {
+			continue
+		}
+		rows, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT"+t.From()+" WHERE "+t.Unpublished()+" LIMIT 1) AS one")
 		switch {
 		case err != nil:
 			return fmt.Errorf("look for rows of %s: %w", o.Table.Name, err)
@@ -101,13 +106,20 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 	return nil
 }
 
-// countRows counts the rows in the outboxes for the error that asks the operator whether to publish them.
+// countRows counts the pending rows in the outboxes for the error that asks the operator whether to publish them.
 func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
 	var total int64
 	var parts []string
 	for _, o := range b.Outboxes {
-		name := o.QuotedName()
-		n, err := source.CountAll(ctx, sql, "SELECT count(*) FROM "+name)
+		t, err := o.Fitting(ctx, sql)
+		if err != nil {
+			return 0, "", err
+		}
+		name, from := o.Spec().Quoted(), o.Spec().From()
+		if t != nil {
+			from += " WHERE " + t.Unpublished()
+		}
+		n, err := source.CountAll(ctx, sql, "SELECT count(*)"+from)
 		if err != nil {
 			if fatal := errorpolicy.Fatal(err); fatal == nil {
 				return 0, "", err

@@ -16,6 +16,9 @@ func (b *Relay) poll(ctx context.Context) error {
 		return err
 	}
 	if _, err = b.ensureStreams(ctx, cp); err == nil {
+		err = b.recordPolledTakeovers(ctx)
+	}
+	if err == nil {
 		err = poller.Run(ctx, b.Resources, &b.polled)
 	}
 	b.polled.Save(ctx, b.Resources, err)

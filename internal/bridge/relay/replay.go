@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -36,15 +37,15 @@ func (b *Relay) replayOptions() *snapshot.ReplayOptions {
 }
 
 // checkReplay checks that the tables can be read as requested, before the slot is dropped.
-func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) error {
-	tx, _, err := backfill.Look(ctx, sql)
+func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn) error {
+	tx, _, err := table.Look(ctx, sql)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	o := b.replayOptions()
-	for _, out := range b.Outboxes {
-		if err := backfill.Check(ctx, tx, out.Side(out.Stream, cp), o.Window); err != nil {
+	for _, out := range b.Kept() {
+		if err := backfill.Check(ctx, tx, backfill.Side{Table: out.Spec(), Stream: out.Stream}, o.Window); err != nil {
 			return err
 		}
 	}
@@ -72,22 +73,17 @@ func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpo
 // madeSince counts the rows of an outbox by created_at. known is false if the table has no such column or the role cannot count
 // the rows.
 func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.Time) (n int64, known bool) {
-	columns, err := source.TableColumns(ctx, sql, o.Table.Name)
-	if err != nil {
+	t, err := table.Open(ctx, sql, o.Spec())
+	if err != nil || t.CreatedName() == "" || o.Replayable() != nil {
 		return 0, false
 	}
-	binding, err := o.Table.BindColumns(columns)
-	if err != nil || binding.CreatedAtColumn() == "" {
-		return 0, false
-	}
-	made := pgx.Identifier{binding.CreatedAtColumn()}.Sanitize()
-	n, err = source.CountAll(ctx, sql, "SELECT count(*) FROM "+o.QuotedName()+" WHERE "+made+" > $1", since)
+	n, err = source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+table.And(t.Created(">", since), t.Ours()))
 	return n, err == nil
 }
 
 // ReplayNeeded reports whether a new slot is needed: the slot is lost or missing, or a replay was started and not finished.
 // Otherwise a running bridge can publish the missing rows. It changes nothing, and returns an error if there is no checkpoint to
-// replay from or the outboxes do not keep their rows. Errors are *exitcode.Error.
+// replay from or no outbox keeps its rows. Errors are *exitcode.Error.
 func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	if err := b.RequireKeptRows("replay"); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -88,7 +86,7 @@ func (b *Relay) start(ctx context.Context) error {
 		return err
 	}
 	if next == pipeline.ModeReplay {
-		if err := b.checkReplay(ctx, sql, cp); err != nil {
+		if err := b.checkReplay(ctx, sql); err != nil {
 			return err
 		}
 	}
@@ -107,7 +105,7 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 		gap:     func() string { return b.countGap(ctx, sql, cp) },
 		rows:    func() (int64, string, error) { return b.countRows(ctx, sql) },
 		ordered: func(next pipeline.StartMode) error { return b.checkOrder(ctx, sql, next) },
-		deletes: slices.ContainsFunc(b.Config.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" }),
+		deletes: len(b.LeftOut()) > 0,
 	}
 }
 
@@ -145,6 +143,9 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		if err := b.Drift.Begin(ctx, sql, srv, saved); err != nil {
 			return err
 		}
+	}
+	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
+		return err
 	}
 	s := pipeline.NewSession(b.Resources, o)
 	if err := s.ReadTables(ctx, sql); err != nil {

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -157,12 +156,7 @@ func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
 		},
 	}
 	for i := range cfg.Outboxes {
-		c := &cfg.Outboxes[i]
-		created := c.Columns.CreatedAt
-		if created == "" {
-			created = "created_at"
-		}
-		o.Outboxes = append(o.Outboxes, slotmonitor.Outbox{Table: c.Table, ID: c.Columns.ID, OrderBy: cmp.Or(c.OrderBy...), CreatedAt: created})
+		o.Outboxes = append(o.Outboxes, source.SpecOf(cfg, &cfg.Outboxes[i]))
 	}
 	return o
 }

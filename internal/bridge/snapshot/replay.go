@@ -65,7 +65,16 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 	}
 	var sides []backfill.Side
 	for _, out := range b.Outboxes {
-		sides = append(sides, out.Side(out.Stream, left))
+		if err := out.Replayable(); err != nil {
+			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
+				"since", left.CommittedAt, "hint", "let the application write them again")
+			continue
+		}
+		side, err := b.Side(ctx, b.Conn, out, out.Stream, left)
+		if err != nil {
+			return nil, err
+		}
+		sides = append(sides, side)
 	}
 	found, err := backfill.Compare(ctx, backfill.Comparison{
 		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
@@ -78,7 +87,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *backfill.Found) error {
 	var count int64
 	began, report, c := time.Now(), r.report(s), copier{session: s, late: event.LateReplay}
-	for _, out := range s.Resources.Outboxes {
+	for _, out := range s.Resources.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
 			count++
 			report(backfill.Progress{Doing: "publishing rows", Done: count, Of: r.Missing})

@@ -12,22 +12,21 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// CopyAll publishes every row that the slot's snapshot sees. It is a pipeline.Copy.
+// CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.Copy.
 func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Outboxes {
-			table := o.Rows()
-			err := backfill.Read(ctx, tx, table, func(b *event.Binding, row decoder.Tuple) error {
+			err := table.Read(ctx, tx, o.Spec(), func(b *event.Binding, row decoder.Tuple) error {
 				if count++; count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
@@ -49,7 +48,7 @@ func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, 
 		return err
 	}
 	defer source.CloseSQL(ctx, conn)
-	tx, err := backfill.Snapshot(ctx, conn, from.Snapshot)
+	tx, err := table.Snapshot(ctx, conn, from.Snapshot)
 	if err != nil {
 		return err
 	}

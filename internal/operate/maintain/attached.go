@@ -30,7 +30,7 @@ SELECT coalesce(mark, ''), CASE WHEN mark IS NULL OR strpos(obj_description($1::
                pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS latest FROM attached) AS now`
 
 // requireSent returns an error if a partition had rows when it was attached. The slot has not sent them as rows of the outbox.
-func (m *Maintainer) requireSent(ctx context.Context, t *table, name string) error {
+func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) error {
 	if m.Polls() {
 		return nil
 	}

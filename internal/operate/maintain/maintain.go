@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -58,10 +58,10 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	if err := m.look.QueryRow(ctx, "SELECT now()").Scan(&m.now); err != nil {
 		return nil, fmt.Errorf("read the server's time: %w", err)
 	}
-	var tables []*table
+	var tables []*outbox
 	var failed []error
-	for i, o := range m.Outboxes {
-		t, err := m.open(ctx, o, m.Config.Outboxes[i].Rows)
+	for _, o := range m.Outboxes {
+		t, err := m.open(ctx, o)
 		if err == nil {
 			tables, results = append(tables, t), append(results, &t.Result)
 			err = m.createAhead(ctx, t) // needs no proof, and must not wait for one
@@ -76,8 +76,8 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 }
 
 // clean deletes what is published and old enough.
-func (m *Maintainer) clean(ctx context.Context, tables []*table) error {
-	var due []*table
+func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
+	var due []*outbox
 	for _, t := range tables {
 		if t.Kept == "" {
 			due = append(due, t)
@@ -122,13 +122,13 @@ func (m *Maintainer) showProgress(doing string, far any) {
 	}
 }
 
-// table is an outbox as it is in the database.
-type table struct {
+// outbox is an outbox as it is in the database.
+type outbox struct {
 	Result
-	name               string // quoted for SQL
-	id, created, order string // columns; order defines the order of the rows, and is "" if none does
-	partitions         []partition
-	needed             string // the partition from which pg_partman continues; it is not dropped
+	name       string // quoted for SQL
+	sql        *table.Table
+	partitions []partition
+	needed     string // the partition from which pg_partman continues; it is not dropped
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.
@@ -139,28 +139,24 @@ type partition struct {
 }
 
 // open reads the columns and partitions of an outbox.
-func (m *Maintainer) open(ctx context.Context, o *source.Outbox, rows string) (*table, error) {
-	columns, err := source.TableColumns(ctx, m.look, o.Table.Name)
-	if err != nil {
-		return nil, fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
+func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error) {
+	sql, err := table.Open(ctx, m.look, o.Spec())
+	if errors.Is(err, table.ErrMissing) {
+		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, or correct outboxes[].table"}
 	}
-	binding, err := o.Table.BindColumns(columns)
 	if err != nil {
 		return nil, err
 	}
-	t := &table{name: o.QuotedName(), id: binding.IDColumn(), created: binding.CreatedAtColumn()}
-	if order, err := o.Rows().Order(binding); err == nil {
-		t.order = order
-	}
+	t := &outbox{name: sql.Quoted(), sql: sql}
 	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}}
 	switch {
 	case m.Config.Retention.Keep == 0:
 		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"
-	case rows == "deleted":
+	case o.Config.Rows == "deleted":
 		t.Kept = "the application deletes its rows (rows: deleted)"
-	case m.Polls() && m.Config.Poll.Published == "delete":
+	case sql.Deletes:
 		t.Kept = "the bridge deletes published rows itself (poll.published: delete)"
-	case binding.CreatedAtColumn() == "":
+	case sql.CreatedName() == "":
 		return nil, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("maintain %s: no column shows when a row was created", o.Table.Name),
 			Hint: "map one as outboxes[].columns.created_at",
@@ -172,10 +168,8 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox, rows string) (*
 
 func quote(column string) string { return pgx.Identifier{column}.Sanitize() }
 
-func quoteTable(name string) string { return pgx.Identifier(strings.SplitN(name, ".", 2)).Sanitize() }
-
 // measure reads the size of an outbox with its partitions.
-func (m *Maintainer) measure(ctx context.Context, t *table) error {
+func (m *Maintainer) measure(ctx context.Context, t *outbox) error {
 	const query = `SELECT sum(pg_table_size(relid)), sum(pg_indexes_size(relid)), sum(pg_stat_get_dead_tuples(relid))::bigint
 		FROM (SELECT relid FROM pg_partition_tree($1::text::regclass) UNION SELECT $1::text::regclass) AS tables`
 	if err := m.look.QueryRow(ctx, query, t.name).Scan(&t.Bytes, &t.IndexBytes, &t.DeadRows); err != nil {

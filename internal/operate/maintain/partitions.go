@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 
 // partitionsOf returns the partitions of an outbox, sorted by their range of created_at; those without a range come last. For a
 // table without partitions it returns the table itself. Foreign tables are left out: their rows are not in the WAL.
-func (m *Maintainer) partitionsOf(ctx context.Context, t *table) ([]partition, error) {
+func (m *Maintainer) partitionsOf(ctx context.Context, t *outbox) ([]partition, error) {
 	const query = `
 		SELECT format('%I.%I', n.nspname, c.relname), r[1]::timestamptz, r[2]::timestamptz, coalesce(array_to_string(c.reloptions, ', '), '')
 		  FROM (SELECT relid, level FROM pg_partition_tree($1::text::regclass) WHERE isleaf
@@ -33,7 +34,11 @@ func (m *Maintainer) partitionsOf(ctx context.Context, t *table) ([]partition, e
 		  LEFT JOIN regexp_match(pg_get_expr(c.relpartbound, c.oid), '^FOR VALUES FROM \(''([^'']+)''\) TO \(''([^'']+)''\)$') AS r
 		       ON p.level = 1 AND pg_get_partkeydef($1::text::regclass) = format('RANGE (%I)', $2::text)
 		 ORDER BY 3, 1`
-	rows, err := m.look.Query(ctx, query, t.name, t.created)
+	by := t.sql.CreatedName()
+	if t.sql.CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
+		by = ""
+	}
+	rows, err := m.look.Query(ctx, query, t.name, by)
 	if err != nil {
 		return nil, fmt.Errorf("read partitions of %s: %w", t.Table, err)
 	}
@@ -46,7 +51,7 @@ func (m *Maintainer) partitionsOf(ctx context.Context, t *table) ([]partition, e
 
 // createAhead creates future partitions, each as long as the last one. Rows without a partition go to the default partition. A
 // range that already has rows there gets no partition.
-func (m *Maintainer) createAhead(ctx context.Context, t *table) error {
+func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 	var last partition
 	ahead := 0
 	for _, p := range t.partitions {
@@ -112,7 +117,7 @@ func partitionName(table string, from time.Time, length time.Duration) string {
 
 // attach creates a table and makes it a partition. CREATE TABLE … PARTITION OF would lock the outbox against all its writers. This blocks
 // writers only to the default partition, at most for limit.
-func (m *Maintainer) attach(ctx context.Context, t *table, name, options string, from, to time.Time, limit time.Duration) error {
+func (m *Maintainer) attach(ctx context.Context, t *outbox, name, options string, from, to time.Time, limit time.Duration) error {
 	if m.DryRun {
 		return nil
 	}
@@ -123,7 +128,7 @@ func (m *Maintainer) attach(ctx context.Context, t *table, name, options string,
 	return m.briefly(ctx, t, func(tx pgx.Tx) error {
 		sql := fmt.Sprintf(`SET LOCAL statement_timeout = %[6]d; CREATE TABLE %[1]s (LIKE %[2]s INCLUDING ALL EXCLUDING INDEXES EXCLUDING IDENTITY) %[3]s;
 			%[7]s ALTER TABLE %[2]s ATTACH PARTITION %[1]s FOR VALUES FROM ('%[4]s') TO ('%[5]s')`,
-			quoteTable(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(quoteTable(name)))
+			table.Quote(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(table.Quote(name)))
 		_, err := tx.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 		return err
 	})
@@ -137,7 +142,7 @@ const droppedAtOnce = 10
 const lockedFor = 2 * time.Second
 
 // drop drops partitions whose rows are all old enough, except those with a row that is not published.
-func (m *Maintainer) drop(ctx context.Context, t *table, names []string, p *proof) error {
+func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
 	m.showProgress("dropping partitions of "+t.Table, len(t.Dropped))
 	if m.DryRun {
 		published, err := allPublished(ctx, m.look, t, names, p)
@@ -179,13 +184,14 @@ type querier interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// allPublished returns the partitions without a row that is parked, has no id, or is not published.
-func allPublished(ctx context.Context, sql querier, t *table, names []string, p *proof) (published []string, err error) {
-	const query = `SELECT EXISTS (SELECT FROM ONLY %[1]s AS t WHERE t.%[2]s IS NULL) OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[3]s)
-		OR cardinality($1::text[]) > 0 AND EXISTS (SELECT FROM ONLY %[1]s AS t WHERE format('%%s', t.%[2]s) = ANY ($1::text[]))`
+// allPublished returns the partitions without a row that is parked, has no id, is not ours, or is not published.
+func allPublished(ctx context.Context, sql querier, t *outbox, names []string, p *proof) (published []string, err error) {
+	const query = `SELECT EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[2]s IS NULL) OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[3]s)
+		OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[4]s)
+		OR cardinality($1::text[]) > 0 AND EXISTS (SELECT FROM ONLY %[1]s AS t WHERE format('%%s', %[2]s) = ANY ($1::text[]))`
 	for _, name := range names {
 		var stays bool
-		err := sql.QueryRow(ctx, fmt.Sprintf(query, name, quote(t.id), p.missing), append([]string{}, p.parked[t.Table]...)).Scan(&stays)
+		err := sql.QueryRow(ctx, fmt.Sprintf(query, name, t.sql.ID(), p.missing, t.sql.Stays()), append([]string{}, p.parked[t.Table]...)).Scan(&stays)
 		if err != nil {
 			return nil, err
 		}
@@ -202,7 +208,7 @@ const (
 )
 
 // briefly changes partitions in a transaction, as the owner of the outbox. It tries again if it does not get a lock at once.
-func (m *Maintainer) briefly(ctx context.Context, t *table, do func(pgx.Tx) error) error {
+func (m *Maintainer) briefly(ctx context.Context, t *outbox, do func(pgx.Tx) error) error {
 	var owner, user string
 	const query = "SELECT quote_ident(pg_get_userbyid(relowner)), quote_ident(session_user) FROM pg_class WHERE oid = $1::text::regclass"
 	if err := m.change.QueryRow(ctx, query, t.name).Scan(&owner, &user); err != nil {

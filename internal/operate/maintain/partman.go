@@ -9,7 +9,7 @@ import (
 
 // managedByPartman reports whether pg_partman creates the partitions of an outbox. pg_partman fails on partitions that others have named.
 // If the role may not read its configuration, its template table or its names of partitions count as evidence.
-func (m *Maintainer) managedByPartman(ctx context.Context, t *table) (managed bool, err error) {
+func (m *Maintainer) managedByPartman(ctx context.Context, t *outbox) (managed bool, err error) {
 	const query = `SELECT format('%I.%I', n.nspname, c.relname), has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'),
 		       EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = ('template_' || replace($1, '.', '_'))::name)
 		       OR EXISTS (SELECT FROM pg_inherits JOIN pg_class p ON p.oid = inhrelid WHERE inhparent = $2::text::regclass AND p.relname ~ '_p\d{4}[_wq]\d')

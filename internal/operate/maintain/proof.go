@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -35,7 +34,7 @@ type proof struct {
 // longer than m.Timeout.
 func (m *Maintainer) prove(ctx context.Context) (*proof, error) {
 	if m.Polls() {
-		return &proof{published: "t." + source.PublishedAt + " IS NOT NULL", missing: "t." + source.PublishedAt + " IS NULL"}, nil
+		return &proof{published: "true", missing: "false"}, nil // each row shows it: see table.Stays
 	}
 	if _, err := m.inspectSlot(ctx); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // deletePage reads the next page of rows in the table's order, and deletes those that are published and old enough. It deletes
@@ -17,7 +18,7 @@ import (
 // next page begins after that value.
 const deletePage = `
 WITH page AS MATERIALIZED (
-	SELECT t.ctid AS at, t.%[2]s AS place, t.%[3]s < $1 AS old, t.%[4]s IS NOT NULL AND format('%%s', t.%[4]s) <> ALL ($2::text[]) AND %[5]s AS published
+	SELECT t.ctid AS at, t.%[2]s AS place, %[3]s AS old, %[4]s IS NOT NULL AND format('%%s', %[4]s) <> ALL ($1::text[]) AND %[5]s AS published
 	  FROM ONLY %[1]s AS t %[6]s ORDER BY t.%[2]s FETCH FIRST (%[7]d) ROWS WITH TIES
 ), gone AS (
 	%[8]s
@@ -26,7 +27,7 @@ SELECT (SELECT count(*) FROM gone), count(*) FILTER (WHERE old IS NOT FALSE), (a
 
 // deleteRows deletes the rows of a table that are published and old enough, one page per transaction. After each page it pauses
 // for as long as the page took. It stops at the first page without old rows. Old rows after that page wait for a later run.
-func (m *Maintainer) deleteRows(ctx context.Context, t *table, from string, p *proof) error {
+func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *proof) error {
 	order, typ, err := m.orderOf(ctx, t, from)
 	if err != nil {
 		return err
@@ -35,15 +36,16 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *table, from string, p *p
 	if m.DryRun {
 		gone = "SELECT FROM page WHERE old AND published"
 	}
+	published := table.And(p.published, "NOT ("+t.sql.Stays()+")")
 	parked := append([]string{}, p.parked[t.Table]...)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
-	behind := fmt.Sprintf("WHERE t.%s > (SELECT $3::%s)", quote(order), typ)
+	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", quote(order), typ)
 	for where, last := "", (*string)(nil); ; where = behind {
-		args := []any{m.cutoff(), parked}
+		args := []any{parked}
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, quote(order), quote(t.created), quote(t.id), p.published, where, m.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, quote(order), t.sql.Created("<", m.cutoff()), t.sql.ID(), published, where, m.Config.Retention.Batch, gone)
 		var deleted, old int64
 		began := time.Now()
 		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last); err != nil {
@@ -63,13 +65,13 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *table, from string, p *p
 
 // orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else
 // created_at.
-func (m *Maintainer) orderOf(ctx context.Context, t *table, from string) (column, typ string, err error) {
+func (m *Maintainer) orderOf(ctx context.Context, t *outbox, from string) (column, typ string, err error) {
 	const query = `SELECT a.attname, format_type(a.atttypid, a.atttypmod) FROM pg_index i
 		JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
 		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 		WHERE i.indrelid = $1::text::regclass AND i.indisvalid AND i.indpred IS NULL AND a.attname = ANY ($2::text[])
 		ORDER BY array_position($2::text[], a.attname::text) LIMIT 1`
-	err = m.look.QueryRow(ctx, query, from, []string{t.order, t.created}).Scan(&column, &typ)
+	err = m.look.QueryRow(ctx, query, from, t.sql.Growing()).Scan(&column, &typ)
 	if errors.Is(err, pgx.ErrNoRows) {
 		const how = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'CONCURRENTLY ' END FROM pg_class WHERE oid = $1::text::regclass"
 		var concurrently string // a partitioned table refuses it
@@ -78,7 +80,7 @@ func (m *Maintainer) orderOf(ctx context.Context, t *table, from string) (column
 		}
 		return "", "", &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("find the oldest rows of %s: no index has them in order", from),
-			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, quote(t.created)),
+			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, quote(t.sql.CreatedName())),
 		}
 	}
 	return column, typ, err

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -89,7 +90,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	tx, upto, err := backfill.Look(ctx, c.read)
+	tx, upto, err := table.Look(ctx, c.read)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -75,15 +76,21 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 		return err
 	}
 	defer source.CloseSQL(ctx, conn)
-	tx, _, err := backfill.Look(ctx, conn)
+	if err := v.dialNATS(ctx); err != nil {
+		return err
+	}
+	tx, _, err := table.Look(ctx, conn)
 	if err != nil {
 		return err
 	}
 	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
-	for _, o := range v.Outboxes {
-		table := o.Rows()
-		err := backfill.Select(ctx, tx, table, r.Window, func(key string) error {
-			return each(wanted{table.Name, key})
+	for _, o := range v.Kept() {
+		side, err := v.Side(ctx, v.conn, o, nil, nil)
+		if err != nil {
+			return err
+		}
+		err = backfill.Select(ctx, tx, side, r.Window, func(key string) error {
+			return each(wanted{o.Table.Name, key})
 		})
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
@@ -120,7 +121,7 @@ const transient = -1
 func classifyTable(err error) (code int, hint string, known bool) {
 	var (
 		schema    *event.SchemaError
-		unordered *backfill.OrderError
+		unordered *table.OrderError
 		window    *backfill.WindowError
 		tempFile  *backfill.TempFileError
 	)

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
@@ -57,7 +58,7 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 		{"publication altered", &slot.DriftError{Object: "publication p", Fix: "ALTER PUBLICATION"}, exitcode.Drift, "ALTER PUBLICATION"},
 		{"column missing", &event.SchemaError{Table: "public.outbox", Column: "id", Reason: "missing"}, exitcode.Drift, "outboxes[].columns"},
 		{"no folder for temporary files", FromNATS(&backfill.TempFileError{Err: fs.ErrPermission}), exitcode.Usage, "TMPDIR"},
-		{"table without an ordering column", &backfill.OrderError{Table: "public.outbox"}, exitcode.Usage, "order_by"},
+		{"table without an ordering column", &table.OrderError{Table: "public.outbox"}, exitcode.Usage, "order_by"},
 
 		{"stream narrowed", FromNATS(&publish.NotCoveredError{Stream: "OUTBOX", Subject: "a.b"}), exitcode.Drift, "nats stream edit"},
 		{"stream purged", FromNATS(&publish.LostError{Stream: "OUTBOX"}), exitcode.NATS, "restore"},

@@ -1,23 +1,24 @@
-package backfill_test
+package table_test
 
 import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
 // read returns the ids of a table's rows, in the order in which they are read.
-func read(t *testing.T, url, table, orderBy string) (ids []string, err error) {
+func read(t *testing.T, url, name, orderBy string) (ids []string, err error) {
 	t.Helper()
 	ctx := context.Background()
 	tx, err := testkit.Connect(t, url).BeginTx(ctx, pgx.TxOptions{AccessMode: pgx.ReadOnly})
@@ -25,8 +26,8 @@ func read(t *testing.T, url, table, orderBy string) (ids []string, err error) {
 		t.Fatal(err)
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
-	outbox := backfill.Table{Table: &event.Table{Name: "public." + table, Kind: event.KindEvent}, OrderBy: orderBy}
-	err = backfill.Read(ctx, tx, outbox, func(b *event.Binding, row decoder.Tuple) error {
+	outbox := table.Spec{Table: &event.Table{Name: "public." + name, Kind: event.KindEvent}, OrderBy: strings.Fields(orderBy)}
+	err = table.Read(ctx, tx, outbox, func(b *event.Binding, row decoder.Tuple) error {
 		var ev event.Event
 		if err := b.Fill(&ev, row); err != nil {
 			return err
@@ -69,7 +70,7 @@ func TestReadRefusesRowsWithoutAnOrderingColumn(t *testing.T) {
 		t.Fatalf("empty: %v", err)
 	}
 	testkit.Exec(t, url, "INSERT INTO t (id) VALUES ('a')")
-	var unordered *backfill.OrderError
+	var unordered *table.OrderError
 	if ids, err := read(t, url, "t", ""); !errors.As(err, &unordered) || len(ids) != 0 {
 		t.Fatalf("with a row: %v, %v", ids, err)
 	}

@@ -1,0 +1,100 @@
+package source
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// takesOver reports whether a comparison may meet rows that another relay has marked.
+func (o *Outbox) takesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
+
+// RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
+// returns true: the other relay may have continued after a start that failed.
+func (s *Source) RecordTakeover(ctx context.Context, conn *publish.Conn, o *Outbox, first func() (bool, error)) error {
+	if !o.takesOver() {
+		return nil
+	}
+	key, revision := parking.TakeoverKey(s.Config.Source.Name, o.Table.Name), uint64(0)
+	stored, err := conn.Get(ctx, key)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if stored != nil {
+		if again, err := first(); !again || err != nil {
+			return err
+		}
+		revision = stored.Seq
+	}
+	data, err := s.readTakeover(ctx, o)
+	if data == nil {
+		return err
+	}
+	if again, err := first(); stored != nil && !again || err != nil { // another instance may have marked rows in the meantime
+		return err
+	}
+	if _, err = conn.Put(ctx, key, data, revision); errors.Is(err, publish.ErrChanged) { // by another instance
+		return nil
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+// readTakeover returns a table.Takeover as JSON, or nil if the table cannot be read as configured.
+func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
+	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
+	if err != nil {
+		return nil, err
+	}
+	defer CloseSQL(ctx, sql)
+	tx, _, err := table.Look(ctx, sql)
+	if err != nil {
+		return nil, err
+	}
+	t, err := o.Fitting(ctx, tx)
+	if t == nil {
+		return nil, err
+	}
+	k, err := t.ReadTakeover(ctx, tx)
+	refusal := (*pgconn.PgError)(nil)
+	switch {
+	case errors.As(err, &refusal) && refusal.Code == "42501": // a slot needs no privilege on the table
+		s.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("read which rows of %s are done already: %w", o.Table.Name, err)
+	}
+	return json.Marshal(k)
+}
+
+// NeverPolled reports whether no instance has begun to poll the source.
+func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, error) {
+	mark, err := polledMark(ctx, conn, s.Config.Source.Name)
+	return !isPolled(mark), errorpolicy.FromNATS(err)
+}
+
+// takeover returns what RecordTakeover has stored. Without a record no row is left out.
+func (s *Source) takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
+	if !o.takesOver() {
+		return k, nil
+	}
+	stored, err := conn.Get(ctx, parking.TakeoverKey(s.Config.Source.Name, o.Table.Name))
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return k, err
+	}
+	if stored != nil && len(stored.Data) > 0 {
+		if err := json.Unmarshal(stored.Data, &k); err != nil {
+			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
+		}
+	}
+	return k, nil
+}

@@ -1,0 +1,72 @@
+package table
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// Takeover describes the rows that were no longer pending when tidegate first published a table: another relay has dealt with them. It
+// holds values of these rows and not the time, because created_at may come from another clock or time zone. It is stored as JSON.
+type Takeover struct {
+	Rows bool `json:"rows"` // there were such rows
+	// UpTo holds their highest created_at, and their highest value in the first order column, by column.
+	UpTo map[string]string `json:"up_to,omitempty"`
+	// Pending holds the ids of up to 500 pending rows between them.
+	Pending []string `json:"pending,omitempty"`
+}
+
+// settled returns the condition for our rows that are done, or in a third state.
+func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
+
+// ReadTakeover describes the rows that are not pending now. tx must have the settings AsReplicated.
+func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
+	k := Takeover{UpTo: map[string]string{}}
+	columns := []string{t.CreatedName()}
+	if !t.order.guessed {
+		columns = append(columns, t.order.Columns[0])
+	}
+	from := t.From() + " WHERE " + t.settled()
+	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {
+		return k, err
+	}
+	for _, name := range slices.Compact(columns) {
+		if name == "" {
+			continue
+		}
+		sql := "SELECT t." + t.sortKey(name) + from + " AND " + Column(name) + " IS NOT NULL ORDER BY 1 DESC LIMIT 1"
+		err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			k.UpTo[name] = string(row[0].Data)
+			return nil
+		})
+		if err != nil {
+			return k, err
+		}
+	}
+	id := t.ID() + "::text"
+	sql := "SELECT ARRAY(SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT 500)"
+	err := tx.QueryRow(ctx, sql).Scan(&k.Pending)
+	return k, err
+}
+
+func (t *Table) upTo(k Takeover) string {
+	var terms []string
+	for _, name := range slices.Sorted(maps.Keys(k.UpTo)) {
+		if t.Has(name) {
+			terms = append(terms, "(t."+t.sortKey(name)+" > "+Literal(k.UpTo[name])+") IS NOT TRUE")
+		}
+	}
+	return And(terms...)
+}
+
+// Before returns the condition for the rows that k describes.
+func (t *Table) Before(k Takeover) string {
+	if !k.Rows {
+		return "false"
+	}
+	return And(t.settled(), t.upTo(k), t.ID()+"::text <> ALL (ARRAY["+list(k.Pending, Literal)+"]::text[])")
+}
