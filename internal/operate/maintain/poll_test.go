@@ -63,3 +63,21 @@ func TestReasonForDeletingNothingIsReported(t *testing.T) {
 		t.Error("no row is deleted with the proposed index")
 	}
 }
+
+func TestRowsOfOthersAndFailedRowsStay(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `CREATE TABLE "Out" ("Id" text, "Queue" text, "State" text, "At" timestamp, "Millis" bigint DEFAULT 1, body text) PARTITION BY RANGE ("At");
+		CREATE INDEX ON "Out" ("Id");
+		CREATE TABLE ours PARTITION OF "Out" FOR VALUES FROM ('2020-01-01') TO ('2020-01-02');
+		CREATE TABLE shared PARTITION OF "Out" FOR VALUES FROM ('2020-01-02') TO ('2020-01-03');
+		CREATE TABLE failed PARTITION OF "Out" FOR VALUES FROM ('2020-01-03') TO ('2020-01-04');
+		INSERT INTO "Out" VALUES ('a', '%s', 'SENT', '2020-01-01'), ('b', '%s', 'SENT', '2020-01-02'), ('c', NULL, 'SENT', '2020-01-02'), ('d', '%s', 'FAILED', '2020-01-03');
+		INSERT INTO "Out" VALUES ('e', '%s', 'SENT', '2020-01-03', 1000 * extract(epoch FROM now()))`)
+	for _, step := range [][2]string{{"At", "bcde"}, {"Millis", "cde"}} { // by partitions, then by rows
+		run(t, newMaintainer(t, pollingConfig+`outboxes: [{table: public.Out, order_by: Id, only: {Queue: "%s"},
+  published: {column: State, pending: NEW, done: SENT}, columns: {id: Id, payload: body, created_at: `+step[0]+"}}]\n", url))
+		if left := testkit.Value[string](t, url, `SELECT string_agg("Id", '' ORDER BY "Id") FROM "Out"`); left != step[1] {
+			t.Errorf("by %s: rows %s are left, want %s", step[0], left, step[1])
+		}
+	}
+}
