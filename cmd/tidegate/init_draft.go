@@ -60,6 +60,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	r.needsGrants = polls || f.role != ""
 	d := detect.Draft(seen.finds, seen.skipped, polls)
 	d.Values["postgres.url"] = at
+	r.undecided = d.Values["slot.snapshot"] == ""
 	if why != "" {
 		d.Notes = append([]string{why}, d.Notes...)
 	}
@@ -80,14 +81,11 @@ func (s *seen) keepUsable(polls, requested bool) error {
 	if requested && len(s.skipped) > 0 {
 		return refuse(s.skipped[0], "add the column, or map the table by hand: see docs/your-outbox.md")
 	}
-	if !polls {
-		return nil
+	usable, others := detect.Usable(s.finds, polls)
+	if len(others) > 0 && (requested || len(usable) == 0) {
+		return refuse(others[0], "to read the table as it is, use --source-kind "+map[bool]string{true: "wal", false: "poll"}[polls])
 	}
-	polled, others := detect.Pollable(s.finds)
-	if len(others) > 0 && (requested || len(polled) == 0) {
-		return refuse(others[0], "a slot reads the table as it is: --source-kind wal")
-	}
-	s.finds, s.skipped = polled, append(s.skipped, others...)
+	s.finds, s.skipped = usable, append(s.skipped, others...)
 	return nil
 }
 

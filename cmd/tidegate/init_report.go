@@ -27,6 +27,7 @@ type initReport struct {
 	Notes      []string       `json:"notes"`
 	Next       string         `json:"next,omitempty"`
 
+	undecided   bool // the user has to set slot.snapshot
 	needsGrants bool // doctor would fail without the SQL of --sql
 }
 
@@ -151,6 +152,9 @@ func (f *initFlags) next(r *initReport) string {
 		file = " --config '" + strings.ReplaceAll(r.File, "'", `'\''`) + "'"
 	}
 	doctor := "tidegate doctor" + file
+	if r.undecided {
+		doctor = "set slot.snapshot in the file, then " + doctor
+	}
 	switch {
 	case f.url == "":
 		return "set postgres.url and nats.url in the file, then " + doctor

@@ -20,11 +20,12 @@ type Find struct {
 	Kind      string // event or feature
 	Framework string // "" if unknown
 	// Keys holds the outbox's keys that differ from their defaults, such as "columns.id". The values can be encoded as JSON.
-	Keys    map[string]any
-	Feature config.Feature // for kind feature
-	HasRows bool
-	Marks   bool // a column marks published rows
-	Deletes bool // the table shows that its own relay deletes published rows
+	Keys     map[string]any
+	Feature  config.Feature // for kind feature
+	Unlogged bool
+	HasRows  bool
+	Marks    bool // a column marks published rows
+	Deletes  bool // the table shows that its own relay deletes published rows
 	// NotPolled is why the table cannot be polled; "" if it can.
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
@@ -110,10 +111,10 @@ func (g *guess) asEvent(requested bool) bool {
 	case f != nil:
 		g.Framework = f.name
 		f.adjust(g)
-	case g.isStore():
-		g.NotPolled = eventStore
 	case !requested && !g.isOutbox():
 		g.reject = notOutbox
+	case g.isStore():
+		g.NotPolled = eventStore
 	}
 	if g.payload == nil && requested {
 		g.wholeRow()

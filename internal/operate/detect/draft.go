@@ -2,37 +2,44 @@ package detect
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// Pollable divides finds into those that one configuration can poll, and the others. poll.published applies to all outboxes, so
-// tables without a mark are left out beside one that has a mark.
-func Pollable(finds []Find) (polled []Find, skipped []Skipped) {
-	marks := slices.ContainsFunc(finds, func(f Find) bool { return f.Marks && f.NotPolled == "" })
+// Usable divides finds into those that one configuration can publish, and the others. poll.published applies to all outboxes, so
+// polling leaves out tables without a mark beside one that has a mark.
+func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
+	marks := slices.ContainsFunc(finds, func(f Find) bool { return f.Marks })
+	logged := slices.ContainsFunc(finds, func(f Find) bool { return !f.Unlogged })
 	for _, f := range finds {
 		switch {
-		case f.NotPolled != "":
+		case !polls && logged && f.Unlogged:
+			skipped = append(skipped, Skipped{f, "it is unlogged, so a slot never sees its rows: run ALTER TABLE ... SET LOGGED"})
+		case polls && f.NotPolled != "":
 			skipped = append(skipped, Skipped{f, "it cannot be polled: " + f.NotPolled})
-		case marks && !f.Marks:
+		case polls && marks && !f.Marks:
 			skipped = append(skipped, Skipped{f, "polling would have to delete its rows, but marks those of the other outboxes: add a column " +
 				"published_at timestamptz, or write a second file with --outbox " + f.Table + " and give it its own source.name"})
 		default:
-			polled = append(polled, f)
+			usable = append(usable, f)
 		}
 	}
-	return polled, skipped
+	return usable, skipped
 }
 
 // Draft returns a configuration for the finds. Without finds it lists no outboxes. polls is set if rows will be read from their tables
-// and not from a slot; the finds must then be Pollable.
+// and not from a slot; the finds must be Usable.
 func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	d := config.Draft{Values: map[string]string{}}
 	if polls {
 		d.Values["source.kind"] = "poll"
 	}
 	for _, s := range skipped {
-		s.Notes = []string{"Skipped: " + s.Reason + ". To publish it, complete it and remove the # signs."}
+		s.Notes = []string{"Skipped: " + s.Reason + "."}
+		if strings.HasPrefix(s.Reason, unrecognized) {
+			s.Notes[0] += " To publish it, replace " + unknownColumn + " and remove the # signs."
+		}
 		d.Skipped = append(d.Skipped, s.item())
 	}
 	if len(finds) == 0 {

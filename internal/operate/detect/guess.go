@@ -44,19 +44,19 @@ func (g *guess) assign() {
 	}
 	taken = append(taken, g.id)
 	g.headers = take(headersNames, (*column).isDocument)
-	g.payload = cmp.Or(t.called("payload"), take(payloadNames, (*column).isDocument),
-		t.find(func(c *column) bool {
-			return c.isDocument() && !c.isText() && c != g.headers && !strings.HasSuffix(c.folded, "key")
-		}))
-	g.eventType = take(eventTypeNames, (*column).isText)
-	if g.eventType == nil {
-		g.eventType = take("eventtype type messagetype", (*column).isKey)
-	}
+	g.payload = cmp.Or(t.called("payload"), take(payloadNames, (*column).isDocument), t.find(func(c *column) bool { return c.isJSON() && c != g.headers }))
+	g.eventType = cmp.Or(take(eventTypeNames, (*column).isText), take("eventtype type messagetype", (*column).isInteger))
 	g.aggregateType = take(aggregateTypeNames, (*column).isKey)
 	g.aggregateID = take(aggregateIDNames, (*column).isKey)
 	g.topic = take(topicNames, (*column).isText)
 	if g.aggregateID != nil {
 		g.version = take(versionNames, func(c *column) bool { return c.isInteger() && !c.Counted && !c.Unique })
+	}
+	if g.payload == nil && (g.eventType != nil || g.topic != nil) {
+		g.payload = cmp.Or(take("event json", (*column).isDocument),
+			t.find(func(c *column) bool {
+				return c.Type == "bytea" && c != g.headers && !strings.HasSuffix(c.folded, "key")
+			}))
 	}
 	g.created = t.createdAt()
 }
@@ -102,10 +102,10 @@ func (g *guess) hasAggregate() bool {
 
 // isOutbox reports whether a table that may be an outbox shows that its rows are meant for others.
 func (g *guess) isOutbox() bool {
-	if g.t.isNamedOutbox() || g.native || g.isStore() || g.marksOutward() {
+	if g.t.isNamedOutbox() || g.native || g.marksOutward() {
 		return true
 	}
-	if g.hasAggregate() && (eventsTable.MatchString(words(g.t.Name)) || strings.HasPrefix(g.aggregateID.folded, "aggregate")) {
+	if (g.hasAggregate() || g.isStore()) && (eventsTable.MatchString(words(g.t.Name)) || strings.HasPrefix(fold(g.aggregateID.name()), "aggregate")) {
 		return true
 	}
 	return g.mark.Column != "" && g.t.called("topic kafkatopic routingkey aggregateid partitionkey") != nil
@@ -120,7 +120,7 @@ func (g *guess) isStore() bool {
 	if outboxTable.MatchString(words(g.t.bareName())) {
 		return false
 	}
-	return storeTable.MatchString(words(g.t.Name)) || g.version != nil && g.eventType != nil && g.mark.Column == ""
+	return storeTable.MatchString(words(g.t.Name)) || g.version != nil && g.eventType != nil && (g.mark.Column == "" || g.mark.guessed)
 }
 
 // order sets order_by, unless the default (seq, or an integer id) is right. Without any order, it proposes a column.
@@ -150,7 +150,7 @@ func (g *guess) order() {
 // remark notes what tidegate cannot do with the table.
 func (g *guess) remark() {
 	t := g.t
-	if t.Unlogged {
+	if g.Unlogged = t.Unlogged; t.Unlogged {
 		g.note("It is unlogged: its rows never reach the WAL. To publish it, run ALTER TABLE ... SET LOGGED.")
 	}
 	if !g.id.Unique {

@@ -30,6 +30,9 @@ func (g *guess) findMark() mark {
 		}
 	}
 	if at != nil && (m.Column == "" || m.guessed) {
+		if m.Column != "" {
+			g.note("The table does not show what the values of " + m.Column + " mean, so only " + at.Name + " marks published rows.")
+		}
 		return mark{Column: at.Name}
 	}
 	m.At = at.name()
@@ -53,7 +56,7 @@ func (g *guess) markColumn(fits func(*column) bool) *column {
 	)
 }
 
-// flag returns a mark that is a boolean, or a small integer that is used as one.
+// flag returns a mark that is a boolean, or a small integer or letter that is used as one.
 func (g *guess) flag() mark {
 	isBool := func(c *column) bool { return c.Type == "bool" }
 	if c := g.markColumn(isBool); c != nil {
@@ -64,6 +67,9 @@ func (g *guess) flag() mark {
 	}
 	if c := g.markColumn(func(c *column) bool { return c.isInteger() && c.Type != "int8" && (c.NotNull || c.Default != "") }); c != nil {
 		return mark{Column: c.Name, Pending: []string{"0"}, Done: "1"}
+	}
+	if c := g.markColumn(func(c *column) bool { return c.isText() && slices.Contains(literals(c.Default+" "+c.Checks), "N") }); c != nil {
+		return mark{Column: c.Name, Pending: []string{"N"}, Done: "Y"}
 	}
 	return mark{}
 }
@@ -150,21 +156,7 @@ func (g *guess) finish() {
 	switch {
 	case g.NotPolled != "":
 	case m.Column != "":
-		g.Marks = true
-		g.Keys["published.column"] = m.Column
-		if m.Done != "" {
-			g.Keys["published.pending"], g.Keys["published.done"] = m.Pending, m.Done
-		}
-		if m.At != "" {
-			g.Keys["published.at"] = m.At
-		}
-		if m.guessed {
-			g.note("Check published: the table does not show what the values of " + m.Column + " mean. Guessed: " +
-				strings.Join(m.Pending, " or ") + " before a row is published, " + m.Done + " after.")
-		}
-		if len(m.others) > 0 {
-			g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(m.others) + ". To publish them, add the value to published.pending.")
-		}
+		g.setMark(m)
 	case g.Deletes:
 	case unknown != nil:
 		g.NotPolled = "column " + unknown.Name + " may mark published rows, but its values were not understood: set published"
@@ -173,6 +165,28 @@ func (g *guess) finish() {
 		g.NotPolled = "no column marks its published rows, and nothing shows that they may be deleted: add a column published_at timestamptz"
 	default:
 		g.Deletes = g.t.called(attemptNames) != nil
+	}
+}
+
+// setMark sets the keys under published, and notes which rows they leave out.
+func (g *guess) setMark(m mark) {
+	g.Marks = true
+	g.Keys["published.column"] = m.Column
+	if m.Done != "" {
+		g.Keys["published.pending"], g.Keys["published.done"] = m.Pending, m.Done
+	}
+	if m.At != "" {
+		g.Keys["published.at"] = m.At
+	}
+	if m.guessed {
+		g.note("Check published: the table does not show what the values of " + m.Column + " mean. Guessed: " +
+			strings.Join(m.Pending, " or ") + " before a row is published, " + m.Done + " after.")
+	}
+	if len(m.others) > 0 {
+		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(m.others) + ". To publish them, add the value to published.pending.")
+	}
+	if c := g.t.column(m.Column); m.Done != "" && !c.NotNull && c.Default == "" {
+		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL.")
 	}
 }
 

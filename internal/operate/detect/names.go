@@ -22,7 +22,7 @@ const (
 	contextNames       = "correlationid causationid conversationid tenantid tenant traceid requestid replyto tracestate baggage"
 	attemptNames       = "attempts attempt attemptcount timesattempted retries retrycount tries lasterror lockeduntil lockedat lockedby"
 	// otherNames are columns of inboxes, job queues, audit logs, mail and articles.
-	otherNames = "receivedat worker jobclass oldvalues olddata auditedchanges whodunnit changedby ipaddress useragent recipient toaddress toemail title"
+	otherNames = "receivedat worker jobclass oldvalues olddata auditedchanges whodunnit changedby ipaddress useragent recipient toaddress toemail title slug startsat venue"
 )
 
 // Common values of a status, folded. The first value for published rows is preferred.
@@ -45,10 +45,10 @@ var (
 // Patterns for the words of a table's name.
 var (
 	outboxTable = regexp.MustCompile(`out ?box|\b(outgoing|outbound) (event|message)`)
-	eventsTable = regexp.MustCompile(`event|message|journal`)
-	storeTable  = regexp.MustCompile(`(event|message) ?store|stored ?event|journal`)
-	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(archived?|history|backup|old)$`)
-	otherTable  = regexp.MustCompile(`audit|webhook|\b(jobs?|tasks?|snapshots?|versions|activity|activities|notifications?|processed)\b`)
+	eventsTable = regexp.MustCompile(`event|message`)
+	storeTable  = regexp.MustCompile(`(event|message) ?store|stored ?event|event journal`)
+	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(archived?|history|backup|old|copy|(state|lock|lease|offset|cursor|consumer|error|attempt|setting|config|migration)s?)$`)
+	otherTable  = regexp.MustCompile(`audit|webhook|\bprocessed\b|\b(jobs?|tasks?|snapshots?|versions|activities|notifications?|(job|task) queue|(activity|change) ?logs?)$`)
 	wordStart   = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 	separators  = regexp.MustCompile(`[-_ ]+`)
 )
@@ -104,4 +104,8 @@ func (t *relation) bareName() string {
 	return name
 }
 
-func (t *relation) isNamedOutbox() bool { return outboxTable.MatchString(words(t.Name)) }
+// isNamedOutbox reports whether the table is called outbox, or holds the events of a schema that is.
+func (t *relation) isNamedOutbox() bool {
+	name := words(t.bareName())
+	return outboxTable.MatchString(name) || outboxTable.MatchString(words(t.Name)) && eventsTable.MatchString(name)
+}

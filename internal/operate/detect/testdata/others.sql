@@ -1,0 +1,24 @@
+-- Tables that are no outboxes.
+CREATE SCHEMA cap;
+CREATE TABLE cap.received ("Id" bigint PRIMARY KEY, "Name" text, "Group" text, "Content" text, "Added" timestamp, "StatusName" text);
+CREATE TABLE inbox (id uuid PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb, created_at timestamptz, processed_at timestamptz);
+CREATE TABLE "InboxMessages" (LIKE inbox);
+CREATE TABLE outbox_archive (LIKE inbox);
+CREATE TABLE outbox_dead_letters (LIKE inbox);
+CREATE TABLE audit_events (LIKE inbox);
+CREATE TABLE "OutboxState" ("OutboxId" uuid PRIMARY KEY, "RowVersion" bytea, "Created" timestamptz NOT NULL, "Delivered" timestamptz);
+CREATE TABLE event_publication_archive (id uuid PRIMARY KEY, listener_id text, event_type text, serialized_event text, completion_date timestamptz);
+CREATE TABLE stripe_events (id text PRIMARY KEY, type text, payload jsonb, created_at timestamptz, processed_at timestamptz);
+CREATE TABLE analytics_events (id bigserial PRIMARY KEY, name text, user_id int, properties jsonb, time timestamptz);
+CREATE TABLE jobs (id bigserial PRIMARY KEY, queue text, payload text, attempts int, reserved_at int, available_at int);
+CREATE TABLE work (id bigserial PRIMARY KEY, queue text, payload jsonb, status text DEFAULT 'pending', completed_at timestamptz);
+CREATE TABLE oban_jobs (id bigserial PRIMARY KEY, state text, queue text, worker text, args jsonb, completed_at timestamp);
+CREATE TABLE change_log (id bigserial PRIMARY KEY, entity_type text, entity_id text, action text, data jsonb, created_at timestamptz);
+CREATE TABLE attachments (id bigserial PRIMARY KEY, record_type text, record_id bigint, name text, body text, version int);
+CREATE TABLE messages (id bigserial PRIMARY KEY, channel text, type text, body text, sent_at timestamptz, delivered_at timestamptz);
+CREATE TABLE posts (id bigserial PRIMARY KEY, topic text, body text, published_at timestamptz);
+CREATE TABLE events (id bigserial PRIMARY KEY, name text, content text, starts_at timestamptz, published_at timestamptz);
+CREATE TABLE email_outbox (id bigserial PRIMARY KEY, recipient text, subject text, body text, sent_at timestamptz);
+CREATE TABLE journal_entries (id bigserial PRIMARY KEY, type text, content text, created_at timestamptz);
+CREATE SCHEMA outbox_demo;
+CREATE TABLE outbox_demo.orders (id bigserial PRIMARY KEY, type text, data jsonb, status text DEFAULT 'pending');
