@@ -75,6 +75,8 @@ func (f *Find) Existing() string {
 		return "cannot be published, because they have no order"
 	case f.Marks:
 		return "the first start publishes the pending ones, and not those marked as published"
+	case f.Keys["only"] != nil:
+		return "the first start publishes all that the key only selects"
 	}
 	return "the first start publishes all, because none is marked as published (with a slot, slot.snapshot: skip publishes none)"
 }
