@@ -92,9 +92,12 @@ var banned = map[string][]ban{
 		{module + "/internal/bridge/parker", "the pipeline declares the interface that it needs"},
 		{module + "/internal/bridge/snapshot", "the pipeline declares the interface that it needs"},
 		{module + "/internal/bridge/relay", "the import must go the other way"},
-		{module + "/internal/operate/verify", "commands use the pipeline"},
-		{module + "/internal/operate/doctor", "commands use the pipeline"},
 	},
+	"internal/table": {
+		{"github.com/nats-io", "it knows only a table"},
+		{module + "/internal/config", "it knows only a table"},
+	},
+	"internal/operate/grants": {{module + "/internal/bridge/poller", "package table knows the privileges and the index"}},
 	"internal/sandbox/audit": {
 		{module + "/slot", "it must not share an error with the bridge"},
 		{module + "/publish", "it must not share an error with the bridge"},

@@ -43,8 +43,6 @@ type Outbox struct {
 	Places       *lookup.Table   // the same, or what transforms previous places if no geometry is looked up; nil for kind event
 	FeatureTable *features.Table // nil when the slot's stream does not bring the features' changes
 	BodyOverhead int             // bytes reserved for everything in a message but the geometry
-	OrderBy      string          // the configured column that orders reads of the table
-	PublishedAt  string          // the column that a polling source sets when a row is published; "" if there is none
 
 	// Rows that cannot be read as configured belong to one aggregate, UnreadableAggregate, so the whole table waits behind the
 	// first of them. UnreadableKey is its hash.
@@ -83,12 +81,6 @@ func (s *Source) newOutbox(c *config.Outbox) (*Outbox, error) {
 		Config: c, Table: c.EventTable(), spec: SpecOf(s.Config, c),
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
-	if len(c.OrderBy) > 0 {
-		o.OrderBy = c.OrderBy[0]
-	}
-	if s.Polls() && s.Config.Poll.Published == "mark" {
-		o.PublishedAt = PublishedAt
-	}
 	o.UnreadableKey = parking.AggregateOf(o.UnreadableAggregate)
 	if c.Kind == "feature" {
 		s.addFeatures(o, c)
@@ -119,9 +111,6 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 		o.FeatureTable = s.addFeatureTable(o.Features)
 	}
 }
-
-// PublishedAt is the column in which a polling source marks published rows.
-const PublishedAt = "published_at"
 
 // Polls reports whether rows are read from their tables and not from a slot.
 func (s *Source) Polls() bool { return s.Config.Polls() }

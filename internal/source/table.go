@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -22,11 +19,6 @@ const AnswerTimeout = 30 * time.Second
 // CloseSQL closes a connection, even if ctx has ended. It may be called more than once.
 func CloseSQL(ctx context.Context, sql *pgx.Conn) { _ = sql.Close(context.WithoutCancel(ctx)) }
 
-// QuotedName returns the name of the outbox's table, quoted for SQL.
-func (o *Outbox) QuotedName() string {
-	return pgx.Identifier(strings.SplitN(o.Table.Name, ".", 2)).Sanitize()
-}
-
 // CountAll runs a query that counts rows. Row security is off, so a role that may not
 // see every row gets an error instead of a lower count.
 func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n int64, err error) {
@@ -37,12 +29,6 @@ func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n 
 		return tx.QueryRow(ctx, query, args...).Scan(&n)
 	})
 	return n, err
-}
-
-// TableColumns reads the columns of a table from the catalog, which needs no privilege on the table. It returns none if the table
-// does not exist. For a domain, it returns the base type.
-func TableColumns(ctx context.Context, sql *pgx.Conn, name string) ([]event.Column, error) {
-	return table.Columns(ctx, sql, name)
 }
 
 // ReadTimeZone reads the server's time zone and applies it to created_at columns without a time zone. Values are wrong if the
@@ -117,11 +103,6 @@ func (o *Outbox) Fitting(ctx context.Context, q table.Querier) (*table.Table, er
 		return nil, nil
 	}
 	return t, err
-}
-
-// Rows returns the table for reading its rows in order.
-func (o *Outbox) Rows() backfill.Table {
-	return backfill.Table{Table: o.Table, OrderBy: o.OrderBy, PublishedAt: o.PublishedAt}
 }
 
 // EnsurePublication checks that the publication includes the tables, or creates it.

@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -114,12 +115,12 @@ func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
 	defer cancel()
 	m.createdAt = map[string]string{}
 	for _, o := range m.source.Outboxes {
-		columns, err := source.TableColumns(ctx, sql, o.Table.Name)
+		columns, err := table.Columns(ctx, sql, o.Table.Name)
 		if err != nil {
 			return fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
 		}
 		name := columnNames(o.Table).CreatedAt
-		if slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == name }) {
+		if slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == name && !table.IsInteger(c) }) {
 			m.createdAt[o.Table.Name] = name
 		}
 	}

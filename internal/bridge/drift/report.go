@@ -61,7 +61,7 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 		if !slices.Contains(tables, o.Table.Name) {
 			continue
 		}
-		query := "SELECT * FROM " + o.QuotedName()
+		query := "SELECT * FROM " + o.Spec().Quoted()
 		if createdAt := m.createdAt[o.Table.Name]; createdAt != "" && !from.IsZero() {
 			query += fmt.Sprintf(" WHERE %s >= '%s'", pgx.Identifier{createdAt}.Sanitize(), from.Add(-beganEarlier).UTC().Format(time.RFC3339))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -17,7 +18,7 @@ import (
 func (s *State) copyRows(ctx context.Context, rows []*row) (err error) {
 	tails, tables := map[*publish.Stream]*publish.Tail{}, map[string][]event.Column{}
 	for _, o := range s.Outboxes {
-		if tables[o.Table.Name], err = source.TableColumns(ctx, s.SQL, o.Table.Name); err != nil {
+		if tables[o.Table.Name], err = table.Columns(ctx, s.SQL, o.Table.Name); err != nil {
 			return err
 		}
 		if tails[o.Stream] == nil {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -123,11 +123,14 @@ func (s *State) identify(ctx context.Context, o *source.Outbox, r *row) error {
 	values := r.Content.Values
 	binding, err := o.Table.BindColumns(r.Content.Columns)
 	if err != nil {
-		var columns []event.Column
-		if columns, values, err = backfill.One(ctx, s.SQL, o.Rows(), []byte(r.ID), ""); err != nil && (slot.Transient(err) || ctx.Err() != nil) {
+		read, err := table.One(ctx, s.SQL, o.Spec(), []byte(r.ID), "")
+		if err != nil && (slot.Transient(err) || ctx.Err() != nil) {
 			return err
 		}
-		binding, _ = o.Table.BindColumns(columns) // it reads the columns that the table has
+		if read.Values == nil {
+			return nil
+		}
+		binding, values = read.Binding, read.Values
 	}
 	var ev event.Event
 	_ = binding.Fill(&ev, values) // errors are found again when it is published

@@ -7,11 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -20,24 +18,6 @@ import (
 )
 
 // The functions in this file let doctor report what Run would find and decide. They change nothing.
-
-// Examined is an outbox as Run uses it.
-type Examined struct {
-	Table    *event.Table
-	OrderBy  string
-	Stream   string
-	Subject  string        // the subjects it publishes to, with wildcards
-	Features *lookup.Table // nil if no geometry is looked up
-}
-
-// Examined returns the outboxes in the order of the configuration.
-func (b *Relay) Examined() []Examined {
-	all := make([]Examined, len(b.Outboxes))
-	for i, o := range b.Outboxes {
-		all[i] = Examined{Table: o.Table, OrderBy: o.OrderBy, Stream: o.StreamName, Subject: o.Route.Subjects(), Features: o.Features}
-	}
-	return all
-}
 
 // ReviewStream returns what Run would find out about a configured stream.
 func (b *Relay) ReviewStream(ctx context.Context, conn *publish.Conn, stream string, cp *publish.Checkpoint) (*publish.Review, error) {

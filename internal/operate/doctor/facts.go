@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -22,7 +23,7 @@ type Facts struct {
 	config   *config.Config
 	options  Options
 	bridge   *relay.Relay
-	outboxes []relay.Examined
+	outboxes []*source.Outbox
 	slot     slot.Config
 	provider string
 
@@ -75,7 +76,7 @@ func gather(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) 
 	if err != nil {
 		return nil, err
 	}
-	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Examined(), slot: b.Slot, provider: o.Provider}
+	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Outboxes, slot: b.Slot, provider: o.Provider}
 	f.gatherPostgres(ctx)
 	f.gatherNATS(ctx)
 	if !f.polls() {

@@ -75,8 +75,8 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 		f.readCheckpoint(ctx)
 	}
 	for _, o := range f.outboxes {
-		for _, subject := range f.config.SubjectsWithin(o.Stream, o.Subject) {
-			f.addStream(o.Stream, subject)
+		for _, subject := range f.config.SubjectsWithin(o.StreamName, o.Route.Subjects()) {
+			f.addStream(o.StreamName, subject)
 		}
 	}
 	for _, s := range f.streams {

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // checkFeatures looks up feature 0, which need not exist, in the same way as run looks up features.
@@ -27,7 +27,7 @@ func checkFeatures(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-func (f *Facts) features(ctx context.Context, i int, o relay.Examined) Finding {
+func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	name := o.Features.Table
 	t := f.tables[name]
 	if t == nil {

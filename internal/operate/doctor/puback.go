@@ -32,7 +32,7 @@ func (f *Facts) replace(s *stream) []Step {
 		step(Config, "streams[%d].name: %s", f.streamAt(s.name), other),
 	}
 	for i, o := range f.outboxes {
-		if o.Stream == s.name {
+		if o.StreamName == s.name {
 			steps = append(steps, step(Config, "outboxes[%d].stream: %s", i, other))
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 
@@ -34,7 +34,7 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-func (f *Facts) subjects(ctx context.Context, i int, o relay.Examined, t *tableFacts) Finding {
+func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	template := f.config.Outboxes[i].Subject
 	columns, known := columnsOf(template, t.outbox.Binding)
 	if !strings.Contains(template, "{") {

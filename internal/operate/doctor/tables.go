@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -74,7 +73,7 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-func (f *Facts) shape(ctx context.Context, i int, o relay.Examined, t *tableFacts) Finding {
+func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	err := t.outboxErr
 	if err == nil && t.usage {
 		err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
@@ -92,7 +91,7 @@ func (f *Facts) shape(ctx context.Context, i int, o relay.Examined, t *tableFact
 		unnamed = "; published by default: " + strings.Join(names, ", ")
 	}
 	if !binding.IdentifiesRows() {
-		finding := found(Warn, fmt.Sprintf("column %s is not a uuid, and no created_at is mapped%s", binding.IDColumn(), unnamed),
+		finding := found(Warn, fmt.Sprintf("column %s is not a uuid, and no created_at is mapped%s", t.outbox.IDName(), unnamed),
 			step(Config, "outboxes[%d].columns.created_at: <the column with the time of the insert>", i))
 		finding.Why = "if an id is reused, for example after TRUNCATE … RESTART IDENTITY, the new row may be dropped as a duplicate"
 		return finding
@@ -102,7 +101,7 @@ func (f *Facts) shape(ctx context.Context, i int, o relay.Examined, t *tableFact
 
 // mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.
 // It never changes the table, because the application would not fill a new column.
-func mapColumn(i int, o relay.Examined, e *event.SchemaError, t *tableFacts) Step {
+func mapColumn(i int, o *source.Outbox, e *event.SchemaError, t *tableFacts) Step {
 	if _, key, named := strings.Cut(e.Reason, "columns."); named && !t.has(e.Column) && len(o.Table.Fields[key].Columns) == 0 {
 		plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 		path := key
@@ -197,8 +196,8 @@ func checkKeys(ctx context.Context, f *Facts) []Finding {
 				step(Do, "make sure that the application writes each value of column %s once", t.outbox.IDName())).of(o.Table.Name))
 		default:
 			id := "id"
-			if b, err := o.Table.BindColumns(t.columns); err == nil {
-				id = b.IDColumn()
+			if t.outbox != nil {
+				id = t.outbox.IDName()
 			}
 			all = append(all, found(Warn, "it has no primary key, so an id can be used twice",
 				f.addKey(ctx, o.Table.Name, id)).of(o.Table.Name))
