@@ -38,14 +38,6 @@ type Row struct {
 	Awaits   string            // the feature and version whose change it waits for; "" if none
 }
 
-// Fill reads the row's event from its values. If that fails the row keeps all columns, because a corrected mapping may need
-// others.
-func (r *Row) Fill(b *event.Binding, values decoder.Tuple) {
-	if r.Unpublishable = b.Fill(&r.Event, values); r.Unpublishable != nil {
-		r.whole = wholeOf(b.Columns(), values)
-	}
-}
-
 // Departure returns the buffer for the message to subscribers of the place that the feature has left.
 func (r *Row) Departure() *event.Message {
 	if r.left == nil {

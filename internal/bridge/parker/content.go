@@ -36,16 +36,53 @@ func isUnpublishable(err error) bool {
 
 // lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
 type lazySQL struct {
-	res  *pipeline.Resources
-	conn *pgx.Conn
+	res    *pipeline.Resources
+	conn   *pgx.Conn
+	tables map[*event.Table]*event.Binding // bound to the columns in the catalog
 }
 
 func (l *lazySQL) connect(ctx context.Context) (*pgx.Conn, error) {
 	var err error
 	if l.conn == nil {
+		l.tables = map[*event.Table]*event.Binding{}
 		l.conn, err = slot.ConnectSQL(ctx, l.res.Slot, "parked")
 	}
 	return l.conn, err
+}
+
+// missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would
+// get a constant in its place.
+func (l *lazySQL) missingDefault(ctx context.Context, parked *event.Binding) (string, error) {
+	t := parked.Table()
+	for _, key := range t.Optional {
+		if parked.Field(key).Column != "" {
+			continue
+		}
+		whole, err := l.bind(ctx, t)
+		if err != nil {
+			return "", err
+		}
+		if column := whole.Field(key).Column; column != "" {
+			return column, nil
+		}
+	}
+	return "", nil
+}
+
+func (l *lazySQL) bind(ctx context.Context, t *event.Table) (*event.Binding, error) {
+	if b := l.tables[t]; b != nil {
+		return b, nil
+	}
+	conn, err := l.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	columns, err := table.Columns(ctx, conn, t.Name)
+	if err != nil {
+		return nil, err
+	}
+	l.tables[t], _ = t.BindColumns(columns) // it has the columns that exist
+	return l.tables[t], nil
 }
 
 func (l *lazySQL) close() {
@@ -96,7 +133,11 @@ func (b resources) contentOf(ctx context.Context, sql *lazySQL, o *source.Outbox
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
 		default:
-			return binding, p.Content.Values, nil
+			missing, err := sql.missingDefault(ctx, binding)
+			if err != nil || missing == "" {
+				return binding, p.Content.Values, err
+			}
+			why = "was parked without column " + missing
 		}
 	}
 	conn, err := sql.connect(ctx)

@@ -168,7 +168,7 @@ func (g *Transformer) identify(r *inflight.Row) {
 	r.Pub.Stream, r.Pub.Aggregate = r.Outbox.Stream, r.Pub.Aggregate[:0]
 	r.Pub.Varies = r.Outbox.Features != nil
 	switch {
-	case errorpolicy.IsSchema(r.Unpublishable):
+	case r.Unpublishable != nil && errorpolicy.IsSchema(r.Unpublishable): // IsSchema allocates
 		r.Pub.Aggregate = append(r.Pub.Aggregate, r.Outbox.UnreadableAggregate...)
 	case inflight.HasAggregate(r):
 		r.Pub.Aggregate = event.AggregateKey(r.Pub.Aggregate, r.Outbox.Table.Name, r.Event.AggregateType, r.Event.AggregateID)

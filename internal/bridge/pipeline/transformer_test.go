@@ -62,6 +62,27 @@ func (l *testPipeline) row(id, aggregate, payload string) {
 	l.handle(&decoder.Message{Kind: decoder.KindInsert, Relation: outboxRelation(1, "outbox"), New: tuple(id, "order", aggregate, "placed", payload, someTime)})
 }
 
+func TestRowAllocatesOnlyTheTextOfItsMessage(t *testing.T) {
+	l := newTestPipeline(t)
+	l.begin()
+	rec := l.record(l.bind(outboxRelation(1, "outbox")), l.at, tuple("1", "order", "o", "placed", "{}", someTime))
+	items := make([]inflight.Item, chunk)
+	allocations := testing.AllocsPerRun(20, func() {
+		for i := range items {
+			items[i].Row = l.pool.Row(rec)
+		}
+		if err := l.transformer.Prepare(t.Context(), items); err != nil || items[0].Row.Pub.Msg.Subject == "" {
+			t.Fatal("no message:", err)
+		}
+		for _, it := range items {
+			l.pool.Put(it.Row)
+		}
+	})
+	if allocations >= 2*chunk {
+		t.Errorf("%v allocations for %d rows", allocations, chunk)
+	}
+}
+
 func TestFinishedRowsReturnTheirMemoryToTheBudget(t *testing.T) {
 	l := newTestPipeline(t)
 	s := &Session{Resources: &Resources{}, budget: l.budget}

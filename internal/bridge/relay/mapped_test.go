@@ -221,6 +221,20 @@ func TestExplainFindsARowThatChoseItsSubject(t *testing.T) {
 	wantState(t, e.cfg, "urn:1", explain.StatePublished, "sequence 1")
 }
 
+func TestRetryReadsAColumnThatIsNowFoundByItsDefaultName(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	e := newMappedEnv(t)
+	e.exec("ALTER TABLE sent RENAME tenant TO aggregate_id")
+	e.run(byPath)
+	e.exec(sent(1, "v1", ofOrder("a", 2000)))
+	e.wantStates(t, "parked 1")
+	e.limit(-1, -1)
+	e.run("columns: {id: key, event_type: name, payload: {column: content, path: value}}")
+	e.retry("1", "")
+	e.want("1t repair")
+}
+
 func TestOversizedRowWithAnUnreadAggregateBlocksNoOther(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
