@@ -31,8 +31,8 @@ func moved(t *testing.T, place string) *Row {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Row{Outbox: &source.Outbox{Table: table, Places: &lookup.Table{AssumeSRID: 4326}}}
-	if r.Fill(b, values); r.Unpublishable != nil {
+	r := new(Pool).Row(Record{Outbox: &source.Outbox{Table: table, Places: &lookup.Table{AssumeSRID: 4326}}, Binding: b, Values: values})
+	if r.Unpublishable != nil {
 		t.Fatal(r.Unpublishable)
 	}
 	return r
