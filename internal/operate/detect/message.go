@@ -119,6 +119,9 @@ func (g *guess) columns() {
 	if g.native && len(g.Keys) == 0 && (g.created == nil || g.created.Name == "created_at" && g.t.column("aggregate_id") != nil) {
 		return
 	}
+	put("headers", g.headers, "") // run warns about these three unless they are named
+	put("version", g.version, "")
+	put("traceparent", g.t.named(traceNames, (*column).isText), "")
 	put("id", g.id, "id")
 	put("payload", g.payload, "payload")
 	if g.created.name() != "created_at" {
