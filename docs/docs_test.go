@@ -253,23 +253,33 @@ func TestExitCodesAreExplained(t *testing.T) {
 	}
 }
 
-// TestSectionsNamedInErrorsExist checks that the pages have the sections that the program's messages refer to.
-func TestSectionsNamedInErrorsExist(t *testing.T) {
-	reference := regexp.MustCompile(`docs/([a-z/-]+\.md)(?:#([a-z-]+)|, \\"([^"\\]+))`)
+// TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. Installed releases link to
+// today's pages too: testdata/released-links.txt lists their links.
+func TestLinksOfTheProductWork(t *testing.T) {
+	reference := regexp.MustCompile(`\bdocs/([a-z0-9/-]+\.md)(?:#([\w-]+)|, \\"([^"\\]+))?`)
+	source := regexp.MustCompile(`\.(go|sql|ya?ml|json|tsx?|service|timer|tmpl|txt)$`)
 	seen := 0
 	err := filepath.WalkDir("..", func(path string, entry os.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+		switch {
+		case err != nil:
 			return err
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "dist", "node_modules"}, entry.Name()):
+			return filepath.SkipDir
+		case entry.IsDir() || !source.MatchString(path) || strings.HasSuffix(path, "_test.go"):
+			return nil
 		}
 		for _, m := range reference.FindAllStringSubmatch(read(t, path), -1) {
+			seen++
 			section := m[2] + m[3] // page.md#a-section or page.md, \"A section\"
-			if seen++; !slices.Contains(anchors(read(t, m[1])), anchors("# " + section)[0]) {
+			if text, err := os.ReadFile(m[1]); err != nil {
+				t.Errorf("%s: %v", path, err)
+			} else if section != "" && !slices.Contains(anchors(string(text)), anchors("# " + section)[0]) {
 				t.Errorf("%s: %s has no section %q", path, m[1], section)
 			}
 		}
 		return nil
 	})
-	if err != nil || seen == 0 {
-		t.Fatalf("found %d sections: %v", seen, err)
+	if err != nil || seen < 50 {
+		t.Fatalf("found %d links: %v", seen, err)
 	}
 }
