@@ -137,7 +137,7 @@ func (p *Poller) getJSON(ctx context.Context, key string, v any) (uint64, error)
 	if err != nil || m == nil {
 		return 0, errorpolicy.FromNATS(err)
 	}
-	if err := json.Unmarshal(m.Data, v); err != nil {
+	if err := json.Unmarshal(m.Data, v); err != nil && len(m.Data) > 0 { // a deleted key is empty
 		return 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
 	}
 	return m.Seq, nil

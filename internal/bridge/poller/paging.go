@@ -71,7 +71,7 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 	case more || at < limit:
 		k.ahead = min(left, 4*t.limit+pageRows)
 	case time.Since(began) < quickRead:
-		k.ahead = 2*k.ahead + pageRows
+		k.ahead = 2*k.ahead + 4*pageRows
 	default:
 		k.ahead = max(k.ahead, pageRows)
 	}

@@ -144,7 +144,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 		}
 		for _, t := range tables {
-			if !t.agreed || p.full.waits(t) {
+			if !t.agreed || p.full.waits(t) || t.sql.Paged && !p.first { // each poller would have to pass the blocked rows
 				continue
 			}
 			n, full, err := p.publishBatch(ctx, t)
