@@ -72,7 +72,7 @@ func TestRepairOfAMappedTableLeavesOutWhatAnotherRelayPublished(t *testing.T) {
 			if out := run(t, s, 0, "verify", "--all"); !regexp.MustCompile(`(?s)5 rows.*done before +2.*excluded +1`).MatchString(out) {
 				t.Error(out)
 			}
-			deleteEveryNth(t, s, 2)
+			s.RecordLost(uint64(deleteEveryNth(t, s, 2))) // so that stored remains the last sequence
 			run(t, s, 0, "verify", "--repair", "--all")
 			wantIDs(t, s, 6, "c e")
 			run(t, s, 0, "replay", "--redeliver", "--aggregate", "order/2")
