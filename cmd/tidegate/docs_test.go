@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -55,51 +56,69 @@ with what to do. The first SIGINT or SIGTERM ends a command cleanly, the second 
 What to do after each: [exit codes](operations.md#exit-codes).
 `
 
+const sharedFlagsText = "\nEvery command has `-h, --help`, and the program has `-v, --version`. `--json` prints JSON. The help of a subcommand " +
+	"also lists\nthe flags that it inherits. `[shared]` stands for these flags:\n\n```\n%s\n```\n"
+
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, commandsHead, commandsTable(root))
-	describeCommand(&b, root)
+	fmt.Fprintf(&b, commandsHead, commandsList(root))
+	run, _, _ := root.Find([]string{"run"})
+	shared := flagLines(run)
+	fmt.Fprintf(&b, sharedFlagsText, strings.Join(shared, "\n"))
+	describeCommands(&b, root, shared)
 	return b.String()
 }
 
-// commandsTable returns a table of the commands, in the groups of the help. The last group has no title.
-func commandsTable(root *cobra.Command) string {
-	text := "| Command | |\n|---|---|\n"
+// commandsList returns links to the commands, in the groups of the help. The last group has no title.
+func commandsList(root *cobra.Command) string {
+	var b strings.Builder
 	for _, g := range append(root.Groups(), &cobra.Group{Title: "Other:"}) {
-		text += "| **" + strings.TrimSuffix(g.Title, ":") + "** | |\n"
+		var links []string
 		for _, c := range root.Commands() {
 			if c.GroupID == g.ID && c.IsAvailableCommand() {
-				text += fmt.Sprintf("| [%s](#tidegate-%[1]s) | %s |\n", c.Name(), c.Short)
+				links = append(links, fmt.Sprintf("[%s](#tidegate-%[1]s)", c.Name()))
 			}
 		}
+		fmt.Fprintf(&b, "- %s %s\n", g.Title, strings.Join(links, ", "))
 	}
-	return text
+	return b.String()
 }
 
-func describeCommand(b *strings.Builder, cmd *cobra.Command) {
-	cmd.InitDefaultHelpFlag()
-	cmd.InitDefaultVersionFlag()
-	if cmd.HasParent() {
-		fmt.Fprintf(b, "\n## %s\n\n", cmd.CommandPath())
-	} else {
-		b.WriteString("\n")
-	}
-	text := cmd.Long
-	if text == "" {
-		text = cmd.Short + "."
-	}
-	fmt.Fprintf(b, "%s\n\n```\n%s\n", text, cmd.UseLine())
-	if cmd.Example != "" {
-		fmt.Fprintf(b, "\n%s\n", cmd.Example)
-	}
-	if flags := strings.TrimRight(cmd.LocalFlags().FlagUsages(), "\n"); flags != "" {
-		fmt.Fprintf(b, "\n%s\n", flags)
-	}
-	b.WriteString("```\n")
-	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			describeCommand(b, c)
+// flagLines returns the help of a command's own flags, one line for each.
+func flagLines(cmd *cobra.Command) []string {
+	return strings.FieldsFunc(cmd.LocalFlags().FlagUsages(), func(r rune) bool { return r == '\n' })
+}
+
+// synopsis returns the usage line of a command, and the help of the flags that the head of the page does not explain.
+func synopsis(cmd *cobra.Command, shared []string) (line, flags string) {
+	name := regexp.MustCompile(`--[a-z-]+`)
+	var own, common []string
+	line = strings.TrimSuffix(cmd.UseLine(), " [flags]")
+	for _, help := range flagLines(cmd) {
+		switch {
+		case words(help) == "--json print JSON":
+			line += " [--json]"
+		case slices.ContainsFunc(shared, func(s string) bool { return words(s) == words(help) }):
+			common = append(common, " ["+name.FindString(help)+"=…]")
+		default:
+			own = append(own, help)
 		}
+	}
+	if len(common) == len(shared) {
+		common = []string{" [shared]"}
+	}
+	return line + strings.Join(common, ""), strings.Join(own, "\n")
+}
+
+func describeCommands(b *strings.Builder, parent *cobra.Command, shared []string) {
+	for _, cmd := range parent.Commands() {
+		if !cmd.IsAvailableCommand() {
+			continue
+		}
+		line, flags := synopsis(cmd, shared)
+		parts := slices.DeleteFunc([]string{line, cmd.Example, flags}, func(part string) bool { return part == "" })
+		fmt.Fprintf(b, "\n## %s\n\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), cmp.Or(cmd.Long, cmd.Short+"."), strings.Join(parts, "\n\n"))
+		describeCommands(b, cmd, shared)
 	}
 }
 

@@ -63,7 +63,7 @@ func New(slot string) *Metrics {
 	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
 	m.Confirmed = f.slotGauge("tidegate_confirmed_lsn", "LSN confirmed to PostgreSQL, in bytes of WAL.")
 	m.Received = f.slotGauge("tidegate_received_lsn", "LSN received from PostgreSQL, in bytes of WAL.")
-	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot, 0 while it is a standby.")
+	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot or polls, 0 while it is a standby.")
 	m.RowsInFlight = f.gauge("tidegate_in_flight_events", "Rows received that are not stored yet, or that follow such a row.")
 	m.BytesInFlight = f.gauge("tidegate_in_flight_bytes", "Memory used by rows in flight.")
 	m.Publish = f.histogram("tidegate_publish_seconds", "From sending a message to its PubAck.")
