@@ -56,8 +56,8 @@ with what to do. The first SIGINT or SIGTERM ends a command cleanly, the second 
 What to do after each: [exit codes](operations.md#exit-codes).
 `
 
-const sharedFlagsText = "\nEvery command has `-h, --help`, and the program has `-v, --version`. `--json` prints JSON. The help of a subcommand " +
-	"also lists\nthe flags that it inherits. `[shared]` stands for these flags:\n\n```\n%s\n```\n"
+const sharedFlagsText = "\n`-h, --help` also shows examples and inherited flags, and `-v, --version` the version. `--json` prints JSON.\n" +
+	"Other flags in brackets are explained at their last mention above. `[shared]` stands for these:\n\n```\n%s\n```\n"
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
@@ -65,7 +65,7 @@ func commandsPage(root *cobra.Command) string {
 	run, _, _ := root.Find([]string{"run"})
 	shared := flagLines(run)
 	fmt.Fprintf(&b, sharedFlagsText, strings.Join(shared, "\n"))
-	describeCommands(&b, root, shared)
+	describeCommands(&b, root, shared, map[string]string{})
 	return b.String()
 }
 
@@ -89,18 +89,22 @@ func flagLines(cmd *cobra.Command) []string {
 	return strings.FieldsFunc(cmd.LocalFlags().FlagUsages(), func(r rune) bool { return r == '\n' })
 }
 
-// synopsis returns the usage line of a command, and the help of the flags that the head of the page does not explain.
-func synopsis(cmd *cobra.Command, shared []string) (line, flags string) {
-	name := regexp.MustCompile(`--[a-z-]+`)
+// synopsis returns the usage line of a command, and the help of the flags that the page has not explained yet. explained holds the
+// last help that was printed for each flag.
+func synopsis(cmd *cobra.Command, shared []string, explained map[string]string) (line, flags string) {
 	var own, common []string
 	line = strings.TrimSuffix(cmd.UseLine(), " [flags]")
 	for _, help := range flagLines(cmd) {
+		name := regexp.MustCompile(`--[a-z-]+`).FindString(help)
 		switch {
 		case words(help) == "--json print JSON":
 			line += " [--json]"
 		case slices.ContainsFunc(shared, func(s string) bool { return words(s) == words(help) }):
-			common = append(common, " ["+name.FindString(help)+"=…]")
+			common = append(common, " ["+name+"]")
+		case explained[name] == words(help):
+			line += " [" + name + "]"
 		default:
+			explained[name] = words(help)
 			own = append(own, help)
 		}
 	}
@@ -110,15 +114,14 @@ func synopsis(cmd *cobra.Command, shared []string) (line, flags string) {
 	return line + strings.Join(common, ""), strings.Join(own, "\n")
 }
 
-func describeCommands(b *strings.Builder, parent *cobra.Command, shared []string) {
+func describeCommands(b *strings.Builder, parent *cobra.Command, shared []string, explained map[string]string) {
 	for _, cmd := range parent.Commands() {
 		if !cmd.IsAvailableCommand() {
 			continue
 		}
-		line, flags := synopsis(cmd, shared)
-		parts := slices.DeleteFunc([]string{line, cmd.Example, flags}, func(part string) bool { return part == "" })
-		fmt.Fprintf(b, "\n## %s\n\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), cmp.Or(cmd.Long, cmd.Short+"."), strings.Join(parts, "\n\n"))
-		describeCommands(b, cmd, shared)
+		line, flags := synopsis(cmd, shared, explained)
+		fmt.Fprintf(b, "\n## %s\n\n%s\n\n```\n%s\n```\n", cmd.CommandPath(), cmp.Or(cmd.Long, cmd.Short+"."), strings.TrimSpace(line+"\n\n"+flags))
+		describeCommands(b, cmd, shared, explained)
 	}
 }
 
