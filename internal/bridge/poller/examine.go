@@ -66,8 +66,8 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.
 	if t.Marks && !t.Has(t.MarkColumn()) {
 		altered = &Problem{
 			Seen: "it has no column " + sqltable.PublishedAt, SQL: []string{"ALTER TABLE " + t.Quoted() + " ADD COLUMN " + sqltable.PublishedAt + " timestamptz"},
-			Or: "set poll.published: delete. In both cases every row of the table will be published: first mark or delete those already published. " +
-				"If another column marks them, set outboxes[].published",
+			Or: "set outboxes[].published to the column that marks published rows; or poll.published: delete, but never for an event store. " +
+				"Every row without a mark will be published: first mark or delete those already published",
 		}
 		found = append(found, altered)
 	}

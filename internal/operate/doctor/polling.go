@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -55,7 +56,11 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		if t := f.tables[name]; t.mapped() && strings.Contains(fix[0].Text, " ADD COLUMN ") {
 			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
 		}
-		all = append(all, found(level, p.Seen, fix...))
+		finding := found(level, p.Seen, fix...)
+		if p.Or == table.OrderHint {
+			finding.Why = "polling publishes the rows of an aggregate in this order; only a slot knows the order of commits"
+		}
+		all = append(all, finding)
 	}
 	all = append(all, f.publishedToo(ctx, name)...)
 	if len(all) == 0 {
@@ -66,7 +71,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 
 // publishedToo returns a finding if a slot of the database may send the outbox's rows to another program: one slot that exists,
 // and one publication that contains the table. Which publication a slot's reader uses cannot be seen.
-func (f *Facts) publishedToo(ctx context.Context, table string) []Finding {
+func (f *Facts) publishedToo(ctx context.Context, name string) []Finding {
 	var slots []string
 	for _, s := range f.database.slots {
 		if s.Plugin == slot.Plugin && s.Database == f.server.Database {
@@ -76,7 +81,7 @@ func (f *Facts) publishedToo(ctx context.Context, table string) []Finding {
 	if len(slots) == 0 {
 		return nil
 	}
-	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", table)
+	rows, err := f.sql.Query(ctx, "SELECT pubname::text FROM pg_publication_tables WHERE schemaname || '.' || tablename = $1 ORDER BY 1", name)
 	if err != nil {
 		return one(unseen("publications", err))
 	}
