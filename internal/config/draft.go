@@ -142,6 +142,9 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		if value = p.scalar(k, value); isNested {
 			value = InlineYAML(nested)
 		}
+		if template, isText := nested.(string); isText && path == "subject" {
+			value = fmt.Sprintf("%q", template) // if the user removes its prefix, YAML must not read the brace as a map
+		}
 		fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
 	}
 }

@@ -25,7 +25,7 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"unknown variable", "", []string{"TIDEGATE_SLOT_NAM=x"}, []string{"TIDEGATE_SLOT_NAM (environment): is not a configuration key -> did you mean TIDEGATE_SLOT_NAME?"}},
 		{"list variable", "", []string{"TIDEGATE_STREAMS=OUTBOX"}, []string{`streams = OUTBOX (environment TIDEGATE_STREAMS): is not a JSON list -> write it like [{"name": "OUTBOX"}]`}},
 		{"value in place of keys", "slot: tidegate", nil, []string{"slot = tidegate (tidegate.yaml:1): is a value where keys are expected -> write keys below it, such as create"}},
-		{"keys in place of a value", "log: {level: {a: b}}", nil, []string{"log.level = map[a:b] (tidegate.yaml:1): takes one value -> write the value after the key"}},
+		{"keys in place of a value", "log: {level: {a: b}}", nil, []string{"log.level = map[a:b] (tidegate.yaml:1): takes one value -> write the value after the key, in quotes if it begins with { or ["}},
 		{"not a list", "streams: {name: A}", nil, []string{"streams = map[name:A] (tidegate.yaml:1): is not a list -> write one item per line, each after a dash"}},
 		{"syntax", "slot:\n\tname: x", nil, []string{"(tidegate.yaml): line 2: is indented with a tab or a no-break space, and YAML allows only spaces -> fix the YAML; docs/configuration.md has an example"}},
 		{"duplicate key", "slot: {name: a}\nslot: {name: b}", nil, []string{"already defined at line 1"}},

@@ -133,7 +133,7 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 	case general(path) == "outboxes[].published" && !isGroup:
 		l.add(path+".column", raw, origin)
 	case isKey && key.field.Kind() != reflect.Slice && (isGroup || isList):
-		l.problem(path, "takes one value", "write the value after the key")
+		l.problem(path, "takes one value", "write the value after the key, in quotes if it begins with { or [")
 	case isKey:
 	case wantsList:
 		l.addList(path, items, origin)
