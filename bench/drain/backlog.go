@@ -29,10 +29,11 @@ CREATE TABLE outbox (
 	payload jsonb, headers jsonb, traceparent text,
 	created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 -- A row of an order: the aggregate is chosen at random, but alike in every run; the payload is padded to its size.
+-- It ends with the aggregate and the event type, so JSON paths give the same message as the columns.
 CREATE PROCEDURE outbox_row(i bigint, aggregates int, size int) LANGUAGE plpgsql AS $$
 DECLARE
 	aggregate text := 'order-' || (hashint8(i)::bigint + 2147483648) % aggregates;
-	payload text := format('{"note": "", "total": "%s.90", "order_id": "%s", "line_count": %s}', lpad((i % 1000)::text, 3, '1'), lpad(aggregate, 18), i % 9 + 1);
+	payload text := format('{"note": "", "total": "%s.90", "order_id": "%s", "event_type": "OrderPlaced"}', lpad((i % 1000)::text, 3, '1'), aggregate);
 BEGIN
 	INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 	VALUES ('order', aggregate, 'OrderPlaced', replace(payload, '"note": ""', '"note": "' || repeat('x', size - length(payload)) || '"')::jsonb);

@@ -58,7 +58,7 @@ func wantContenders(t *testing.T, r report, want ...[]string) {
 
 func TestEveryContenderDrainsTheWholeBacklog(t *testing.T) {
 	testkit.Long(t)
-	contenders := []string{nameBridge, nameRecvlogical, nameRaw}
+	contenders := []string{nameBridge, namePaths, nameRecvlogical, nameRaw}
 	r := drain(t, "-shapes", "S,B,G")
 	wantContenders(t, r, contenders, contenders, []string{nameBridge, nameRaw, nameLookups}, []string{namePolling, nameLoop})
 	for _, s := range r.Shapes {

@@ -16,6 +16,7 @@ import (
 // These contenders always take part; options can add rivals.
 const (
 	nameBridge      = "tidegate"
+	namePaths       = "two JSON paths"
 	nameRecvlogical = "pg_recvlogical"
 	nameRaw         = "raw publish"
 	nameOneByOne    = "one by one"
@@ -33,7 +34,7 @@ type contender struct {
 // contenders returns the contenders in the order of their passes. The raw publish needs the messages that the bridge before it left.
 func contenders(s shape, o *options) []contender {
 	list := []contender{}
-	for _, r := range o.bridges() {
+	for _, r := range o.bridgesFor(s) {
 		list = append(list, contender{r.name, func(ctx context.Context, p *pass) (figures, error) { return p.bridge(ctx, r) }})
 	}
 	if !o.varied && !s.spatial {
@@ -75,7 +76,7 @@ func measure(ctx context.Context, o *options, say func(string, ...any)) (_ *repo
 		if err != nil {
 			return nil, err
 		}
-		r.add(s, results, 1+len(o.rivals))
+		r.add(s, results, len(o.bridgesFor(s)))
 		if o.polling && !o.varied && o.tables == 1 && i == 0 && !s.spatial {
 			if polling, err = b.racePolling(ctx, o, say); err != nil {
 				return nil, err

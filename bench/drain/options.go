@@ -34,6 +34,7 @@ type options struct {
 type rival struct {
 	name, program string
 	env           []string
+	paths         bool // it reads two parts of each event from the JSON of the payload
 }
 
 // size describes the rows of a backlog.
@@ -80,6 +81,14 @@ func (s shape) vary(text string) (list []shape, err error) {
 
 // bridges returns the bridges in the order of their turns: the one to measure, then its rivals.
 func (o *options) bridges() []rival { return append([]rival{{name: nameBridge}}, o.rivals...) }
+
+// bridgesFor returns the bridges that drain a backlog: for events, also one with JSON paths.
+func (o *options) bridgesFor(s shape) []rival {
+	if o.varied || s.spatial {
+		return o.bridges()
+	}
+	return append(o.bridges(), rival{name: namePaths, program: o.tidegate, paths: true})
+}
 
 // servers returns the number of NATS servers, which is also the number of the stream's replicas.
 func (o *options) servers() int {
