@@ -33,15 +33,22 @@ func setting(t *testing.T, name string) uint64 {
 	return n
 }
 
-// variant is what a run is made of. Four seeds in a row cover every combination.
+// variant is what a run is made of. Four seeds in a row cover every combination, and twelve those of a mapped table.
 type variant struct {
 	kind   string // source.kind
 	hosted bool
+	mapped bool
 	seed   uint64
 }
 
 func (v variant) name() string {
-	return fmt.Sprintf("%s-%s-%d", map[bool]string{false: "own", true: "hosted"}[v.hosted], v.kind, v.seed)
+	profile := "own"
+	if v.hosted {
+		profile = "hosted"
+	} else if v.mapped {
+		profile = "mapped"
+	}
+	return fmt.Sprintf("%s-%s-%d", profile, v.kind, v.seed)
 }
 
 func (v variant) replicas() int {
@@ -57,7 +64,14 @@ func (v variant) keepsRows() bool   { return v.kind == "wal" || v.published() ==
 func TestOverlappingFaultsLoseNothing(t *testing.T) {
 	testkit.Long(t)
 	for n := range setting(t, "SEEDS") {
-		for _, v := range []variant{{kind: "wal"}, {kind: "poll"}, {kind: "wal", hosted: true}, {kind: "poll", hosted: true}} {
+		for _, v := range []variant{
+			{kind: "wal"},
+			{kind: "wal", hosted: true},
+			{kind: "wal", mapped: true},
+			{kind: "poll"},
+			{kind: "poll", hosted: true},
+			{kind: "poll", mapped: true},
+		} {
 			v.seed = setting(t, "SEED") + n
 			t.Run(v.name(), func(t *testing.T) {
 				t.Parallel()
@@ -75,6 +89,10 @@ func run(t *testing.T, v variant) {
 	writer.End()
 	endPoison()
 	s.settle()
+	if v.mapped {
+		s.checkMapping()
+		s.allowTies()
+	}
 
 	stream, consumer := s.Compare(t), s.compareConsumer()
 	t.Logf("%s, %d servers, %d faults, %d retries, %d discards; stream: %s; consumer: %s",

@@ -20,7 +20,7 @@ source: {name: app, kind: %s}
 postgres: {url: "{{.PG}}"}
 nats: {url: "{{.NATS}}"}
 streams: [{name: OUTBOX, duplicate_window: 2s, max_age: 1h, replicas: %d}]
-outboxes: [{table: public.outbox}]
+outboxes: [%s]
 `
 
 // The ledger has every committed row that is to be published. Rows are born old, so maintain deletes each as early as it may.
@@ -30,8 +30,9 @@ CREATE TABLE ledger AS SELECT id, seq, aggregate_type, aggregate_id FROM outbox;
 CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql AS
 	'BEGIN INSERT INTO ledger VALUES (NEW.id, NEW.seq, NEW.aggregate_type, NEW.aggregate_id); RETURN NULL; END';
 CREATE TRIGGER record AFTER INSERT ON outbox FOR EACH ROW WHEN (NEW.event_type <> '` + hopeless + `') EXECUTE FUNCTION record();
-CREATE TABLE applied (n bigserial, id text, aggregate_type text, aggregate_id text);
-`
+` + appliedTable
+
+const appliedTable = "CREATE TABLE applied (n bigserial, id text, aggregate_type text, aggregate_id text, subject text);"
 
 // system is everything that runs. Only the test's goroutine changes it.
 type system struct {
@@ -61,7 +62,10 @@ type bridge struct {
 
 func newSystem(t *testing.T, v variant) *system {
 	s := &system{t: t, variant: v}
-	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas()), Setup: setup, Table: audit.Outbox(env.Source)}
+	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas(), "{table: public.outbox}"), Setup: setup, Table: audit.Outbox(env.Source)}
+	if v.mapped {
+		o = v.mappedOptions()
+	}
 	o.Table.From = "public.ledger"
 	o.Postgres = []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")} // so that a standby takes over within a fault
 	if v.kind == "poll" {

@@ -125,7 +125,8 @@ func (s *system) consume() {
 		testkit.Exec(s.t, s.URL, inbox.Schema)
 	}
 	consumer, err := inbox.New(s.JS, inbox.Pgx(s.pool(), func(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
-		_, err := tx.Exec(ctx, "INSERT INTO applied (id, aggregate_type, aggregate_id) VALUES ($1, $2, $3)", e.ID, e.AggregateType, e.AggregateID)
+		_, err := tx.Exec(ctx, "INSERT INTO applied (id, aggregate_type, aggregate_id, subject) VALUES ($1, $2, $3, $4)",
+			e.ID, e.AggregateType, e.AggregateID, e.Subject)
 		return err
 	}), inbox.Config{Name: "chaos", Stream: env.Stream, Logger: slog.New(slog.DiscardHandler)})
 	s.check(err)
