@@ -31,6 +31,7 @@ func publishWithWatermill(t *testing.T, url string, messages []watermillMessage)
 
 // Half of the messages are older than the slot. Watermill marks no rows, so its table is not polled.
 func TestMessagesOfWatermillArriveAsTheyWerePublished(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	sent := make([]watermillMessage, 24)
 	for i := range sent {
