@@ -18,6 +18,7 @@ func (l *loader) check(c *Config) {
 	l.checkSlot(c)
 	l.checkStreams(c)
 	l.checkOutboxes(c)
+	l.checkTables(c)
 	l.checkNATS(c.NATS)
 	l.checkPublish(c)
 	l.checkPoll(c)

@@ -10,10 +10,7 @@ import (
 )
 
 func (l *loader) checkMapping(path string, o Outbox) {
-	for i, name := range o.OrderBy {
-		l.checkColumnName(path+"order_by", name)
-		l.require(!slices.Contains(o.OrderBy[:i], name), path+"order_by", "names a column twice", "keep the first")
-	}
+	l.checkColumnNames(path+"order_by", o.OrderBy)
 	seen := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		child, lower := path+"headers."+shorten(name), strings.ToLower(name)

@@ -50,11 +50,11 @@ func (l *loader) isUsed(c *Config, stream string) bool {
 			return true
 		}
 	}
-	return len(c.Outboxes) == 0
+	return len(c.Outboxes)+len(c.Tables) == 0 || slices.ContainsFunc(c.Tables, func(t Table) bool { return t.Stream == stream })
 }
 
 func (l *loader) checkOutboxes(c *Config) {
-	l.require(len(c.Outboxes) > 0, "outboxes", "is an empty list", "write an outbox with at least its table")
+	l.require(len(c.Outboxes)+len(c.Tables) > 0, "outboxes", "is an empty list", "write an outbox with at least its table")
 	tables := map[string]int{}
 	for i, o := range c.Outboxes {
 		path := fmt.Sprintf("outboxes[%d].", i)
@@ -101,11 +101,16 @@ func (l *loader) checkOutboxStream(c *Config, path, stream string) {
 	l.problem(path, "is not the name of a stream under streams", hint)
 }
 
-// checkSubject lets the router parse the template, as it will when the bridge starts.
-func (l *loader) checkSubject(path string, o Outbox) {
+// subjectError lets the router parse the template, as it will when the bridge starts.
+func (o Outbox) subjectError() error {
 	table := o.EventTable()
 	table.Headers = nil // checked at their own key
 	_, err := router.New(router.Config{Source: "source", Table: table, Subject: o.Subject})
+	return err
+}
+
+func (l *loader) checkSubject(path string, o Outbox) {
+	err := o.subjectError()
 	if err == nil {
 		return
 	}
@@ -138,7 +143,14 @@ func (l *loader) checkFeature(path string, o Outbox) {
 	l.require(f.Version != "", path+"feature.version", "is empty", "write the column's name, or remove the key for the default")
 	l.require(f.Geometry != "", path+"feature.geometry", "is empty", "write the column's name, or remove the key for the default")
 	l.require(len(f.ID) > 0 && !slices.Contains(f.ID, ""), path+"feature.id", "is empty", "write the name of the key's column, or remove the key for the default")
-	l.require(f.AssumeSRID >= 1 && f.AssumeSRID <= 999999, path+"feature.assume_srid", "is not an SRID", "write one that PostGIS knows, such as 4326")
+	l.checkColumnNames(path+"feature.properties", f.Properties)
+	l.require(len(f.Properties) == 0 || o.Geometry != "none", path+"feature.properties",
+		"is given, and geometry: none does not read the feature", "write geometry: lookup, or remove the key")
+	l.checkPlace(path, path+"feature.assume_srid", o)
+}
+
+func (l *loader) checkPlace(path, sridPath string, o Outbox) {
+	l.require(o.Feature.AssumeSRID >= 1 && o.Feature.AssumeSRID <= 999999, sridPath, "is not an SRID", "write one that PostGIS knows, such as 4326")
 	l.require(o.H3Resolution >= 0 && o.H3Resolution <= 15, path+"h3_resolution", "is not between 0 and 15", "write 8 for cells of about 0.7 square kilometres")
 
 	last := -1

@@ -22,6 +22,7 @@ type Config struct {
 	Slot      Slot      `key:"slot"`
 	Streams   []Stream  `key:"streams"`
 	Outboxes  []Outbox  `key:"outboxes"`
+	Tables    []Table   `key:"tables"`
 	NATS      NATS      `key:"nats"`
 	Publish   Publish   `key:"publish"`
 	Poll      Poll      `key:"poll"`
@@ -72,6 +73,7 @@ type Slot struct {
 	Name                string        `key:"name"`
 	Publication         string        `key:"publication"`
 	FeaturesPublication string        `key:"features_publication"`
+	TablesPublication   string        `key:"tables_publication"`
 	Create              bool          `key:"create"`
 	Snapshot            string        `key:"snapshot"` // "", publish or skip
 	Failover            string        `key:"failover"` // auto, on or off
@@ -113,6 +115,7 @@ type Outbox struct {
 
 	named, optional []string               // see event.Table
 	fields          map[string]event.Field // the keys of Columns that are more than a name
+	changes         bool                   // it stands for a Table
 }
 
 // Published is how a table says that a row is published. Column is "" if that is not configured.
@@ -178,6 +181,7 @@ type Feature struct {
 	Version    string   `key:"version"`
 	Geometry   string   `key:"geometry"`
 	AssumeSRID int      `key:"assume_srid"`
+	Properties []string `key:"properties"`
 }
 
 // Tiles are the map tiles that a feature's message lists. It can be converted to router.Tiles.

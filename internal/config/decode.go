@@ -14,7 +14,13 @@ import (
 
 // decode returns the configuration that the sources contain. Keys that none of them has get their default.
 func (l *loader) decode() *Config {
+	if l.items["tables"] > 0 && !l.isGiven("outboxes") {
+		l.items["outboxes"] = 0
+	}
 	cfg := &Config{Streams: make([]Stream, l.items["streams"]), Outboxes: make([]Outbox, l.items["outboxes"])}
+	if n := l.items["tables"]; n > 0 {
+		cfg.Tables = make([]Table, n)
+	}
 	eachKey(reflect.ValueOf(cfg).Elem(), "", l.set)
 	return cfg
 }
@@ -109,6 +115,7 @@ func (l *loader) derive(cfg *Config) {
 	if cfg.followsFeatures() {
 		l.setDefault("slot.features_publication", &cfg.Slot.FeaturesPublication, cfg.Slot.Publication+"_features", "default, from slot.publication")
 	}
+	l.deriveTables(cfg)
 	for i := range cfg.Outboxes {
 		o, path := &cfg.Outboxes[i], fmt.Sprintf("outboxes[%d].", i)
 		if len(cfg.Streams) == 1 {

@@ -17,6 +17,8 @@ type Draft struct {
 	// Streams and Outboxes are the items of the two lists. Their keys are relative, such as "name" or "columns.id". An empty
 	// list gets one default item.
 	Streams, Outboxes []DraftItem
+	// Tables are the items of tables. With one, no default outbox is written.
+	Tables []DraftItem
 	// Skipped holds outboxes that are written as comments, to be completed by hand.
 	Skipped []DraftItem
 	// Notes are written at the top of the file, for its first reader.
@@ -36,7 +38,7 @@ func (d Draft) Write(w io.Writer) error {
 	if len(d.Streams) == 0 {
 		d.Streams = []DraftItem{{Values: map[string]string{"name": defaultStream}}}
 	}
-	if len(d.Outboxes) == 0 {
+	if len(d.Outboxes)+len(d.Tables) == 0 {
 		d.Outboxes = []DraftItem{{Values: map[string]string{"table": defaultOutbox}}}
 	}
 	p := &draftPage{types: keysByPath()}
@@ -48,13 +50,17 @@ func (d Draft) Write(w io.Writer) error {
 		for end < len(keys) && strings.HasPrefix(keys[end].Path, top+".") {
 			end++
 		}
-		fmt.Fprintf(p, "\n%s:\n", strings.TrimSuffix(top, "[]"))
+		if (top != "tables[]" || len(d.Tables) > 0) && (top != "outboxes[]" || len(d.Outboxes)+len(d.Skipped) > 0) {
+			fmt.Fprintf(p, "\n%s:\n", strings.TrimSuffix(top, "[]"))
+		}
 		switch top {
 		case "streams[]":
 			p.items(keys[:end], "  ", d.Streams)
 		case "outboxes[]":
 			p.items(keys[:end], "  ", d.Outboxes)
 			p.items(keys[:end], "  # ", d.Skipped)
+		case "tables[]":
+			p.items(keys[:end], "  ", d.Tables)
 		default:
 			p.keys(keys[:end], "  ", DraftItem{Values: d.Values}, true)
 		}

@@ -38,6 +38,7 @@ const (
 
 	eventSubject   = "outbox.{aggregate_type}.{aggregate_id}"
 	featureSubject = "geo.{collection}.{event_type}.{h3}"
+	tableSubject   = "table.{table}.{event_type}.{aggregate_id}"
 )
 
 // Keys returns every key in the order of the documentation.
@@ -66,6 +67,7 @@ func Keys() []Key {
 		{Path: "slot.name", Default: "tidegate", Flag: "slot", Doc: "The replication slot: lower-case letters, digits and `_`, at most 63."},
 		{Path: "slot.publication", Default: "tidegate", Doc: "The publication of the outbox tables."},
 		{Path: "slot.features_publication", Doc: "The publication of the feature tables, for outboxes with `geometry: wal`. Default: `slot.publication` followed by `_features`."},
+		{Path: "slot.tables_publication", Doc: "The publication of `tables`. Default: `slot.publication` followed by `_tables`."},
 		{Path: "slot.create", Default: "true", Doc: "Create the publications and the slot if they are missing. If a checkpoint of this source exists, they are never created again."},
 		{Path: "slot.snapshot", Values: []string{"", "publish", "skip"}, Doc: "" +
 			"Whether the first start publishes the rows that are older than the slot: `publish` or `skip`. Empty: it fails if there are such rows."},
@@ -150,6 +152,7 @@ func Keys() []Key {
 		{Path: "outboxes[].feature.version", Kind: "feature", Default: "version", Doc: "The feature's version column."},
 		{Path: "outboxes[].feature.geometry", Kind: "feature", Default: "geom", Doc: "The feature's geometry column."},
 		{Path: "outboxes[].feature.assume_srid", Kind: "feature", Default: "4326", Doc: "The SRID of geometries that have none."},
+		{Path: "outboxes[].feature.properties", Kind: "feature", Default: "[]", Doc: "The feature's columns to publish as `properties`."},
 
 		{Path: "outboxes[].tiles.zooms", Kind: "feature", Default: "[]", Doc: "" +
 			"Kind feature: zoom levels in ascending order, such as `[12, 14]`. For each, the message lists the map tiles (web mercator) that the " +
@@ -157,6 +160,20 @@ func Keys() []Key {
 		{Path: "outboxes[].tiles.max", Kind: "feature", Default: "64", Doc: "" +
 			"The maximum number of tiles per zoom level, 1 to 1000. If there are more, the next lower zoom level with few enough tiles is listed " +
 			"instead."},
+
+		{Path: "tables[].table", Doc: "A table whose inserts, updates, deletes and truncates are published, as `schema.table`. Required."},
+		{Path: "tables[].columns", Default: "[]", Doc: "The columns to publish as `properties`. Required, so that a new column is never published by accident."},
+		{Path: "tables[].key", Default: "[]", Doc: "The columns that identify a row: unique and NOT NULL. Default: the primary key."},
+		{Path: "tables[].geometry", Doc: "The geometry or geography column by which rows are routed, or `none`. Default: the only one, if the table has one."},
+		{Path: "tables[].collection", Doc: "The aggregate type. Default: the table's name without its schema."},
+		{Path: "tables[].stream", Doc: "The stream that the changes are published to. Default: the only stream, if there is just one."},
+		{Path: "tables[].subject", Doc: "The subject template. Default: `" + tableSubject + "`, with a geometry `" + featureSubject + "`."},
+		{Path: "tables[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages."},
+		{Path: "tables[].h3_resolution", Default: "8", Doc: "The resolution of `{h3}`, 0 to 15."},
+		{Path: "tables[].h3_point", Default: "surface", Values: []string{"surface", "centroid"}, Doc: "The point whose H3 cell is `{h3}`."},
+		{Path: "tables[].assume_srid", Default: "4326", Doc: "The SRID of geometries that have none."},
+		{Path: "tables[].tiles.zooms", Default: "[]", Doc: "The zoom levels whose map tiles a message lists, such as `[12, 14]`."},
+		{Path: "tables[].tiles.max", Default: "64", Doc: "The maximum number of tiles per zoom level, 1 to 1000."},
 
 		{Path: "nats.url", Default: "nats://localhost:4222", Secret: true, Flag: "nats-url", Doc: "The servers, separated by commas."},
 		{Path: "nats.context", Doc: "The name of a context of the `nats` command-line tool, whose servers and credentials are used."},
@@ -225,7 +242,7 @@ func keysByPath() map[string]Key {
 		k.field = reflect.TypeFor[string]()
 		keys[k.Path] = k
 	}
-	example := Config{Streams: make([]Stream, 1), Outboxes: make([]Outbox, 1)}
+	example := Config{Streams: make([]Stream, 1), Outboxes: make([]Outbox, 1), Tables: make([]Table, 1)}
 	eachKey(reflect.ValueOf(example), "", func(path string, field reflect.Value) {
 		k := keys[general(path)]
 		k.field = field.Type()

@@ -54,7 +54,7 @@ variables, which override the file, which overrides the defaults. ` + "`tidegate
 and ` + "`tidegate config check`" + ` lists all problems.
 
 - **Environment.** Every key is also a variable: ` + "`TIDEGATE_`" + ` and the path in upper case with ` + "`_`" + ` for each dot, such as
-  ` + "`TIDEGATE_SLOT_NAME`" + `. The two lists are given as JSON in ` + "`TIDEGATE_STREAMS` and `TIDEGATE_OUTBOXES`" + `, and replace those in the file. An empty
+  ` + "`TIDEGATE_SLOT_NAME`" + `. The lists are given as JSON in ` + "`TIDEGATE_STREAMS`, `TIDEGATE_OUTBOXES` and `TIDEGATE_TABLES`" + `, and replace those in the file. An empty
   variable counts as not set; an unknown one is an error. The variables that Kubernetes sets for a service named ` + "`tidegate`" + ` are ignored.
 - **Secrets.** A key marked *secret* can also be given as a file: ` + "`postgres.url_file`, `TIDEGATE_NATS_PASSWORD_FILE`" + `. Line breaks at
   the end of the file are ignored. Secrets are never printed.
@@ -63,7 +63,7 @@ and ` + "`tidegate config check`" + ` lists all problems.
   refused. ` + "`${NAME}`" + ` is not expanded, and ` + "`0100`" + ` is 100; both get a warning.
 - **Limits.** A configuration, secret, key or certificate file: 1 MiB. YAML: 100,000 keys and values, 10,000 items in a list, 100 keys in a
   group, 32 levels.
-- **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes`" + ` there is one
+- **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes` and `tables`" + ` there is one
   outbox, ` + "`public.outbox`" + ` of kind event.
 - **Columns.** ` + "`outboxes[].columns`" + ` needs only the columns whose names differ from the defaults. ` + "`\"\"`" + ` unmaps a column.
   Only ` + "`id`" + ` and ` + "`payload`" + ` are required: name both if the table lacks the others. If it seems to have lost a column with a default name,

@@ -23,6 +23,9 @@ const (
 	defaultOutbox = "public.outbox"
 )
 
+// hasItems reports whether path is a list of groups of keys.
+func hasItems(path string) bool { return path == "streams" || path == "outboxes" || path == "tables" }
+
 func (l *loader) addDefaultLists() {
 	l.addGroup("", map[string]any{
 		"streams":  []any{map[string]any{"name": defaultStream}},
@@ -65,7 +68,7 @@ func (l *loader) addFile(named, text string) bool {
 // empty variables for options that are left open.
 func (l *loader) addEnvironment(environ map[string]string) {
 	l.source++
-	paths := map[string]string{envPrefix + "STREAMS": "streams", envPrefix + "OUTBOXES": "outboxes"}
+	paths := map[string]string{envPrefix + "STREAMS": "streams", envPrefix + "OUTBOXES": "outboxes", envPrefix + "TABLES": "tables"}
 	for path, k := range l.keys {
 		if k.Env() != "" {
 			paths[k.Env()] = path
@@ -82,7 +85,7 @@ func (l *loader) addEnvironment(environ map[string]string) {
 		}
 		origin := "environment " + name
 		l.values[path] = value{text, origin, l.source}
-		if path == "streams" || path == "outboxes" {
+		if hasItems(path) {
 			var items []any
 			d := json.NewDecoder(strings.NewReader(text))
 			d.UseNumber() // so that none is rounded
@@ -117,7 +120,7 @@ func (l *loader) add(path string, raw any, origin func(path string) string) {
 	}
 	l.values[path] = value{raw, origin(path), l.source}
 	key, isKey := l.keys[general(path)]
-	wantsList := path == "streams" || path == "outboxes" || key.field == reflect.TypeFor[[]int]()
+	wantsList := hasItems(path) || key.field == reflect.TypeFor[[]int]()
 	group, isGroup := raw.(map[string]any)
 	items, isList := raw.([]any)
 	switch {

@@ -25,6 +25,21 @@ func (c *Config) SubjectsWithin(stream, filter string) []string {
 	return []string{filter}
 }
 
+// SubjectsOf returns the wildcard subject of an outbox's template, or "" if that is not valid.
+func SubjectsOf(o Outbox) string {
+	route, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject, H3Resolution: o.H3Resolution})
+	if err != nil {
+		return ""
+	}
+	return route.Subjects()
+}
+
+// Reaches reports whether an outbox's template is valid, and can produce a subject of its stream.
+func (c *Config) Reaches(o Outbox) bool {
+	filter := SubjectsOf(o)
+	return filter != "" && len(c.SubjectsWithin(o.Stream, filter)) > 0
+}
+
 // checkReach requires that the subjects of an outbox's stream are known, and that its template can produce one of them.
 func (l *loader) checkReach(c *Config, path string, o Outbox) {
 	route, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject, H3Resolution: o.H3Resolution})

@@ -1,0 +1,121 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// NoGeometry as Table.Geometry publishes a table without routing it by place.
+const NoGeometry = "none"
+
+// Table is a table whose changes are published from the WAL.
+type Table struct {
+	Table        string   `key:"table"` // schema.table
+	Columns      []string `key:"columns"`
+	Key          []string `key:"key"`      // empty: the primary key
+	Geometry     string   `key:"geometry"` // a column or NoGeometry; "": the only geometry column, if any
+	Collection   string   `key:"collection"`
+	Stream       string   `key:"stream"`
+	Subject      string   `key:"subject"` // "": the default, which depends on the geometry
+	Format       string   `key:"format"`
+	H3Resolution int      `key:"h3_resolution"`
+	H3Point      string   `key:"h3_point"`
+	AssumeSRID   int      `key:"assume_srid"`
+	Tiles        Tiles    `key:"tiles"`
+}
+
+// Outbox returns the outbox whose rows are routed like the table's changes: of kind feature if the table has a geometry.
+func (t Table) Outbox(hasGeometry bool) Outbox {
+	o := Outbox{
+		Table: t.Table, Kind: "event", Stream: t.Stream, Subject: cmp.Or(t.Subject, tableSubject), Format: t.Format,
+		Feature: Feature{Collection: t.Collection}, changes: true,
+	}
+	if hasGeometry {
+		o.Kind, o.Subject, o.Geometry = "feature", cmp.Or(t.Subject, featureSubject), "wal"
+		o.H3Resolution, o.H3Point, o.Tiles = t.H3Resolution, t.H3Point, t.Tiles
+		o.Feature.Table, o.Feature.AssumeSRID = t.Table, t.AssumeSRID
+	}
+	return o
+}
+
+// Outboxes returns the one or two results of Outbox that the configuration allows, kind feature first. The catalog decides between two.
+func (t Table) Outboxes() []Outbox {
+	layer, plain := t.Outbox(true), t.Outbox(false)
+	switch {
+	case t.Geometry == NoGeometry, t.Geometry == "" && layer.subjectError() != nil && plain.subjectError() == nil:
+		return []Outbox{plain}
+	case t.Geometry != "", plain.subjectError() != nil:
+		return []Outbox{layer}
+	}
+	return []Outbox{layer, plain}
+}
+
+// Routed returns the outboxes, followed by the Outboxes of each table.
+func (c *Config) Routed() []Outbox {
+	all := slices.Clone(c.Outboxes)
+	for _, t := range c.Tables {
+		all = append(all, t.Outboxes()...)
+	}
+	return all
+}
+
+func (l *loader) deriveTables(c *Config) {
+	for i := range c.Tables {
+		t, path := &c.Tables[i], fmt.Sprintf("tables[%d].", i)
+		l.setDefault("slot.tables_publication", &c.Slot.TablesPublication, c.Slot.Publication+"_tables", "default, from slot.publication")
+		if len(c.Streams) == 1 {
+			l.setDefault(path+"stream", &t.Stream, c.Streams[0].Name, "default, the only stream")
+		}
+		_, name, _ := strings.Cut(t.Table, ".")
+		l.setDefault(path+"collection", &t.Collection, name, "default, the table's name")
+	}
+}
+
+func (l *loader) checkTables(c *Config) {
+	if len(c.Tables) == 0 {
+		return
+	}
+	l.require(!c.Polls(), "source.kind", "is poll, and tables need a slot", "write source.kind: wal, or fill an outbox with the triggers of tidegate capture")
+	const publication = "slot.tables_publication"
+	name := c.Slot.TablesPublication
+	l.require(name != "" && len(name) <= 63, publication, "is empty or longer than 63 bytes", "write the publication's name")
+	l.require(name != c.Slot.Publication && name != c.Slot.FeaturesPublication, publication,
+		"is also the publication of outboxes or features", "write another name, or remove the key for the default")
+
+	used := map[string]string{}
+	for i, o := range c.Outboxes {
+		used[o.Table] = fmt.Sprintf("outboxes[%d]", i)
+	}
+	for i, t := range c.Tables {
+		path := fmt.Sprintf("tables[%d].", i)
+		l.checkTable(path+"table", t.Table)
+		l.require(used[t.Table] == "", path+"table", "is also the table of "+used[t.Table], "keep only one of them")
+		used[t.Table] = strings.TrimSuffix(path, ".")
+		l.require(l.isGiven(path+"columns"), path+"columns", "is missing", "list the columns to publish, such as [name, owner], or write [] for none")
+		l.checkColumnNames(path+"columns", t.Columns)
+		l.checkColumnNames(path+"key", t.Key)
+		l.checkOutboxStream(c, path+"stream", t.Stream)
+		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
+		l.checkTableSubject(c, path, t)
+	}
+}
+
+// checkTableSubject accepts a subject that works with a geometry or without one, if the configuration leaves that open.
+func (l *loader) checkTableSubject(c *Config, path string, t Table) {
+	kinds := t.Outboxes()
+	o := kinds[0]
+	if len(kinds) > 1 && !c.Reaches(o) {
+		o = kinds[1]
+	}
+	l.checkSubject(path+"subject", o)
+	l.checkReach(c, path+"subject", o)
+}
+
+func (l *loader) checkColumnNames(path string, names []string) {
+	for i, name := range names {
+		l.checkColumnName(path, name)
+		l.require(!slices.Contains(names[:i], name), path, "names a column twice", "keep the first")
+	}
+}
