@@ -26,6 +26,9 @@ type Event struct {
 	Subject       string
 	Header        nats.Header // all headers, decoded
 	Data          []byte      // the payload; nil: NULL
+	// Marker is "truncated", "snapshot_begin" or "snapshot_end" if the event concerns a whole table, and otherwise empty. A marker is
+	// applied after all earlier events of its table, and before all later ones.
+	Marker string
 
 	aggregate string      // events with the same value are applied in order
 	key       string      // the ID as the database stores it
@@ -53,7 +56,7 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	e.Version, _ = strconv.ParseInt(get("Tidegate-Version"), 10, 64) // 0 if it is no number
 	e.SchemaVersion, _ = strconv.Atoi(get("Schema-Version"))
 	e.CommittedAt, _ = time.Parse(time.RFC3339Nano, get("Tidegate-Committed-At"))
-	e.Late = get("Tidegate-Late")
+	e.Late, e.Marker = get("Tidegate-Late"), get("Tidegate-Marker")
 	if get("Tidegate-Null") != "" {
 		e.Data = nil
 	} else if data == nil {
