@@ -6,6 +6,8 @@
 //   - every feature whose routing point lies in the area or on its edge, and
 //   - otherwise only features whose routing point lies within Margin of the area.
 //
+// Area.Holds tells which of them are in the area.
+//
 // The filters also match "left" messages: one for each event that moves a feature out of a cell, if its previous cell is known.
 //
 // A feature whose outbox row supplies a cell is followed by that cell. A feature without a position is not in any area.

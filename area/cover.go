@@ -21,6 +21,12 @@ type Options struct {
 	Resolution int
 	// Max is the maximum number of filters; 0 means DefaultMax. If more were needed, the cells are coarser and the margin is wider.
 	Max int
+	// Reach widens the cover by so many metres. With the diameter of the largest feature, it matches every feature that touches the
+	// area, wherever its routing point lies. Points need none.
+	Reach float64
+	// Markers adds a last filter, beyond Max, for the markers of a published table: truncated, snapshot_begin and snapshot_end. They
+	// have no place, and every follower of a table needs them. A value for the event type or the key in Subject excludes them.
+	Markers bool
 }
 
 // Cover is the set of subject filters with which a consumer follows an area.
@@ -39,10 +45,13 @@ func (a *Area) Cover(o Options) (*Cover, error) {
 	if o.Resolution < 0 || o.Resolution > geometry.MaxResolution {
 		return nil, fmt.Errorf("cover area: resolution %d: want 0 to %d", o.Resolution, geometry.MaxResolution)
 	}
+	if !(o.Reach >= 0 && o.Reach <= math.Pi*earthRadius) {
+		return nil, fmt.Errorf("cover area: reach %v: want 0 to 20000000 metres", o.Reach)
+	}
 	if o.Max <= 0 {
 		o.Max = DefaultMax
 	}
-	w, err := a.closest(o.Resolution, o.Max)
+	w, err := a.closest(o.Resolution, o.Max, o.Reach)
 	if err != nil {
 		return nil, fmt.Errorf("cover area: %w", err)
 	}
@@ -50,18 +59,21 @@ func (a *Area) Cover(o Options) (*Cover, error) {
 	for _, cell := range w.cells {
 		c.Filters = append(c.Filters, t.filter(cell, o.Resolution))
 	}
+	if o.Markers {
+		c.Filters = append(c.Filters, t.markers(o.Resolution))
+	}
 	return c, nil
 }
 
 // closest returns the cover with the finest resolution that needs at most limit filters. H3's own polygon fill is not used: it
 // omits cells whose centre lies outside the polygon, although parts of them lie inside.
-func (a *Area) closest(finest, limit int) (*walk, error) {
+func (a *Area) closest(finest, limit int, reach float64) (*walk, error) {
 	base := h3.Res0Cells()
 	var best *walk
 	fewest := len(base)
 	for res := 0; res <= finest; res++ {
 		// Complete sets of children are merged into their parent, so more than limit cells may be examined. left bounds this work.
-		w := &walk{area: a, resolution: res, left: len(base) + 16*limit}
+		w := &walk{area: a, resolution: res, reach: reach, left: len(base) + 16*limit}
 		for _, c := range base {
 			w.add(c)
 		}
@@ -86,14 +98,15 @@ func (a *Area) closest(finest, limit int) (*walk, error) {
 type walk struct {
 	area       *Area
 	resolution int
-	left       int // how many cells along the edge may still be examined
+	reach      float64 // see Options
+	left       int     // how many cells along the edge may still be examined
 	cells      []h3.Cell
 	margin     float64
 }
 
 // add appends the descendants of c that cover the area, or c itself if all of them do. It reports whether c itself was appended.
 func (w *walk) add(c h3.Cell) bool {
-	place := placeOf(c)
+	place := placeOf(c, w.reach)
 	relation := w.area.relate(place.box)
 	if relation == apart || w.left < 0 {
 		return false
@@ -128,11 +141,13 @@ type place struct {
 // plane, plus a reserve for their distortion on the sphere.
 const bulge = 1.1
 
-func placeOf(c h3.Cell) place {
+// placeOf returns the place of a cell, widened by so many metres.
+func placeOf(c h3.Cell, wider float64) place {
 	centre, radius := c.LatLng(), 0.0
 	for _, corner := range c.Boundary() {
 		radius = max(radius, bulge*h3.GreatCircleDistanceRads(centre, corner))
 	}
+	radius += 1.01 * wider / earthRadius // distances on the spheroid differ by less than 1 %
 	const degree = math.Pi / 180
 	b := box{centre.Lng - 180, centre.Lat - radius/degree, centre.Lng + 180, centre.Lat + radius/degree}
 	if b.south > -90 && b.north < 90 { // otherwise it contains a pole, and therefore every longitude

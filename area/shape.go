@@ -13,6 +13,10 @@ type shape struct {
 // edge is a straight line between two positions. A point is an edge of length zero.
 type edge struct{ a, b position }
 
+func (e edge) bounds() box {
+	return box{min(e.a.lon, e.b.lon), min(e.a.lat, e.b.lat), max(e.a.lon, e.b.lon), max(e.a.lat, e.b.lat)}
+}
+
 // box is a range of longitudes and latitudes.
 type box struct{ west, south, east, north float64 }
 
@@ -31,7 +35,7 @@ const (
 )
 
 func (s *shape) line(a, b position) {
-	own := box{min(a.lon, b.lon), min(a.lat, b.lat), max(a.lon, b.lon), max(a.lat, b.lat)}
+	own := edge{a, b}.bounds()
 	if len(s.edges) == 0 {
 		s.bounds = own
 	}
@@ -93,7 +97,8 @@ func (e edge) touches(b box) bool {
 
 // side is positive if p lies to the left of the line through e, and negative if it lies to the right.
 func (e edge) side(p position) float64 {
-	return (e.b.lon-e.a.lon)*(p.lat-e.a.lat) - (e.b.lat-e.a.lat)*(p.lon-e.a.lon)
+	// The conversions forbid a fused multiply-add, with which the edge's own end would lie beside it.
+	return float64((e.b.lon-e.a.lon)*(p.lat-e.a.lat)) - float64((e.b.lat-e.a.lat)*(p.lon-e.a.lon))
 }
 
 // above reports whether a line from p due north crosses e.

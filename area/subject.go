@@ -63,9 +63,17 @@ func parseTemplate(subject string) (template, error) {
 
 // filter returns the filter for everything in cell c. resolution is that of the cells in the subjects.
 func (t template) filter(c h3.Cell, resolution int) string {
+	return t.around(string(geometry.AppendCellTokens(nil, uint64(c), c.Resolution())), resolution-c.Resolution())
+}
+
+// markers returns the filter for a table's markers, in which each token of the cell is $all.
+func (t template) markers(resolution int) string { return t.around("$all", resolution) }
+
+// around returns the filter for the cells that begin with prefix, and have so many more tokens.
+func (t template) around(prefix string, more int) string {
 	tokens := append([]string{}, t.before...)
-	tokens = append(tokens, string(geometry.AppendCellTokens(nil, uint64(c), c.Resolution())))
-	for range resolution - c.Resolution() {
+	tokens = append(tokens, prefix)
+	for range more {
 		tokens = append(tokens, "*")
 	}
 	tokens = append(tokens, t.behind...)
