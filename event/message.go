@@ -37,6 +37,7 @@ const (
 	HeaderPosition      = "Tidegate-Position"
 	HeaderLate          = "Tidegate-Late"
 	HeaderNull          = "Tidegate-Null"
+	HeaderMarker        = "Tidegate-Marker"
 	HeaderTraceparent   = "traceparent"
 	HeaderContentType   = "Content-Type"
 )

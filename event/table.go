@@ -105,6 +105,8 @@ type Table struct {
 	Optional []string
 	// Sparse allows the table to lack just one of Optional.
 	Sparse bool
+	// Changes means that the rows describe changes of a table that is no outbox. Features then have no version.
+	Changes bool
 
 	pinned atomic.Value // []string: see Binding.Pin
 }

@@ -4,10 +4,10 @@
 package features
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 )
 
 // Table is a features table whose changes come with the replication stream.
@@ -50,17 +50,10 @@ func (c Columns) idOf(row decoder.Tuple) []byte {
 	if len(c.idAt) == 1 {
 		return row[c.idAt[0]].Data
 	}
-	id := []byte{'{'}
-	for i, at := range c.idAt {
-		if row[at].Data == nil {
-			return nil
-		}
-		if i > 0 {
-			id = append(id, ',')
-		}
-		id = appendElement(id, row[at].Data)
+	if slices.ContainsFunc(c.idAt, func(at int) bool { return row[at].Data == nil }) {
+		return nil
 	}
-	return append(id, '}')
+	return changes.AppendKey(nil, row, c.idAt)
 }
 
 // idsOf returns the feature's ids before and after a change, nil where there was or is no row. An update reveals the id before
@@ -73,19 +66,4 @@ func (c Columns) idsOf(m *decoder.Message) (before, after []byte) {
 		after = c.idOf(m.New)
 	}
 	return before, after
-}
-
-// appendElement appends a text as an element of a PostgreSQL array.
-func appendElement(dst, text []byte) []byte {
-	if len(text) > 0 && !bytes.ContainsAny(text, "{},\"\\ \t\n\r\v\f") && !bytes.EqualFold(text, []byte("NULL")) {
-		return append(dst, text...)
-	}
-	dst = append(dst, '"')
-	for _, c := range text {
-		if c == '"' || c == '\\' {
-			dst = append(dst, '\\')
-		}
-		dst = append(dst, c)
-	}
-	return append(dst, '"')
 }

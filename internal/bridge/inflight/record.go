@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -16,6 +17,8 @@ type Record struct {
 	Origin  Origin
 	// Unreadable is why the values cannot be read as configured, or nil. Those that can be read still identify the row.
 	Unreadable error
+
+	change changes.Change // replaces Binding and Values if it has an Action
 }
 
 // Origin holds what is known of a row besides its values: see event.Event. It is zero for a polled row.
