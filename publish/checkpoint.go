@@ -38,7 +38,10 @@ type Checkpoint struct {
 	Parked     Parked
 	// Catalog is the last verified state of tables and publication, as JSON that is opaque to this package. It is nil if nothing
 	// was verified yet, or if an older version wrote the checkpoint.
-	Catalog   json.RawMessage
+	Catalog json.RawMessage
+	// Tables is the state of published tables, as JSON that is opaque to this package. Unless it is nil, programs that do not know tables
+	// refuse the checkpoint, because they would confirm changes that they have not read.
+	Tables    json.RawMessage
 	WrittenAt time.Time
 
 	format1 bool // see Format1
@@ -104,7 +107,10 @@ func (i Identity) String() string {
 // PhaseInitial is the Phase while a first start publishes rows that are older than the slot.
 const PhaseInitial = "initial"
 
-const checkpointVersion = 2
+const (
+	checkpointVersion = 2
+	tablesVersion     = 3 // of a checkpoint with Tables
+)
 
 // checkpointEntry is the JSON form of a Checkpoint in NATS. Operators read it too.
 type checkpointEntry struct {
@@ -125,6 +131,7 @@ type checkpointEntry struct {
 	AcceptedAt   time.Time              `json:"accepted_at,omitzero"`
 	Parked       Parked                 `json:"parked,omitzero"`
 	Catalog      json.RawMessage        `json:"catalog,omitempty"`
+	Tables       json.RawMessage        `json:"tables,omitempty"`
 	WrittenAt    time.Time              `json:"written_at"`
 	Writer       string                 `json:"writer"` // identifies the process that wrote the entry
 }
@@ -146,6 +153,9 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Fingerprints: cp.Fingerprints, ForeignUpTo: cp.ForeignUpTo, Lost: cp.Lost, AcceptedAt: cp.AcceptedAt, Parked: cp.Parked,
 		Catalog: cp.Catalog, WrittenAt: cp.WrittenAt,
 		Writer: writer,
+	}
+	if cp.Tables != nil {
+		e.Version, e.Tables = tablesVersion, cp.Tables
 	}
 	if !cp.Position.IsZero() {
 		e.Position = cp.Position.String()
@@ -174,7 +184,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	cp = &Checkpoint{
 		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
 		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
-		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, WrittenAt: e.WrittenAt,
+		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, WrittenAt: e.WrittenAt,
 	}
 	if e.Version == 1 {
 		if err := cp.decodeFormat1(data); err != nil {

@@ -299,7 +299,7 @@ func TestSourceNamesThatAreInvalidKeysAreRefused(t *testing.T) {
 func TestInvalidCheckpointIsAnError(t *testing.T) {
 	for _, data := range []string{
 		``, `{`, `{"version":2}`, `{"version":2,"confirmable":"x"}`,
-		`{"version":2,"confirmable":"0/0","w":"1-2-3"}`, `{"version":3,"confirmable":"0/0"}`,
+		`{"version":2,"confirmable":"0/0","w":"1-2-3"}`, `{"version":4,"confirmable":"0/0"}`,
 	} {
 		if cp, _, err := decodeCheckpoint([]byte(data)); err == nil {
 			t.Errorf("%q is %+v", data, cp)

@@ -15,10 +15,10 @@ func checkVersion(data []byte) error {
 	switch err := json.Unmarshal(data, &e); {
 	case err != nil:
 		return fmt.Errorf("decode checkpoint: %w", err)
-	case e.Version > checkpointVersion:
-		return fmt.Errorf("a newer tidegate has written it: its version is %d, and this program reads up to %d", e.Version, checkpointVersion)
+	case e.Version > tablesVersion:
+		return fmt.Errorf("a newer tidegate has written it: its version is %d, and this program reads up to %d", e.Version, tablesVersion)
 	case e.Version < 1:
-		return fmt.Errorf("decode checkpoint: version is %d, want 1 to %d", e.Version, checkpointVersion)
+		return fmt.Errorf("decode checkpoint: version is %d, want 1 to %d", e.Version, tablesVersion)
 	}
 	return nil
 }

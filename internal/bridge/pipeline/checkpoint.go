@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -19,6 +20,9 @@ type checkpointing struct {
 	savedAt   time.Time
 	saving    bool
 	notBefore time.Time // when to try again after a failed write
+
+	ledger                  changes.Ledger
+	ledgerEdits, savedEdits uint64 // how often it was changed, and how many of those changes are saved
 }
 
 const (
@@ -39,18 +43,19 @@ type pendingCheckpoint struct {
 	confirmable decoder.LSN
 	newest      streamcheck.Marks // the newest message of each stream; checked before the checkpoint is written
 	catalog     *drift.Catalog
+	edits       uint64
 }
 
 // startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues.
 func (s *Session) startCheckpoint(now time.Time) {
 	age := now.Sub(s.savedAt)
 	opens := s.saved.Phase != "" && s.copied() // the initial copy is complete; rows from the slot wait for this checkpoint
-	due := age >= checkpointEvery || opens || s.Publisher.CheckpointDue()
+	due := age >= checkpointEvery || opens || !s.TablesSaved() || s.Publisher.CheckpointDue()
 	if s.saving || s.streamChecker.Suspected() || now.Before(s.notBefore) || !due || !s.Resources.Link.State().Up {
 		return
 	}
 	c := s.nextCheckpoint(now)
-	moved := c.rows != s.savedRows || opens || c.catalog.Changed(s.catalog)
+	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog)
 	idle := c.confirmable > s.saved.Confirmable && (age >= checkpointIdle || s.tracker.lastCommit > s.saved.Confirmable)
 	if !moved && !idle {
 		return
@@ -94,12 +99,12 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	if s.copied() {
 		point.Phase = ""
 	}
-	point.Parked = s.parker.Checkpoint()
+	point.Parked, point.Tables = s.parker.Checkpoint(), s.ledger.Encode()
 	seen := s.Resources.Drift.Verified()
 	if seen != nil {
 		point.Catalog = seen.JSON
 	}
-	return pendingCheckpoint{point, p.FinishedRows, s.tracker.confirmable, s.newest(), seen}
+	return pendingCheckpoint{point, p.FinishedRows, s.tracker.confirmable, s.newest(), seen, s.ledgerEdits}
 }
 
 // checkpointWritten confirms to PostgreSQL what the saved checkpoint covers. If the write has failed, it is tried again later.
@@ -115,7 +120,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		return nil
 	}
 	opens := s.saved.Phase != "" && c.checkpoint.Phase == ""
-	s.saved, s.savedRows, s.savedAt, s.catalog = c.checkpoint, c.rows, now, c.catalog
+	s.saved, s.savedRows, s.savedAt, s.catalog, s.savedEdits = c.checkpoint, c.rows, now, c.catalog, c.edits
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
 	s.Resources.Health.Clear(problemCheckpoint)
 	s.Publisher.Covered(c.rows, now)

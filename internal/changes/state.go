@@ -1,0 +1,84 @@
+package changes
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// Ledger is what the checkpoint records about tables.
+type Ledger struct {
+	// Publication is the tables' publication, once the slot can decode with it.
+	Publication string           `json:"publication,omitempty"`
+	Tables      map[string]State `json:"tables,omitempty"` // by name
+	// Ranges are saved before they are used, and both ends lie beyond all that was streamed by then. So a transaction that is sent again
+	// has the same positions.
+	Ranges []Range `json:"ranges,omitempty"`
+	// Renumbered is an LSN before which transactions may have been streamed with a publication that was dropped since.
+	Renumbered decoder.LSN `json:"renumbered,omitempty"`
+}
+
+// Range holds the commits in which the changes of a table count in positions.
+type Range struct {
+	OID  uint32      `json:"oid"`
+	From decoder.LSN `json:"from"`
+	To   decoder.LSN `json:"to,omitempty"` // exclusive; 0: open
+}
+
+// Has reports whether the range holds a commit.
+func (r Range) Has(commit decoder.LSN) bool { return commit >= r.From && (r.To == 0 || commit < r.To) }
+
+// State is what the checkpoint records about one table.
+type State struct {
+	Signature Signature `json:"signature,omitzero"`
+	Problem   string    `json:"problem,omitempty"` // why its changes are not published; "" if they are
+	// Wanted is why a full copy is due; "" if none is. The copy clears it.
+	Wanted string    `json:"wanted,omitempty"`
+	Copy   CopyState `json:"copy,omitzero"`
+}
+
+// Want asks for a full copy, and abandons one that has begun.
+func (s *State) Want(why string) { s.Wanted, s.Copy = why, CopyState{} }
+
+// Signature holds digests of the catalog rows that show changes of a table for which PostgreSQL streams nothing.
+type Signature struct {
+	Member  string `json:"member"`  // the table's OID, and what puts it in the publication
+	Content string `json:"content"` // its Shape, its partitions and their files
+	Columns string `json:"columns"` // the versions of the Shape's columns
+	File    uint32 `json:"file"`
+}
+
+// Drift returns why the published rows may differ from the table's, or "". A new file alone comes from TRUNCATE or VACUUM FULL, and a new
+// version of a column alone from a default or a grant.
+func (s Signature) Drift(now Signature) string {
+	switch {
+	case s.Member != now.Member:
+		return "the table was recreated, or its publication was altered"
+	case s.Content != now.Content:
+		return "its published columns, key or partitions have changed"
+	case s.Columns != now.Columns && s.File != now.File:
+		return "a published column was rewritten"
+	}
+	return ""
+}
+
+// DecodeLedger reads the tables of a checkpoint. data may be nil.
+func DecodeLedger(data json.RawMessage) (Ledger, error) {
+	var l Ledger
+	if data != nil {
+		if err := json.Unmarshal(data, &l); err != nil {
+			return l, fmt.Errorf("decode tables of the checkpoint: %w", err)
+		}
+	}
+	return l, nil
+}
+
+// Encode returns the JSON for the checkpoint, or nil if there is nothing to record.
+func (l *Ledger) Encode() json.RawMessage {
+	if len(l.Tables) == 0 && len(l.Ranges) == 0 && l.Renumbered == 0 {
+		return nil
+	}
+	data, _ := json.Marshal(l) //nolint:errchkjson // plain data
+	return data
+}
