@@ -1,0 +1,88 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// All returns the outboxes, followed by the published tables.
+func (s *Source) All() []*Outbox {
+	if len(s.Tables) == 0 {
+		return s.Outboxes
+	}
+	return slices.Concat(s.Outboxes, s.Tables)
+}
+
+// DescribeTables sets Shape, or else Refused, of each published table. If a table turns out to have a geometry or none, its Config,
+// Table, Route, Features and Places are replaced, so no session may be running. The error is never a refusal.
+func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
+	for _, o := range s.Tables {
+		shape, err := s.ReadShape(ctx, q, o.Changes)
+		if refused := (*slot.RefusedError)(nil); err != nil && !errors.As(err, &refused) {
+			return err
+		}
+		if o.Shape, o.Refused = nil, err; err == nil {
+			if err := s.SetShape(o, shape); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ReadShape is table.ReadShape, and also refuses a table whose subject does not fit it. It may be called during a session.
+func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table) (*changes.Shape, error) {
+	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
+	defer cancel()
+	others := slices.Clone(s.Slot.Tables)
+	for _, other := range s.Config.Tables {
+		others = append(others, other.Table)
+	}
+	shape, err := table.ReadShape(ctx, q, t.Table, t.Columns, t.Key, t.Geometry, others...)
+	if err != nil {
+		return nil, err
+	}
+	if c := t.Outbox(shape.Geometry >= 0); !s.Config.Reaches(c) {
+		seen := "is not among those of stream " + c.Stream
+		if config.SubjectsOf(c) == "" {
+			seen = "needs a geometry, and the table has none"
+		}
+		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "subject " + c.Subject + " " + seen, Fix: "change tables[].subject"}
+	}
+	return shape, nil
+}
+
+// SetShape makes a published table route its rows as shape requires.
+func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
+	if c := o.Changes.Outbox(shape.Geometry >= 0); c.Kind != o.Config.Kind {
+		n, err := s.newOutbox(&c, o.Changes)
+		if err != nil {
+			return err
+		}
+		o.Config, o.Table, o.Route, o.Features, o.Places, o.BodyOverhead = n.Config, n.Table, n.Route, n.Features, n.Places, n.BodyOverhead
+	}
+	if o.Shape = shape; shape.Geometry >= 0 {
+		o.Places.Geom, o.Places.ID = shape.Columns[shape.Geometry].Name, nil
+		for _, i := range shape.Key {
+			o.Places.ID = append(o.Places.ID, shape.Columns[i].Name)
+		}
+	}
+	return nil
+}
+
+// Filters returns the wildcard subjects of an outbox. A table without a Shape may have two, with a geometry and without.
+func (o *Outbox) Filters() (filters []string) {
+	if o.Changes == nil || o.Shape != nil {
+		return []string{o.Route.Subjects()}
+	}
+	for _, c := range o.Changes.Outboxes() {
+		filters = append(filters, config.SubjectsOf(c))
+	}
+	return filters
+}

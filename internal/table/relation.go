@@ -1,0 +1,122 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Relation is what the catalog says about a table whose changes are to be published.
+type Relation struct {
+	Name      string // schema.table
+	OID       uint32
+	Columns   []Attribute
+	Keys      []UniqueKey // the primary key first
+	Parts     []Part      // the table, then its partitions
+	Ancestors []string    // the tables of which it is a partition, as schema.table
+	Children  []string    // the tables that inherit from it, quoted
+	Role      string      // the current role, quoted
+	Hidden    bool        // row security applies to Role
+	NotFull   string      // see NotFullSQL
+}
+
+// Attribute is a column of a Relation.
+type Attribute struct {
+	Name              string
+	Type              uint32
+	NotNull, Readable bool
+	Unsent            bool // it is generated, and this server cannot send it
+	Spatial           bool // geometry or geography
+	NoSRID            bool // a geometry whose type prescribes no SRID
+}
+
+// UniqueKey is a unique index on plain columns that covers all rows.
+type UniqueKey struct {
+	Columns             []string
+	Primary, Deferrable bool
+}
+
+// Part is a table or one of its partitions.
+type Part struct {
+	Name           string // quoted
+	Kind           string // pg_class.relkind
+	Unlogged, Full bool
+	Identity       []string // the columns of the replica identity, unless it is Full
+}
+
+// PartsSQL returns a query for the OIDs of a table and its partitions. oid is an expression. Unlike pg_partition_tree, it takes no lock.
+func PartsSQL(oid string) string {
+	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`
+}
+
+// NotFullSQL returns an expression for what makes UPDATE and DELETE fail if a published table has REPLICA IDENTITY FULL, or NULL.
+func NotFullSQL(oid string) string {
+	return `(SELECT format('virtual generated column %I', attname) FROM pg_attribute WHERE attrelid = ` + oid + ` AND attgenerated = 'v'
+      UNION ALL SELECT format('publication %I, which has a column list or omits generated columns', p.pubname)
+      FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t
+      WHERE (p.pubupdate OR p.pubdelete) AND t.relid IN (` + PartsSQL(oid) + `)
+        AND (EXISTS (SELECT FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = t.relid AND to_jsonb(r) ->> 'prattrs' IS NOT NULL)
+          OR to_jsonb(p) ->> 'pubgencols' = 'n' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.relid AND attgenerated = 's'))
+      LIMIT 1)`
+}
+
+// ReadRelation describes a table from the catalog, which needs no privilege on it. The error may be ErrMissing.
+func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error) {
+	const indexed = `array(SELECT attname FROM unnest(i.indkey) WITH ORDINALITY k(num, n)
+		JOIN pg_attribute ON attrelid = i.indrelid AND attnum = k.num WHERE k.n <= i.indnkeyatts ORDER BY k.n)`
+	query := `SELECT c.oid, quote_ident(current_user), row_security_active(c.oid), coalesce(` + NotFullSQL("c.oid") + `, ''),
+		(SELECT json_agg(json_build_object('Name', attname, 'Type', atttypid::int8, 'NotNull', attnotnull,
+			'Readable', has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, attnum, 'SELECT'),
+			'Unsent', attgenerated = 'v' OR attgenerated = 's' AND current_setting('server_version_num')::int < 180000,
+			'Spatial', proname IN ('geometry_out', 'geography_out'),
+			'NoSRID', proname = 'geometry_out' AND greatest(atttypmod, typtypmod, 0) >> 8 = 0) ORDER BY attnum)
+			FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput WHERE attrelid = c.oid AND attnum > 0),
+		(SELECT json_agg(json_build_object('Columns', ` + indexed + `, 'Primary', indisprimary, 'Deferrable', NOT indimmediate)
+			ORDER BY indisprimary DESC, indexrelid)
+			FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL),
+		(SELECT json_agg(json_build_object('Name', format('%s.%I', p.relnamespace::regnamespace, p.relname), 'Kind', p.relkind,
+			'Unlogged', p.relpersistence <> 'p', 'Full', p.relreplident = 'f',
+			'Identity', (SELECT ` + indexed + ` FROM pg_index i WHERE indrelid = p.oid AND indisvalid AND indimmediate
+				AND CASE p.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)) ORDER BY p.oid <> c.oid, p.oid)
+			FROM pg_class p WHERE p.oid IN (` + PartsSQL("c.oid") + `)),
+		array(SELECT s.nspname || '.' || p.relname FROM pg_class p JOIN pg_namespace s ON s.oid = p.relnamespace
+			WHERE p.oid <> c.oid AND p.oid IN (SELECT pg_partition_ancestors(c.oid))),
+		array(SELECT format('%s.%I', p.relnamespace::regnamespace, p.relname) FROM pg_inherits JOIN pg_class p ON p.oid = inhrelid
+			WHERE inhparent = c.oid AND NOT p.relispartition)
+		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
+	schema, table, _ := strings.Cut(name, ".")
+	r := &Relation{Name: name}
+	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children)
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = ErrMissing
+	}
+	if err != nil {
+		return nil, fmt.Errorf("describe table %s: %w", name, err)
+	}
+	return r, nil
+}
+
+// Column returns the column of that name. Its Name is "" if there is none.
+func (r *Relation) Column(name string) Attribute {
+	if i := slices.IndexFunc(r.Columns, func(a Attribute) bool { return a.Name == name }); i >= 0 {
+		return r.Columns[i]
+	}
+	return Attribute{}
+}
+
+// Names returns the names of the columns for which keep is true.
+func (r *Relation) Names(keep func(Attribute) bool) (names []string) {
+	for _, a := range r.Columns {
+		if keep(a) {
+			names = append(names, a.Name)
+		}
+	}
+	return names
+}
+
+// Geometries returns the names of the geometry and geography columns.
+func (r *Relation) Geometries() []string { return r.Names(func(a Attribute) bool { return a.Spatial }) }

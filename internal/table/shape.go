@@ -1,0 +1,222 @@
+package table
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/pgjson"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ReadShape reads from the catalog how a table is published. The arguments are those of tables[]. If the table cannot be published
+// safely, the error is a *slot.RefusedError. It wraps ErrMissing if there is no such table. others are the source's other tables.
+//
+// On PostgreSQL 18 and later, the publication must have publish_generated_columns = stored. Without it, UPDATE fails on a table with
+// REPLICA IDENTITY FULL and a generated column.
+func ReadShape(ctx context.Context, q Querier, name string, columns, key []string, geometry string, others ...string) (*changes.Shape, error) {
+	r, err := ReadRelation(ctx, q, name)
+	if errors.Is(err, ErrMissing) {
+		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: ErrMissing}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(r.Ancestors, func(a string) bool { return slices.Contains(others, a) }); i >= 0 {
+		return nil, r.refuse("it is a partition of "+r.Ancestors[i]+", which is published too", "keep only one of them in the configuration")
+	}
+	s, err := r.Shape(ctx, q, columns, key, geometry)
+	if err == nil {
+		err = cmp.Or(r.checkIdentity(s), r.checkAccess(s))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Shape is ReadShape without the checks of replica identity and privileges.
+func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, geometry string) (*changes.Shape, error) {
+	if len(key) == 0 && len(r.Keys) > 0 && r.Keys[0].Primary {
+		key = r.Keys[0].Columns
+	}
+	place, err := r.chooseGeometry(geometry)
+	if err := cmp.Or(r.checkKind(), r.checkColumns(slices.Concat(key, columns, place)), r.checkKey(key), err); err != nil {
+		return nil, err
+	}
+	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
+	var oids []uint32
+	add := func(names []string) (at []int) {
+		for _, name := range names {
+			i := slices.IndexFunc(s.Columns, func(c changes.Column) bool { return c.Name == name })
+			if i < 0 {
+				i, oids = len(oids), append(oids, r.Column(name).Type)
+				s.Columns = append(s.Columns, changes.Column{Name: name, TypeOID: oids[i]})
+			}
+			at = append(at, i)
+		}
+		return at
+	}
+	s.Key, s.Published = add(key), add(columns)
+	if len(place) > 0 {
+		s.Geometry = add(place)[0]
+	}
+	types, err := pgjson.ReadTypes(ctx, q, oids)
+	for i, t := range types {
+		s.Columns[i].Type = t
+	}
+	return s, err
+}
+
+// LockTimeout begins every fix that locks a table. The application's statements queue behind a lock that is waited for.
+const LockTimeout = "SET lock_timeout = '2s';"
+
+func (r *Relation) refuse(seen, fix string) error {
+	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: fix}
+}
+
+// alter returns the SQL that applies an action to quoted tables.
+func alter(action string, tables ...string) string {
+	return LockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
+}
+
+func identifiers(names ...string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = pgx.Identifier{name}.Sanitize()
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (r *Relation) checkKind() error {
+	if len(r.Children) > 0 {
+		return r.refuse(r.Children[0]+" inherits from it, and no key is unique across both",
+			alter("NO INHERIT "+r.Parts[0].Name, r.Children...)+" -- or list the children in tables instead")
+	}
+	for _, p := range r.Parts {
+		switch {
+		case p.Kind != "r" && p.Kind != "p":
+			kind := cmp.Or(map[string]string{"v": "a view", "m": "a materialized view", "f": "a foreign table"}[p.Kind], "not a table")
+			return r.refuse(p.Name+" is "+kind+", so the slot does not send its changes", "publish the tables that hold its rows")
+		case p.Unlogged:
+			return r.refuse(p.Name+" is unlogged, so its changes are not in the WAL", alter("SET LOGGED", p.Name))
+		}
+	}
+	return nil
+}
+
+// chooseGeometry returns the column by which rows are routed, or none.
+func (r *Relation) chooseGeometry(name string) ([]string, error) {
+	all := r.Geometries()
+	fix := "set tables[].geometry to " + strings.Join(append(slices.Clone(all), "none"), " or ")
+	switch {
+	case name == "none":
+		return nil, nil
+	case name == "" && len(all) > 1:
+		return nil, r.refuse("it has several geometry columns", fix)
+	case name == "":
+		return all, nil
+	case !slices.Contains(all, name):
+		return nil, r.refuse("it has no geometry or geography column "+name, fix)
+	}
+	return []string{name}, nil
+}
+
+func (r *Relation) checkColumns(names []string) error {
+	for _, name := range names {
+		switch a := r.Column(name); {
+		case a.Name == "":
+			return r.refuse("it has no column "+name,
+				"correct tables[].columns or tables[].key; it has "+strings.Join(r.Names(func(Attribute) bool { return true }), ", "))
+		case a.Unsent:
+			return r.refuse("column "+name+" is generated, and the slot does not send it",
+				"publish the columns that it is computed from, and set tables[].geometry to none if it is the geometry; PostgreSQL 18 sends STORED columns")
+		}
+	}
+	return nil
+}
+
+// covers reports whether all has every one of names.
+func covers(all, names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
+}
+
+func (r *Relation) checkKey(key []string) error {
+	name := r.Parts[0].Name
+	if len(key) == 0 && r.Parts[0].Kind == "p" {
+		return r.refuse("it has no primary key", "add one that includes the partition key, or set tables[].key")
+	}
+	if len(key) == 0 {
+		column := "id"
+		for r.Column(column).Name != "" {
+			column = "row_" + column
+		}
+		return r.refuse("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- or set tables[].key")
+	}
+	for _, column := range key {
+		if !r.Column(column).NotNull {
+			return r.refuse("key column "+column+" may be NULL", alter("ALTER "+identifiers(column)+" SET NOT NULL", name))
+		}
+	}
+	seen := "has no unique index"
+	for _, k := range r.Keys {
+		if covers(key, k.Columns) && covers(k.Columns, key) {
+			if !k.Deferrable {
+				return nil
+			}
+			seen = "is deferrable, so two rows can have it at once"
+		}
+	}
+	return r.refuse(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
+		alter("ADD UNIQUE ("+identifiers(key...)+")", name)+" -- if the application never repeats it, even within a statement")
+}
+
+func (r *Relation) checkIdentity(s *changes.Shape) error {
+	var key, notFull []string
+	for _, i := range s.Key {
+		key = append(key, s.Columns[i].Name)
+	}
+	seen := ""
+	for _, p := range r.Parts {
+		switch {
+		case p.Full && r.NotFull != "":
+			return r.refuse("with REPLICA IDENTITY FULL, UPDATE fails because of "+r.NotFull, "change that, or use the primary key as replica identity")
+		case p.Full:
+			continue
+		case len(p.Identity) == 0:
+			seen = p.Name + " has no replica identity, so UPDATE and DELETE fail while it is published"
+		case !covers(p.Identity, key):
+			seen = "the replica identity of " + p.Name + " does not include the key"
+		case s.Geometry >= 0:
+			seen = p.Name + " has a geometry and not REPLICA IDENTITY FULL, so a deleted row has no place"
+		}
+		notFull = append(notFull, p.Name)
+	}
+	switch {
+	case seen == "":
+		return nil
+	case r.NotFull != "":
+		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
+	}
+	return r.refuse(seen, alter("REPLICA IDENTITY FULL", notFull...))
+}
+
+func (r *Relation) checkAccess(s *changes.Shape) error {
+	schema, _, _ := strings.Cut(r.Name, ".")
+	for _, c := range s.Columns {
+		if !r.Column(c.Name).Readable {
+			return r.refuse("role "+r.Role+" may not read column "+c.Name,
+				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", identifiers(schema), r.Role, r.Parts[0].Name))
+		}
+	}
+	if r.Hidden {
+		return r.refuse("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
+	}
+	return nil
+}
