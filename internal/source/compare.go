@@ -47,6 +47,12 @@ func (s *Source) RequireKeptRows(doing string) error {
 	if len(s.Kept()) > 0 {
 		return nil
 	}
+	if len(s.Outboxes) == 0 {
+		return &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("%s: the configuration has only tables, which keep no history", doing),
+			Hint: "tidegate snapshot TABLE publishes the present rows of a table again",
+		}
+	}
 	o, hint := s.Outboxes[0], "only an outbox that keeps its rows can be compared with its stream or published again"
 	if o.spec.Deletes {
 		hint = "tidegate status shows the rows that are still unpublished"

@@ -17,7 +17,7 @@ func (o *Outbox) GeometryLimit(stream *publish.Stream, maxPayload int) int {
 // NewLookup returns the look-up of geometries, nil if no outbox is of kind feature. It limits geometries to what fits into a message of the
 // outbox's stream and of the NATS server, whose max_payload is given.
 func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
-	for _, o := range s.Outboxes {
+	for _, o := range s.All() {
 		if o.Places == nil {
 			continue
 		}

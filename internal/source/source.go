@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/login"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
@@ -29,7 +30,10 @@ type Source struct {
 	Log           *slog.Logger
 	Slot          slot.Config
 	Outboxes      []*Outbox
+	Tables        []*Outbox         // the published tables; each has Changes
 	FeatureTables []*features.Table // whose changes come with the slot's stream
+
+	bounded map[string][]string // bounds, before a table is described
 }
 
 // Outbox is a configured table, with the stream and subjects to which its rows are published.
@@ -49,6 +53,12 @@ type Outbox struct {
 	UnreadableAggregate []byte
 	UnreadableKey       string
 
+	// Changes is set for a published table, whose Config is then a result of Changes.Outbox. DescribeTables sets Shape or Refused, a
+	// *slot.RefusedError. Goroutines that outlive a session read only Changes and StreamName.
+	Changes *config.Table
+	Shape   *changes.Shape
+	Refused error
+
 	spec          table.Spec
 	unnamedLogged bool
 }
@@ -57,13 +67,21 @@ type Outbox struct {
 func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
 	s := &Source{Config: cfg, Log: log, Slot: SlotConfig(cfg, log)}
 	for i := range cfg.Outboxes {
-		o, err := s.newOutbox(&cfg.Outboxes[i])
+		o, err := s.newOutbox(&cfg.Outboxes[i], nil)
 		if err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("outboxes[%d] (%s): %w", i, cfg.Outboxes[i].Table, err)}
 		}
 		s.Outboxes = append(s.Outboxes, o)
 		s.Slot.Tables = append(s.Slot.Tables, o.Table.Name)
 	}
+	for i, t := range cfg.Tables {
+		o, err := s.newOutbox(&t.Outboxes()[0], &cfg.Tables[i])
+		if err != nil {
+			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("tables[%d] (%s): %w", i, t.Table, err)}
+		}
+		s.Tables = append(s.Tables, o)
+	}
+	s.bounded = s.bounds()
 	return s, nil
 }
 
@@ -76,9 +94,9 @@ func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 	}
 }
 
-func (s *Source) newOutbox(c *config.Outbox) (*Outbox, error) {
+func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 	o := &Outbox{
-		Config: c, Table: c.EventTable(), spec: SpecOf(s.Config, c),
+		Config: c, Changes: t, Table: c.EventTable(), spec: SpecOf(s.Config, c),
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
 	o.UnreadableKey = parking.AggregateOf(o.UnreadableAggregate)
@@ -107,7 +125,7 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 	if c.H3Point == "centroid" {
 		o.Features.Point = geometry.Centroid
 	}
-	if c.Geometry == "wal" {
+	if c.Geometry == "wal" && o.Changes == nil {
 		o.FeatureTable = s.addFeatureTable(o.Features)
 	}
 }
@@ -115,10 +133,15 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 // Polls reports whether rows are read from their tables and not from a slot.
 func (s *Source) Polls() bool { return s.Config.Polls() }
 
-// Outbox returns the outbox with the given table, or nil.
+// Outbox returns the outbox or published table of that name, or nil.
 func (s *Source) Outbox(table string) *Outbox {
 	for _, o := range s.Outboxes {
 		if o.Table.Name == table {
+			return o
+		}
+	}
+	for _, o := range s.Tables {
+		if o.Changes.Table == table {
 			return o
 		}
 	}
@@ -139,7 +162,7 @@ func (s *Source) NATSConfig() publish.Config {
 		Name: "tidegate " + s.Config.Source.Name, URL: n.URL, Context: n.Context,
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
 		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain, Current: s.NATSConfig,
-		Streams: streams, Bounds: s.bounds(), CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
+		Streams: streams, Bounds: s.bounded, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
 }
 

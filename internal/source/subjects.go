@@ -7,9 +7,11 @@ func (s *Source) Subjects(stream string) (subjects []string) {
 	if named := s.Config.NamedSubjects(stream); len(named) > 0 {
 		return named
 	}
-	for _, o := range s.Outboxes {
-		if subject := o.Route.Subjects(); o.StreamName == stream && !slices.Contains(subjects, subject) {
-			subjects = append(subjects, subject)
+	for _, o := range s.All() {
+		for _, subject := range o.Filters() {
+			if o.StreamName == stream && !slices.Contains(subjects, subject) {
+				subjects = append(subjects, subject)
+			}
 		}
 	}
 	return subjects
@@ -18,7 +20,7 @@ func (s *Source) Subjects(stream string) (subjects []string) {
 // bounds returns publish.Config.Bounds.
 func (s *Source) bounds() map[string][]string {
 	bounds := map[string][]string{}
-	for _, o := range s.Outboxes {
+	for _, o := range s.All() {
 		if o.Route.Open() || len(s.Config.NamedSubjects(o.StreamName)) > 0 {
 			bounds[o.StreamName] = s.Subjects(o.StreamName)
 		}
