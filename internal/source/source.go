@@ -59,8 +59,9 @@ type Outbox struct {
 	Shape   *changes.Shape
 	Refused error
 
-	spec          table.Spec
-	unnamedLogged bool
+	spec           table.Spec
+	unmappedLogged bool
+	unnamedLogged  bool
 }
 
 // New returns the source for a configuration that config.Load has validated. Errors are *exitcode.Error.

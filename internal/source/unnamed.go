@@ -23,6 +23,7 @@ func UnnamedColumns(b *event.Binding) (names []string) {
 // consumers, unless the table has all three columns of tidegate's own outbox. It also pins the default names that b has found.
 func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
 	b.Pin()
+	s.warnUnmapped(o, b)
 	names := UnnamedColumns(b)
 	if len(names) == 0 || o.unnamedLogged {
 		return
@@ -34,4 +35,16 @@ func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
 	}
 	log("publishing columns that the configuration does not name", "table", o.Table.Name, "columns", strings.Join(names, ", "),
 		"hint", `name them in outboxes[].columns, or unmap them there with ""`)
+}
+
+// warnUnmapped warns once about parts that are unmapped only because no column has their default name. The column may have been
+// renamed or dropped since the last start.
+func (s *Source) warnUnmapped(o *Outbox, b *event.Binding) {
+	keys := slices.DeleteFunc(slices.Clone(b.Table().Optional), func(key string) bool { return b.Field(key).Column != "" })
+	if len(keys) == 0 || o.unmappedLogged {
+		return
+	}
+	o.unmappedLogged = true
+	s.Log.Warn("default columns not found; publishing without them", "table", o.Table.Name, "keys", strings.Join(keys, ", "),
+		"hint", `set each key in outboxes[].columns to its column, or to "" if the table has none`)
 }
