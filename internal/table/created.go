@@ -10,6 +10,14 @@ import (
 // inServerZone converts between timestamp and timestamptz in the server's default zone, as events do.
 const inServerZone = " AT TIME ZONE (SELECT reset_val FROM pg_settings WHERE name = 'TimeZone')"
 
+// now returns the present time as a value for a column. Without a zone, it is written as created_at is read.
+func (t *Table) now(column string) string {
+	if t.typeOf(column) == pgtype.TimestampOID {
+		return "now()" + inServerZone
+	}
+	return "now()"
+}
+
 // CreatedName returns the name of the column that shows when a row was created, or "".
 func (t *Table) CreatedName() string {
 	if name := t.Binding.CreatedAtColumn(); t.Has(name) {

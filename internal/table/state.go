@@ -172,7 +172,7 @@ func (t *Table) Finish() string {
 	if t.Deletes {
 		return "DELETE" + t.From()
 	}
-	value := "now()"
+	value := t.now(t.MarkColumn())
 	if t.Published.Done != "" {
 		value = Literal(t.Published.Done)
 	} else if t.flagged() {
@@ -180,7 +180,7 @@ func (t *Table) Finish() string {
 	}
 	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
 	if t.Published.At != "" {
-		sql += ", " + ident(t.Published.At) + " = now()"
+		sql += ", " + ident(t.Published.At) + " = " + t.now(t.Published.At)
 	}
 	return sql
 }

@@ -181,3 +181,15 @@ func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 		}
 	}
 }
+
+func TestZonelessMarkIsWrittenInServerZone(t *testing.T) {
+	with := scenes(t)
+	for _, mark := range []table.Mark{{Column: "Sent"}, {Column: "Flag", At: "Sent"}} {
+		if err := with(func(s *table.Spec) { s.Published, s.Marks = mark, true }, func(s scene) {
+			s.exec(s.Finish() + " WHERE " + s.Unpublished())
+			s.want(`"Sent" = now() AT TIME ZONE 'Asia/Tokyo'`, "Aa")
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
