@@ -47,9 +47,17 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		return d
 	}
 	d.Values["slot.snapshot"] = "publish"
+	// slot.snapshot applies to all outboxes. If skip could leave out rows that are pending or can be published, the user decides.
+	maySkip := !slices.ContainsFunc(finds, func(f Find) bool { return f.Numbering == "" || f.Marks })
 	for _, f := range finds {
 		d.Outboxes = append(d.Outboxes, f.item())
-		if f.HasRows && f.Numbering != "" {
+		switch {
+		case !f.HasRows || f.Numbering == "":
+		case maySkip:
+			d.Values["slot.snapshot"] = "skip"
+			d.Notes = append(d.Notes, "Rows that are in "+f.Table+" before the first start stay there and are NOT published, because they have no order "+
+				"(slot.snapshot: skip). To publish them, set slot.snapshot to publish, and run: "+f.Numbering+";")
+		default:
 			delete(d.Values, "slot.snapshot")
 			d.Notes = append(d.Notes, "The outboxes already have rows: set slot.snapshot to skip (they are not published) or publish. For publish, the rows of "+
 				f.Table+" need an order: "+f.Numbering+";")
