@@ -14,6 +14,8 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 	logged := slices.ContainsFunc(finds, func(f Find) bool { return !f.Unlogged })
 	for _, f := range finds {
 		switch {
+		case strings.Contains(f.Table, `"`):
+			skipped = append(skipped, Skipped{f, "its name contains a double quote, which outboxes[].table does not allow: rename it"})
 		case !polls && logged && f.Unlogged:
 			skipped = append(skipped, Skipped{f, "it is unlogged, so a slot never sees its rows: run ALTER TABLE ... SET LOGGED"})
 		case polls && f.NotPolled != "":

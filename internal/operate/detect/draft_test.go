@@ -21,3 +21,10 @@ func TestDraftSkipsOnlyUnorderedRowsWithoutMark(t *testing.T) {
 		}
 	}
 }
+
+func TestQuoteInOneNameLeavesOtherTablesUsable(t *testing.T) {
+	usable, skipped := detect.Usable([]detect.Find{{Table: `a."b`}, {Table: "a.b"}}, false)
+	if len(usable) != 1 || usable[0].Table != "a.b" || len(skipped) != 1 {
+		t.Errorf("usable %+v, skipped %+v", usable, skipped)
+	}
+}
