@@ -104,8 +104,12 @@ var ErrAmbiguous = errors.New("several parked rows have this id")
 
 // Blocker returns the number (Queue) of the first parked row that r waits behind; 0 if there is none.
 func Blocker(rows []*Row, r *Row) uint64 {
+	atMarker := slices.ContainsFunc(rows, func(m *Row) bool {
+		return m.Marker && m.State.Unresolved() && m.Table == r.Table && m.Queue <= r.Queue
+	})
 	for _, other := range rows {
-		if r.State.Unresolved() && r.Aggregate != "" && other.Aggregate == r.Aggregate && other.State == Parked && other.Queue < r.Queue {
+		related := r.Aggregate != "" && other.Aggregate == r.Aggregate || atMarker && other.Table == r.Table
+		if r.State.Unresolved() && related && other.State == Parked && other.Queue < r.Queue {
 			return other.Queue
 		}
 	}

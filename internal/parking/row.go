@@ -43,6 +43,7 @@ type Row struct {
 	State         State
 	Reason        string // why it cannot be published
 	Aggregate     string // from AggregateOf; empty if unknown: then the row waits for no other, and no other waits for it
+	Marker        bool   // it concerns a whole published table, and waits for all earlier rows of that
 	// Hash and Place are set by a polling source: a hash of the aggregate as its SQL statements compute it, and the place of the row in
 	// the order of its table.
 	Hash, Place int64
@@ -150,6 +151,7 @@ const (
 	headerKey       = "Tidegate-Key"
 	headerRun       = "Tidegate-Run"
 	headerAggregate = "Tidegate-Aggregate"
+	headerMarker    = "Tidegate-Marker"
 	headerHash      = "Tidegate-Hash"
 	headerPlace     = "Tidegate-Place"
 	headerQueue     = "Tidegate-Queue"
@@ -211,6 +213,9 @@ func (r *Row) fillHeaders(m *event.Message) {
 	add(headerRun, r.Run)
 	add(event.HeaderLate, r.Late)
 	add(headerAggregate, r.Aggregate)
+	if r.Marker {
+		add(headerMarker, r.EventType)
+	}
 	if r.Hash != 0 {
 		add(headerHash, strconv.FormatInt(r.Hash, 10))
 		add(headerPlace, strconv.FormatInt(r.Place, 10))
@@ -264,7 +269,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 		Table: get(headerTable), Key: get(headerKey), Run: get(headerRun), Late: get(event.HeaderLate),
 		State: State(get(headerState)), Reason: get(headerReason), Aggregate: get(headerAggregate),
 		ID: get(event.HeaderID), AggregateType: get(event.HeaderAggregateType), AggregateID: get(event.HeaderAggregateID),
-		EventType: get(event.HeaderEventType), Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
+		EventType: get(event.HeaderEventType), Marker: get(headerMarker) != "", Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
 	}
 	if !named || r.State == "" {
 		return nil, false

@@ -27,6 +27,9 @@ type Row struct {
 	whole         *wholeRow // all columns, if the row could not be read as configured
 	// Unnamed replaces the key of a row that was read from its table and has no id.
 	Unnamed string
+	// Admitted means that the row has passed the barrier of its published table. Postponed is set on the begin or end of a copy that is
+	// finished without being stored, because its table has parked rows. It has to be published again.
+	Admitted, Postponed bool
 
 	// Owner, Parked and Stored are for late rows, which do not come from the slot. Stored is called when a write to the bucket of
 	// parked rows is acknowledged.
@@ -137,7 +140,7 @@ func (p *Pool) Put(r *Row) {
 	for g := r.geo; g != nil; g = g.before {
 		g.lookup, g.feature.Previous = lookup.Row{}, nil
 	}
-	r.Geometry, r.Previous = nil, nil
+	r.Geometry, r.Previous, r.Admitted, r.Postponed = nil, nil, false, false
 	if r.left != nil {
 		r.left.Reset()
 	}

@@ -34,6 +34,9 @@ func (s *Parker) Load(ctx context.Context) error {
 		if r.State.Unresolved() {
 			s.reopen(kept)
 		}
+		if r.State == parking.Discarded && r.Revision > saved.Parked.Upto {
+			s.Discarded(r.Table)
+		}
 	}
 	s.room.Refresh(ctx, s.Resources, nil)
 	now := time.Now()
@@ -43,7 +46,7 @@ func (s *Parker) Load(ctx context.Context) error {
 		}
 	}
 	for _, q := range s.queues {
-		if q.table { // the configuration may have been corrected
+		if q.table && !q.ofMarkers() { // the configuration may have been corrected
 			q.rows[0].request = &activeRequest{}
 		}
 		s.advanceQueue(q, now)

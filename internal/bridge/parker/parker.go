@@ -28,6 +28,7 @@ type Parker struct {
 	resentUpTo event.Position
 	queues     map[string]*parkedQueue // by aggregate
 	ready      map[*parkedQueue]bool   // queues whose first row may be published
+	aggregates map[*source.Outbox]int  // how many aggregates of each table have a queue
 	count      int                     // unresolved rows, with those that are being written to the bucket
 	changed    bool                    // since the last Show
 
@@ -37,9 +38,10 @@ type Parker struct {
 	space
 }
 
-// parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured.
+// parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured or has a parked marker.
 type parkedQueue struct {
 	key     string
+	outbox  *source.Outbox // nil if the table is not configured
 	table   bool
 	rows    []*parkedRow // in the bucket, in order
 	writing int          // rows that are being written to the bucket
@@ -61,9 +63,6 @@ type parkedRow struct {
 	stateWrite *inflight.Row
 }
 
-// mayLeave reports whether a row may be published once it is the first of its queue.
-func (r *parkedRow) mayLeave() bool { return r.State == parking.Waiting || r.request != nil }
-
 // resources reads from the bucket and from the tables. Its methods may run outside the loop.
 type resources struct{ *pipeline.Resources }
 
@@ -71,11 +70,14 @@ type resources struct{ *pipeline.Resources }
 func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
 
 func newParker(s *pipeline.Session) *Parker {
-	return &Parker{Session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{}}
+	return &Parker{
+		Session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
+		aggregates: map[*source.Outbox]int{},
+	}
 }
 
 // MustWait reports whether a row has to wait behind a parked one.
-func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil }
+func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || s.markerWaits(r) }
 
 // IsFull reports whether there is no room to park another row.
 func (s *Parker) IsFull() bool {
@@ -105,14 +107,17 @@ func (s *Parker) queueOf(r *inflight.Row) *parkedQueue {
 
 // ownQueue returns the queue of r's aggregate; nil if there is none.
 func (s *Parker) ownQueue(r *inflight.Row) *parkedQueue {
-	return s.queues[parking.AggregateOf(r.Pub.Aggregate)]
+	return s.queues[queueKey(r)]
 }
 
 // newQueue creates the queue of an aggregate. A row whose aggregate is unknown gets a queue of its own.
 func (s *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
-	q := &parkedQueue{key: aggregate, table: o != nil && aggregate == o.UnreadableKey}
+	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.UnreadableKey}
 	if aggregate == "" {
 		q.key = name
+	}
+	if o != nil && !q.table {
+		s.aggregates[o]++
 	}
 	s.queues[q.key] = q
 	return q
@@ -138,7 +143,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		s.finishReserved(r)
 		return
 	case q == nil:
-		q = s.newQueue(r.Outbox, parking.AggregateOf(r.Pub.Aggregate), name)
+		q = s.newQueue(r.Outbox, queueKey(r), name)
 	case q.releasing:
 		q.waiting = append(q.waiting, r)
 		return
@@ -176,25 +181,29 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	switch {
 	case q.busy > 0: // the last busy row calls this again
 		return
-	case len(q.rows) > 0 && q.rows[0].mayLeave(): // release the first row
+	case len(q.rows) > 0 && s.mayLeave(q.rows[0]): // release the first row
 		q.releasing, q.blocked, s.ready[q] = true, false, true
 		return
 	case q.writing > 0 || len(q.rows) > 0 && !q.releasing: // wait for the writes, or nothing waits in memory
 		return
 	case len(q.rows) == 0:
-		delete(s.queues, q.key)
+		s.endQueue(q, now)
 	}
 	waiting := q.waiting
 	q.releasing, q.blocked, q.waiting = false, false, nil
 	for _, kept := range q.rows {
-		s.retried(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
+		if kept.Marker {
+			s.retried(kept, "it waits for the earlier parked rows of its table")
+		} else {
+			s.retried(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
+		}
 	}
 	for _, r := range waiting {
 		next := s.queues[q.key] // q, or a queue that an earlier waiting row has begun
 		if next == nil && q.table {
 			next = s.ownQueue(r)
 		}
-		if next != nil || r.Unpublishable != nil {
+		if next != nil || r.Unpublishable != nil || s.markerWaits(r) {
 			s.park(r, next, now)
 		} else {
 			s.Publisher.Enqueue(&r.Pub, now)
@@ -223,7 +232,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 		Source: s.Resources.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), Position: r.Pub.Position, Run: r.Event.Run,
 		Late: event.LateParked, State: parking.Waiting, Name: nameOf(r), ID: string(r.Event.ID),
 		AggregateType: string(r.Event.AggregateType), AggregateID: string(r.Event.AggregateID), EventType: string(r.Event.EventType),
-		ParkedAt: time.Now(), Content: parking.Content{CommittedAt: r.Event.CommittedAt},
+		Marker: r.IsMarker(), ParkedAt: time.Now(), Content: parking.Content{CommittedAt: r.Event.CommittedAt},
 	}
 	if q.key != p.Name {
 		p.Aggregate = q.key
@@ -231,7 +240,9 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
 		p.Late = r.Event.Late
 	}
-	if r.Unpublishable != nil && !(errorpolicy.IsSchema(r.Unpublishable) && len(q.rows)+q.writing > 0) { // the first row has the reason for all
+	// The first row of an unreadable table has the reason for all. A change behind a marker gets its reason when its turn comes.
+	behind := len(q.rows)+q.writing > 0 && (q.ofMarkers() || errorpolicy.IsSchema(r.Unpublishable))
+	if r.Unpublishable != nil && !behind {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
 	if !isOversize(r.Unpublishable) {
@@ -282,7 +293,7 @@ func (s *Parker) Show() {
 	stats := pipeline.ParkedStats{}
 	var unreadable []string
 	for _, q := range s.queues {
-		if q.table && len(q.rows) > 0 {
+		if q.table && !q.ofMarkers() && len(q.rows) > 0 {
 			unreadable = append(unreadable, q.rows[0].Table)
 		}
 		for _, r := range q.rows {

@@ -39,7 +39,7 @@ func (s *Parker) startRelease(now time.Time) {
 		if len(batch) >= releaseRows {
 			break
 		}
-		if q.table && s.hasWaitingRows() { // rows from before the table became unreadable are published first
+		if q.table && !q.ofMarkers() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
 			continue
 		}
 		delete(s.ready, q)
@@ -47,11 +47,14 @@ func (s *Parker) startRelease(now time.Time) {
 			continue
 		}
 		for _, kept := range q.rows {
-			if !kept.mayLeave() || len(batch) >= releaseRows {
+			if !s.mayLeave(kept) || len(batch) >= releaseRows {
 				break
 			}
 			s.setBusy(kept)
 			batch = append(batch, &fetched{kept: kept})
+			if kept.Marker {
+				break
+			}
 		}
 	}
 	if len(batch) == 0 {
@@ -198,6 +201,9 @@ func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
 		s.remove(kept)
 		s.count--
+		if as == parking.Discarded {
+			s.Discarded(kept.Table)
+		}
 		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
 			delete(s.rows, kept.Name)
 		}
@@ -222,7 +228,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why, own := r.Unpublishable, s.ownQueue(r)
 	switch q := kept.queue; {
-	case !q.blocked && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
+	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
 		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
 		if own == nil {

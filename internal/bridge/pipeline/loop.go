@@ -104,6 +104,8 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 		r.Number = s.tracker.addRow(r.Event.CommittedAt)
 		s.Publisher.Skip(stream, r.Pub.Position)
 		s.FinishRow(r)
+	case r.Outbox != nil && r.Outbox.Changes != nil:
+		s.dispatchChange(r, now)
 	case r.Unpublishable != nil || s.parker.MustWait(r):
 		if s.parker.IsFull() {
 			return false
@@ -121,15 +123,18 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 // ParkingFull explains that there is no room to park more rows.
 const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
 
-// retryBlocked continues with what waits in s.blocked, and reports the problem while there is no room.
+// retryBlocked continues with what waits in s.blocked or at a barrier, and reports the problem while there is no room.
 func (s *Session) retryBlocked(now time.Time) {
 	for len(s.blocked) > 0 && s.dispatch(s.blocked[0], now) {
 		if s.blocked = s.blocked[1:]; len(s.blocked) == 0 {
 			s.blocked = nil
-			s.Resources.Health.Clear(problemParking)
 		}
 	}
-	if len(s.blocked) == 0 {
+	wasFull := s.parkingFull
+	if s.parkingFull = s.admitWaiting(now) || len(s.blocked) > 0; !s.parkingFull {
+		if wasFull {
+			s.Resources.Health.Clear(problemParking)
+		}
 		return
 	}
 	if !s.Resources.Health.Reported(problemParking) {
@@ -142,6 +147,9 @@ func (s *Session) retryBlocked(now time.Time) {
 func (s *Session) FinishRow(r *inflight.Row) {
 	if !r.Pub.OutOfOrder { // late rows are not in the tracker
 		s.tracker.finishRow(r.Number)
+	}
+	if r.Admitted {
+		s.barriers[r.Outbox].open--
 	}
 	s.budget.Finish(r.Pub.Size)
 	s.Resources.pool.Put(r)

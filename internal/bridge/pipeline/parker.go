@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -17,6 +18,8 @@ type Parker interface {
 	IsParked(r *inflight.Row) bool
 	// MustWait reports whether a row has to wait behind a parked one.
 	MustWait(r *inflight.Row) bool
+	// HasParked reports whether rows of a table are parked.
+	HasParked(o *source.Outbox) bool
 	// IsFull reports whether there is no room to park another row.
 	IsFull() bool
 	// Park parks a row that cannot be published or has to wait. The publisher has reserved it.

@@ -82,6 +82,11 @@ type Session struct {
 	results                        chan result
 	spare                          []inflight.Item
 
+	barriers    map[*source.Outbox]*barrier
+	parkingFull bool // problemParking is reported
+	// Discarded is called when a parked row of a table is discarded, and again by Parker.Load if no checkpoint was saved since.
+	Discarded func(table string)
+
 	// Spawn runs a function in a goroutine of the session. Its ctx ends with the session, and Run waits for it to return.
 	Spawn func(func(context.Context))
 }
@@ -102,7 +107,7 @@ func NewSession(b *Resources, o Options) *Session {
 	s := &Session{
 		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o,
 		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
-		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes),
+		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes), barriers: map[*source.Outbox]*barrier{}, Discarded: func(string) {},
 	}
 	if o.Mode.ReadsTables() {
 		s.snapshot = o.Created
