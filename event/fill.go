@@ -25,7 +25,7 @@ func (b *Binding) Fill(ev *Event, row decoder.Tuple) error {
 	ev.Version = ev.keep(b.text(row, partVersion))
 	ev.Traceparent = ev.keep(b.text(row, partTraceparent))
 	ev.Headers = ev.keep(b.text(row, partHeaders))
-	if b.table.Kind == KindEvent {
+	if b.table.Kind == KindEvent && !b.table.Changes {
 		ev.AggregateType = ev.keep(b.text(row, partAggregateType))
 	} else {
 		ev.RoutingKey = ev.keep(b.text(row, partRoutingKey))

@@ -26,7 +26,7 @@ func (ev *Event) clear(b *Binding) {
 		inputs:      ev.inputs[:0],
 		values:      ev.values[:0],
 	}
-	if b.table.Kind == KindFeature {
+	if b.table.Kind == KindFeature || b.table.Changes {
 		ev.AggregateType = b.collection
 	}
 }

@@ -105,7 +105,8 @@ type Table struct {
 	Optional []string
 	// Sparse allows the table to lack just one of Optional.
 	Sparse bool
-	// Changes means that the rows describe changes of a table that is no outbox. Features then have no version.
+	// Changes means that the rows describe changes of a table that is no outbox. Of either kind, they have the columns ID, EventType,
+	// AggregateID and Payload, and Collection is their aggregate type.
 	Changes bool
 
 	pinned atomic.Value // []string: see Binding.Pin
@@ -141,6 +142,9 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	}
 	extras := cmp.Or(b.bindExtras(), b.bindOnly())
 	usual, wants := wanted(t.Kind, DefaultColumns(t.Kind)), wanted(t.Kind, t.effective(cols))
+	if t.Changes {
+		wants = wantedOfChanges(t.Columns)
+	}
 	b.absent = t.absent(wants, cols)
 	for n, w := range wants {
 		if _, given := t.Fields[w.key]; w.must == detected && (given || w.column != usual[n].column || slices.Contains(t.Named, w.key)) {

@@ -48,6 +48,16 @@ func wanted(k Kind, c Columns) []want {
 	)
 }
 
+// wantedOfChanges returns the parts of a table with Changes.
+func wantedOfChanges(c Columns) []want {
+	return []want{
+		{partID, "id", c.ID, notNull, nil},
+		{partEventType, "event_type", c.EventType, notNull, nil},
+		{partAggregateID, "aggregate_id", c.AggregateID, notNull, nil},
+		{partPayload, "payload", c.Payload, mapped, nil},
+	}
+}
+
 // IsDetected reports whether the column that a configuration key such as "headers" names is optional, and is found by its
 // default name.
 func IsDetected(k Kind, key string) bool {

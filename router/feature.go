@@ -33,10 +33,7 @@ func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geo
 	} else {
 		dst = append(appendTime(append(dst, '"'), ev.CreatedAt), '"')
 	}
-	if g != nil && g.Previous != nil && !r.stayed(g) {
-		dst = appendRoutingKey(append(dst, `,"previous":{`...), r.before.key)
-		dst = append(appendShape(appendBBox(dst, g.Previous), g.Previous), '}')
-	}
+	dst = r.appendValues(dst, ev, g)
 	return append(r.appendTiles(dst, g), '}')
 }
 

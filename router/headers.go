@@ -61,7 +61,9 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	if ev.Position.IsUnannounced() {
 		r.addConstant(event.HeaderUnannounced, "1")
 	}
-	if ev.PayloadNull {
+	if r.marker {
+		r.addValue(event.HeaderMarker, ev.EventType)
+	} else if ev.PayloadNull {
 		r.addConstant(event.HeaderNull, "1")
 	}
 	if ev.Traceparent != nil {
@@ -70,7 +72,7 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	if ev.Tracestate != nil {
 		r.addValue(headerTracestate, ev.Tracestate)
 	}
-	if r.config.Table.Kind == event.KindFeature {
+	if r.config.Table.Kind == event.KindFeature || r.config.Table.Changes {
 		r.addConstant(event.HeaderContentType, "application/json")
 	} else {
 		r.addConstant(event.HeaderContentType, ev.ContentType)

@@ -18,7 +18,7 @@ const actionLeft = "left"
 // The error is a *event.PoisonError, as for Fill.
 func (r *Route) Left(m, now *event.Message, ev *event.Event, g *geometry.Feature) (bool, error) {
 	m.Reset()
-	if len(r.before.key) == 0 || r.usesH3 && r.before.cell == 0 {
+	if len(r.before.key) == 0 && r.before.cell != everywhere || r.usesH3 && r.before.cell == 0 {
 		return false, nil
 	}
 	key, cell := r.key, r.cell

@@ -59,6 +59,7 @@ type Route struct {
 	key    []byte // routing key
 	cell   uint64 // H3 cell; 0 if there is none
 	before place  // where the feature was
+	marker bool   // it concerns a whole table
 	tiles  []geometry.Tile
 }
 
@@ -75,7 +76,7 @@ func New(c Config) (*Route, error) {
 	if c.MaxSubject <= 0 {
 		c.MaxSubject = DefaultMaxSubject
 	}
-	subject, err := parseTemplate(c.Subject, c.Table.Kind)
+	subject, err := parseSubject(c.Subject, c.Table)
 	if err != nil {
 		return nil, fmt.Errorf("route outbox %s: subject %q: %w", c.Table.Name, c.Subject, err)
 	}
@@ -138,9 +139,12 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 		m.Headers = append(m.Headers, f.header(text))
 	}
 	m.ID = m.Headers[0].Value
-	if r.config.Table.Kind == event.KindFeature {
+	switch {
+	case r.config.Table.Kind == event.KindFeature && !r.marker:
 		m.Body = r.appendFeature(m.Body, ev, ev.EventType, g)
-	} else {
+	case r.config.Table.Changes:
+		m.Body = r.appendChange(m.Body, ev)
+	default:
 		m.Body = append(m.Body, ev.Payload...)
 	}
 	return nil

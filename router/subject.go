@@ -14,6 +14,10 @@ import (
 // ones apply: for a deleted feature they are the last that is known.
 func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
 	r.key, r.cell = r.key[:0], 0
+	if r.config.Table.Changes {
+		r.locateChange(ev, g)
+		return
+	}
 	if r.config.Table.Kind != event.KindFeature {
 		return
 	}
@@ -49,7 +53,12 @@ func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 // appendSubject appends ev's subject.
 func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 	for i := range r.subject {
-		switch e := &r.subject[i]; e.token {
+		e := &r.subject[i]
+		if r.coversAll(e.token) {
+			dst = r.appendAll(dst, e.token)
+			continue
+		}
+		switch e.token {
 		case literal:
 			dst = append(dst, e.text...)
 		case aggregateType:

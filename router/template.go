@@ -69,6 +69,17 @@ func Columns(template string) []string {
 	return columns
 }
 
+// parseSubject parses the subject template of an outbox or a published table.
+func parseSubject(s string, t *event.Table) ([]element, error) {
+	if !t.Changes {
+		return parseTemplate(s, t.Kind)
+	}
+	if len(Columns(s)) > 0 {
+		return nil, errors.New("token {column:Name} is only for outboxes; use {table}, {event_type}, {aggregate_id} or {partition:N}")
+	}
+	return parseTemplate(strings.NewReplacer("{table}", "{aggregate_type}", "{table...}", "{aggregate_type...}").Replace(s), t.Kind)
+}
+
 // parseTemplate parses a subject template for an outbox of this kind.
 func parseTemplate(s string, kind event.Kind) ([]element, error) {
 	var elements []element

@@ -54,13 +54,13 @@ func (r *Row) route() error {
 	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
 	hasPrevious := feature != nil && feature.Previous != nil
 	err := route.Fill(&r.Pub.Msg, &r.Event, feature)
-	if err == nil && (r.Event.PreviousKey != nil || hasPrevious) {
+	if err == nil && (r.Event.PreviousKey != nil || hasPrevious || feature != nil && r.isChange()) {
 		var moved bool
 		if moved, err = route.Left(r.Departure(), &r.Pub.Msg, &r.Event, feature); err == nil && moved {
 			r.Pub.First = r.left
 		}
 	}
-	if hasPrevious && feature.Previous.Status != "" { // only this is kept of a geometry if the row is parked
+	if hasPrevious && feature.Previous.Status != "" && !r.isChange() { // only this is kept of a geometry if the row is parked
 		r.Event.PreviousKey = route.PreviousKey(&r.Event)
 	}
 	return err

@@ -1,9 +1,18 @@
 package inflight
 
 import (
+	"sync"
+
+	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
+
+var encoders = sync.Pool{New: func() any { return new(changes.Encoder) }}
+
+// firstSchema is the schema_version in the message of a table's feature.
+var firstSchema = []byte("1")
 
 // ChangeRecord returns the record of a change of a published table. It aliases c until Pool.Row has copied it. The origin has a
 // Position or, for copied rows and their frame, a Run. The row's Content needs no Shape to be published.
@@ -13,5 +22,37 @@ func ChangeRecord(o *source.Outbox, c changes.Change, origin Origin) Record {
 
 // IsMarker reports whether the row concerns a whole published table.
 func (r *Row) IsMarker() bool {
-	return r.Event.Table != nil && r.Event.Table.Changes && changes.Action(r.Event.EventType).IsMarker()
+	return r.isChange() && changes.Action(r.Event.EventType).IsMarker()
+}
+
+func (r *Row) isChange() bool { return r.Outbox != nil && r.Outbox.Table.Changes }
+
+// addChangeLookups appends the look-ups that encode the geometries of a change. They read no table, so they wait for no transaction.
+func (r *Row) addChangeLookups(batch []*lookup.Row) []*lookup.Row {
+	r.geo.lookup.XID, r.geo.lookup.Commit = 0, 0
+	before := r.geo.next()
+	if text := r.Event.Column(changes.GeometryColumn); string(text) == changes.Unknown {
+		r.geo.feature.Status = geometry.StatusMissing
+	} else {
+		batch = append(batch, r.lookUpGiven(r.geo, text))
+	}
+	if text := r.Event.Column(changes.PreviousGeometryColumn); text != nil && string(text) != changes.Unknown {
+		batch = append(batch, r.lookUpGiven(before, text))
+	}
+	return batch
+}
+
+// changedFeature is LookedUp for a change. Geometries give way to properties, the previous one first.
+func (r *Row) changedFeature() *geometry.Feature {
+	feature := &r.geo.feature
+	if r.geo.before.lookup.Given {
+		feature.Previous = r.lookedUpPrevious()
+	}
+	size, most := len(r.Event.Payload)+len(r.Event.Column(changes.PreviousColumn)), r.Outbox.Features.MaxBytes
+	for f := feature; f != nil; f = f.Previous {
+		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
+			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
+		}
+	}
+	return feature
 }

@@ -43,6 +43,9 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 		Table: r.Outbox.Places, ID: r.Event.AggregateID, Version: r.Event.Version,
 		XID: r.Event.XID, Commit: r.Event.Position.Commit, Feature: &r.geo.feature,
 	}
+	if r.isChange() {
+		return r.addChangeLookups(batch)
+	}
 	if r.Geometry != nil {
 		r.geo.lookup.Given, r.geo.lookup.Geometry = true, r.Geometry.Geometry
 	}
@@ -85,6 +88,9 @@ func (r *Row) addPlace(batch []*lookup.Row) []*lookup.Row {
 func (r *Row) LookedUp() *geometry.Feature {
 	if !r.needsGeo() {
 		return nil
+	}
+	if r.isChange() {
+		return r.changedFeature()
 	}
 	feature := &r.geo.feature
 	if r.foundSuccessor() {

@@ -32,6 +32,11 @@ type Origin struct {
 // Row returns the row of a record. It copies the values, never blocks, and may be called concurrently. A row that cannot be read is
 // Unpublishable and keeps all columns, because a corrected mapping may need others.
 func (p *Pool) Row(rec Record) *Row {
+	if rec.change.Action != "" {
+		e, _ := encoders.Get().(*changes.Encoder)
+		defer encoders.Put(e)
+		rec.Binding, rec.Values = rec.Outbox.Binding, e.Encode(rec.Outbox.Shape, &rec.change, rec.Origin.Position)
+	}
 	r := p.Get()
 	ev, from := &r.Event, &rec.Origin
 	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
@@ -42,5 +47,8 @@ func (p *Pool) Row(rec Record) *Row {
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
 	ev.Position, ev.CommittedAt, ev.XID, ev.Late, ev.Run = from.Position, from.CommittedAt, from.XID, from.Late, from.Run
+	if ev.Table.Changes {
+		ev.CreatedAt, ev.SchemaVersion = from.CommittedAt, firstSchema
+	}
 	return r
 }

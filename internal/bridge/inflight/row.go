@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
@@ -214,8 +215,15 @@ func (r *Row) Content() ([]event.Column, decoder.Tuple) {
 		return r.whole.columns, r.whole.values
 	}
 	ev := r.Event
-	if r.Pub.First != nil && r.Pub.Begun { // the message for the previous place is stored already
+	hasLeft := r.Pub.First != nil && r.Pub.Begun // the message for the previous place is stored already
+	if hasLeft {
 		ev.PreviousKey, ev.PreviousPlace = nil, nil
 	}
-	return ev.Row()
+	columns, values := ev.Row()
+	for i, c := range columns {
+		if hasLeft && r.isChange() && c.Name == changes.PreviousGeometryColumn {
+			values[i] = decoder.Value{Kind: decoder.ValueNull}
+		}
+	}
+	return columns, values
 }

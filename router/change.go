@@ -1,0 +1,67 @@
+package router
+
+import (
+	"math"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+)
+
+// everywhere is the cell of a message that the followers of every area need.
+const everywhere = math.MaxUint64
+
+// locateChange is locate for a change of a table. A removal goes to where the row was, or everywhere if that is unknown. Other changes
+// never take the previous place, so a row that loses its geometry leaves it.
+func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
+	r.marker = changes.Action(ev.EventType).IsMarker()
+	r.locateNow(ev, g)
+	r.locateBefore(ev, g)
+	if string(ev.Column(changes.PreviousGeometryColumn)) == changes.Unknown {
+		r.before.cell = everywhere
+	}
+	if r.marker {
+		r.cell = everywhere
+	} else if changes.Action(ev.EventType) == changes.Removed {
+		r.key, r.cell = append(r.key, r.before.key...), r.before.cell
+	}
+}
+
+// coversAll reports whether the current message stands for every value of a token.
+func (r *Route) coversAll(t token) bool {
+	return r.cell == everywhere && (t == h3Cells || t == routingKey) || r.marker && (t == aggregateID || t == partition)
+}
+
+// appendAll appends changes.All for each token of the subject that t expands to.
+func (r *Route) appendAll(dst []byte, t token) []byte {
+	for n := 0; t == h3Cells && n < r.config.H3Resolution; n++ {
+		dst = append(dst, changes.All+"."...)
+	}
+	return append(dst, changes.All...)
+}
+
+// appendChange appends the body of a marker, or of a change without a geometry.
+func (r *Route) appendChange(dst []byte, ev *event.Event) []byte {
+	dst = appendString(append(dst, `{"action":`...), ev.EventType)
+	return append(r.appendValues(dst, ev, nil), '}')
+}
+
+// appendValues appends the key and properties of a change, and the member "previous" of a change or a feature.
+func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
+	var properties []byte
+	if r.config.Table.Changes && !r.marker {
+		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(changes.PreviousColumn)
+	}
+	moved := g != nil && g.Previous != nil && !r.stayed(g)
+	if !moved && properties == nil {
+		return dst
+	}
+	dst = append(dst, `,"previous":{`...)
+	if moved {
+		dst = append(appendShape(appendBBox(appendRoutingKey(dst, r.before.key), g.Previous), g.Previous), ',')
+	}
+	if properties != nil {
+		dst = append(append(append(dst, `"properties":`...), properties...), ',')
+	}
+	return append(dst[:len(dst)-1], '}')
+}
