@@ -37,7 +37,7 @@ func (s *Shape) Bind(rel *decoder.Relation) (*Reader, error) {
 		case at < 0:
 			r.Differs = true
 		case rel.Columns[at].TypeOID != want.TypeOID:
-			r.Differs, r.columns[i].Type = true, pgjson.Type{}
+			r.Differs, r.columns[i].Type = true, pgjson.BuiltIn(rel.Columns[at].TypeOID)
 		}
 	}
 	return r, nil

@@ -20,12 +20,15 @@ const (
 	bodyColumn   = "members" // of the JSON body: key, properties and unchanged
 
 	PreviousColumn         = "previous_properties" // a JSON object
-	GeometryColumn         = "geometry"            // hexadecimal EWKB, NULL or Unknown
+	GeometryColumn         = "geometry"            // hexadecimal EWKB, NULL, Unknown or Absent
 	PreviousGeometryColumn = "previous_geometry"   // the same; also NULL if the geometry has not changed
 )
 
-// Unknown replaces a geometry that the change does not tell.
-const Unknown = "?"
+// What replaces a geometry.
+const (
+	Unknown = "?" // the change does not tell it
+	Absent  = "-" // the table has none
+)
 
 var recordColumns = [...]string{idColumn, actionColumn, keyColumn, bodyColumn, PreviousColumn, GeometryColumn, PreviousGeometryColumn}
 
@@ -66,8 +69,9 @@ func (e *Encoder) Encode(s *Shape, c *Change, at event.Position) decoder.Tuple {
 	default:
 		e.id = append(append(e.id[:0], "key:"...), c.Key...) // a key may equal a marker's name
 	}
+	now, before := s.geometries(c)
 	if c.Action.IsMarker() {
-		return e.rowOf(e.id, e.action, []byte(All), nil, nil, nil, nil)
+		return e.rowOf(e.id, e.action, []byte(All), nil, nil, now, nil)
 	}
 	columns, key := s.Columns, c.Key
 	if c.columns != nil {
@@ -82,7 +86,6 @@ func (e *Encoder) Encode(s *Shape, c *Change, at event.Position) decoder.Tuple {
 		e.previous = appendObject(e.previous[:0], columns, s.Published, c.Old)
 		previous = e.previous
 	}
-	now, before := s.geometries(c)
 	return e.rowOf(e.id, e.action, key, e.members, previous, now, before)
 }
 
@@ -95,11 +98,11 @@ func (e *Encoder) rowOf(values ...[]byte) decoder.Tuple {
 	return e.row[:]
 }
 
-var unknownGeometry = []byte(Unknown)
+var unknownGeometry, absentGeometry = []byte(Unknown), []byte(Absent)
 
 func (s *Shape) geometries(c *Change) (now, before []byte) {
-	if s.Geometry < 0 {
-		return nil, nil
+	if s == nil || s.Geometry < 0 {
+		return absentGeometry, nil
 	}
 	of := func(row decoder.Tuple) []byte {
 		if row == nil || unknown(row[s.Geometry]) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 
@@ -136,6 +137,9 @@ func (o Outbox) EventKind() event.Kind {
 
 // EventTable returns the outbox in the form that the event package binds.
 func (o Outbox) EventTable() *event.Table {
+	if o.changes {
+		return changes.EventTable(o.Table, o.Feature.Collection, o.EventKind())
+	}
 	var headers []event.HeaderField
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		headers = append(headers, event.HeaderField{Name: name, Field: o.Headers[name]})

@@ -99,6 +99,18 @@ func (l *loader) checkTables(c *Config) {
 		l.checkOutboxStream(c, path+"stream", t.Stream)
 		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
 		l.checkTableSubject(c, path, t)
+		l.checkCollection(c, path+"collection", t)
+	}
+}
+
+// checkCollection refuses a default collection that another table has too, such as one of the same name in another schema.
+func (l *loader) checkCollection(c *Config, path string, t Table) {
+	all := c.Routed()
+	i := slices.IndexFunc(all, func(o Outbox) bool {
+		return o.Feature.Collection == t.Collection && cmp.Or(o.Feature.Table, o.Table) != t.Table
+	})
+	if i >= 0 && !l.isGiven(path) {
+		l.problem(path, "is also that of "+all[i].Table+", so consumers would confuse their rows", "give one of the two another collection")
 	}
 }
 

@@ -53,6 +53,9 @@ var builtIn = map[uint32]Kind{
 	pgtype.JSONOID: JSON, pgtype.JSONBOID: JSON, pgtype.TextOID: Text, pgtype.VarcharOID: Text,
 }
 
+// BuiltIn returns the Type of a common scalar type without the catalog, and Text for any other.
+func BuiltIn(oid uint32) Type { return Type{Kind: builtIn[oid]} }
+
 const typeSQL = `SELECT t.typbasetype, coalesce(e.oid, 0), coalesce(nullif(e.typdelim::text, ','), ''), p.proname::text, a.names, a.types
 	FROM pg_catalog.pg_type t JOIN pg_catalog.pg_proc p ON p.oid = t.typoutput LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem,
 	LATERAL (SELECT array_agg(attname::text ORDER BY attnum) AS names, array_agg(atttypid ORDER BY attnum) AS types

@@ -58,6 +58,8 @@ type Outbox struct {
 	Changes *config.Table
 	Shape   *changes.Shape
 	Refused error
+	Binding *event.Binding // of Table, for its changes
+	Plain   *router.Route  // for changes that were parked without a geometry, while no Shape tells that the table has none; may be nil
 
 	spec           table.Spec
 	unmappedLogged bool
@@ -80,6 +82,9 @@ func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
 		if err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("tables[%d] (%s): %w", i, t.Table, err)}
 		}
+		if plain, err := s.newOutbox(new(t.Outbox(false)), o.Changes); err == nil {
+			o.Plain = plain.Route
+		}
 		s.Tables = append(s.Tables, o)
 	}
 	s.bounded = s.bounds()
@@ -101,6 +106,9 @@ func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
 	o.UnreadableKey = parking.AggregateOf(o.UnreadableAggregate)
+	if t != nil {
+		o.Binding = changes.Binding(o.Table)
+	}
 	if c.Kind == "feature" {
 		s.addFeatures(o, c)
 	}

@@ -66,6 +66,7 @@ func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 			return err
 		}
 		o.Config, o.Table, o.Route, o.Features, o.Places, o.BodyOverhead = n.Config, n.Table, n.Route, n.Features, n.Places, n.BodyOverhead
+		o.Binding = n.Binding
 	}
 	if o.Shape = shape; shape.Geometry >= 0 {
 		o.Places.Geom, o.Places.ID = shape.Columns[shape.Geometry].Name, nil

@@ -3,6 +3,7 @@ package inflight
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -51,6 +52,9 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 // route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
 func (r *Row) route() error {
 	route, feature := r.Outbox.Route, r.LookedUp()
+	if o := r.Outbox; o.Plain != nil && o.Shape == nil && string(r.Event.Column(changes.GeometryColumn)) == changes.Absent {
+		route, feature = o.Plain, nil
+	}
 	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
 	hasPrevious := feature != nil && feature.Previous != nil
 	err := route.Fill(&r.Pub.Msg, &r.Event, feature)

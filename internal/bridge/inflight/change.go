@@ -25,13 +25,13 @@ func (r *Row) IsMarker() bool {
 	return r.isChange() && changes.Action(r.Event.EventType).IsMarker()
 }
 
-func (r *Row) isChange() bool { return r.Outbox != nil && r.Outbox.Table.Changes }
+func (r *Row) isChange() bool { return r.Outbox != nil && r.Outbox.Changes != nil }
 
 // addChangeLookups appends the look-ups that encode the geometries of a change. They read no table, so they wait for no transaction.
 func (r *Row) addChangeLookups(batch []*lookup.Row) []*lookup.Row {
 	r.geo.lookup.XID, r.geo.lookup.Commit = 0, 0
 	before := r.geo.next()
-	if text := r.Event.Column(changes.GeometryColumn); string(text) == changes.Unknown {
+	if text := r.Event.Column(changes.GeometryColumn); string(text) == changes.Unknown || string(text) == changes.Absent {
 		r.geo.feature.Status = geometry.StatusMissing
 	} else {
 		batch = append(batch, r.lookUpGiven(r.geo, text))
