@@ -5,8 +5,17 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 )
+
+// The event of a table's change is defined by package internal/changes. Its payload holds members of the body, and is NULL in a marker.
+const (
+	previousProperties = "previous_properties"
+	previousGeometry   = "previous_geometry"
+	unknownGeometry    = "?"
+)
+
+// allToken stands for every value of a token. AppendToken never writes it.
+const allToken = "$all"
 
 // everywhere is the cell of a message that the followers of every area need.
 const everywhere = math.MaxUint64
@@ -14,15 +23,15 @@ const everywhere = math.MaxUint64
 // locateChange is locate for a change of a table. A removal goes to where the row was, or everywhere if that is unknown. Other changes
 // never take the previous place, so a row that loses its geometry leaves it.
 func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
-	r.marker = changes.Action(ev.EventType).IsMarker()
+	r.marker = ev.PayloadNull
 	r.locateNow(ev, g)
 	r.locateBefore(ev, g)
-	if string(ev.Column(changes.PreviousGeometryColumn)) == changes.Unknown {
+	if string(ev.Column(previousGeometry)) == unknownGeometry {
 		r.before.cell = everywhere
 	}
 	if r.marker {
 		r.cell = everywhere
-	} else if changes.Action(ev.EventType) == changes.Removed {
+	} else if string(ev.EventType) == "removed" {
 		r.key, r.cell = append(r.key, r.before.key...), r.before.cell
 	}
 }
@@ -32,12 +41,12 @@ func (r *Route) coversAll(t token) bool {
 	return r.cell == everywhere && (t == h3Cells || t == routingKey) || r.marker && (t == aggregateID || t == partition)
 }
 
-// appendAll appends changes.All for each token of the subject that t expands to.
+// appendAll appends allToken for each token of the subject that t expands to.
 func (r *Route) appendAll(dst []byte, t token) []byte {
 	for n := 0; t == h3Cells && n < r.config.H3Resolution; n++ {
-		dst = append(dst, changes.All+"."...)
+		dst = append(dst, allToken+"."...)
 	}
-	return append(dst, changes.All...)
+	return append(dst, allToken...)
 }
 
 // appendChange appends the body of a marker, or of a change without a geometry.
@@ -50,7 +59,7 @@ func (r *Route) appendChange(dst []byte, ev *event.Event) []byte {
 func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
 	var properties []byte
 	if r.config.Table.Changes && !r.marker {
-		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(changes.PreviousColumn)
+		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(previousProperties)
 	}
 	moved := g != nil && g.Previous != nil && !r.stayed(g)
 	if !moved && properties == nil {

@@ -45,6 +45,7 @@ type Stream struct {
 	closed sync.Once
 
 	frames *wire.Reader
+	sieve  *sieve // of the oversized change that is arriving, or nil
 	dec    *decoder.Decoder
 	msg    decoder.Message
 	tables map[uint32]*decoder.Relation

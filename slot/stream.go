@@ -79,6 +79,12 @@ func (s *Stream) drain(h Handler) (full bool, err error) {
 		if h.Full() {
 			return true, nil
 		}
+		if s.sieve != nil {
+			if done, err := s.sift(); err != nil || !done {
+				return false, err
+			}
+			continue
+		}
 		m, ok, err := s.frames.Next()
 		if err != nil || !ok {
 			return false, err
@@ -149,7 +155,7 @@ func (s *Stream) keepalive(h Handler, body []byte) error {
 	return nil
 }
 
-// oversize handles the prefix of a message above the limit. Only inserts and updates are reported; a
+// oversize handles the prefix of a message above the limit. Only changes are reported; a
 // logical message, for example, is skipped.
 func (s *Stream) oversize(h Handler, m wire.Message) error {
 	walStart, data, err := wire.XLogData(m.Body)
@@ -159,23 +165,38 @@ func (s *Stream) oversize(h Handler, m wire.Message) error {
 	s.pos.Received(walStart)
 	kind := decoder.Kind(data[0])
 	switch kind {
-	case decoder.KindInsert, decoder.KindUpdate:
+	case decoder.KindInsert, decoder.KindUpdate, decoder.KindDelete:
+		return s.oversizeRow(h, walStart, data, m.Size-wire.XLogHeader)
+	case decoder.KindTruncate: // the prefix has room for 16,000 tables
+		return s.change(h, m.Body)
 	case decoder.KindBegin, decoder.KindCommit, decoder.KindRelation:
 		return fmt.Errorf("%w: type %q of %d bytes", wire.ErrMalformed, kind, m.Size)
 	default:
 		s.log.Warn("skipped an oversized message that is neither insert nor update", slog.String("lsn", walStart.String()), slog.Int("bytes", m.Size))
 		return nil
 	}
+}
+
+// oversizeRow handles the first bytes of an insert, update or delete of the given size.
+func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size int) error {
+	kind := decoder.Kind(data[0])
 	oid, row := insertPrefix(data)
 	if s.tables[oid] == nil {
 		return fmt.Errorf("%w: row of unknown relation %d", wire.ErrMalformed, oid)
 	}
 	tooLarge := &TooLargeError{
 		Relation: s.tables[oid], LSN: walStart, Commit: s.begin.FinalLSN, XID: s.begin.XID,
-		Size: m.Size - wire.XLogHeader, Max: s.cfg.maxRow(), Prefix: row,
+		Size: size, Max: s.cfg.maxRow(), Prefix: row,
 	}
 	if tooLarge.Update = kind == decoder.KindUpdate; tooLarge.Update && !isNewRow(data) {
 		tooLarge.Prefix = nil
+	}
+	if s.startSieve(h, tooLarge, data) {
+		return nil
+	}
+	if kind == decoder.KindDelete {
+		s.log.Warn("skipped an oversized message that is neither insert nor update", slog.String("lsn", walStart.String()), slog.Int("bytes", size))
+		return nil
 	}
 	if oh, ok := h.(OversizeHandler); ok {
 		s.fresh = true

@@ -2,9 +2,8 @@
 package changes
 
 import (
-	"bytes"
-
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
 )
 
@@ -62,30 +61,6 @@ type Change struct {
 }
 
 // AppendKey appends the aggregate id of a row that is in the order of s.Columns.
-func (s *Shape) AppendKey(dst []byte, row decoder.Tuple) []byte { return AppendKey(dst, row, s.Key) }
-
-// AppendKey appends the values at the given indexes: a single one as it is, several as PostgreSQL writes an array.
-func AppendKey(dst []byte, row decoder.Tuple, key []int) []byte {
-	if len(key) == 1 {
-		return append(dst, row[key[0]].Data...)
-	}
-	for n, i := range key {
-		dst = appendElement(append(dst, "{,"[min(n, 1)]), row[i].Data)
-	}
-	return append(dst, '}')
-}
-
-// appendElement appends a text as an element of a PostgreSQL array.
-func appendElement(dst, text []byte) []byte {
-	if len(text) > 0 && !bytes.ContainsAny(text, "{},\"\\ \t\n\r\v\f") && !bytes.EqualFold(text, []byte("NULL")) {
-		return append(dst, text...)
-	}
-	dst = append(dst, '"')
-	for _, c := range text {
-		if c == '"' || c == '\\' {
-			dst = append(dst, '\\')
-		}
-		dst = append(dst, c)
-	}
-	return append(dst, '"')
+func (s *Shape) AppendKey(dst []byte, row decoder.Tuple) []byte {
+	return features.AppendKey(dst, row, s.Key)
 }

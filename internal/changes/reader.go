@@ -43,6 +43,14 @@ func (s *Shape) Bind(rel *decoder.Relation) (*Reader, error) {
 	return r, nil
 }
 
+// Wanted returns the indexes in the relation of the columns that are read, and of the key's.
+func (r *Reader) Wanted() (columns, key []int) {
+	for _, i := range r.shape.Key {
+		key = append(key, r.at[i])
+	}
+	return r.at, key
+}
+
 // Read returns the changes of an insert, update, delete or truncate: none if nothing published has changed, and Removed and Created if the
 // key has. Change i takes the message's position i. They alias m, and are valid until the next call.
 func (r *Reader) Read(m *decoder.Message) []Change { return r.ReadPart(m, nil) }

@@ -95,6 +95,14 @@ func (f *Reader) prefix(kind byte, size int) (Message, bool, error) {
 	return Message{Kind: kind, Body: f.buf[from:f.r:f.r], Size: size, Cut: true}, true, nil
 }
 
+// Rest returns the bytes of a cut message that have arrived since its prefix or the last call, before Next or Fill drops them. They
+// are valid like a Message.
+func (f *Reader) Rest() []byte {
+	rest := f.buf[f.r:min(f.r+f.skip, f.w)]
+	f.drop()
+	return rest
+}
+
 // drop discards the buffered part of the bytes to be skipped.
 func (f *Reader) drop() {
 	n := min(f.skip, f.w-f.r)

@@ -4,10 +4,10 @@
 package features
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 )
 
 // Table is a features table whose changes come with the replication stream.
@@ -53,7 +53,7 @@ func (c Columns) idOf(row decoder.Tuple) []byte {
 	if slices.ContainsFunc(c.idAt, func(at int) bool { return row[at].Data == nil }) {
 		return nil
 	}
-	return changes.AppendKey(nil, row, c.idAt)
+	return AppendKey(nil, row, c.idAt)
 }
 
 // idsOf returns the feature's ids before and after a change, nil where there was or is no row. An update reveals the id before
@@ -66,4 +66,30 @@ func (c Columns) idsOf(m *decoder.Message) (before, after []byte) {
 		after = c.idOf(m.New)
 	}
 	return before, after
+}
+
+// AppendKey appends the values at the given indexes: a single one as it is, several as PostgreSQL writes an array.
+func AppendKey(dst []byte, row decoder.Tuple, key []int) []byte {
+	if len(key) == 1 {
+		return append(dst, row[key[0]].Data...)
+	}
+	for n, i := range key {
+		dst = appendElement(append(dst, "{,"[min(n, 1)]), row[i].Data)
+	}
+	return append(dst, '}')
+}
+
+// appendElement appends a text as an element of a PostgreSQL array.
+func appendElement(dst, text []byte) []byte {
+	if len(text) > 0 && !bytes.ContainsAny(text, "{},\"\\ \t\n\r\v\f") && !bytes.EqualFold(text, []byte("NULL")) {
+		return append(dst, text...)
+	}
+	dst = append(dst, '"')
+	for _, c := range text {
+		if c == '"' || c == '\\' {
+			dst = append(dst, '\\')
+		}
+		dst = append(dst, c)
+	}
+	return append(dst, '"')
 }
