@@ -20,7 +20,8 @@ const (
 	// The server ends the transaction of an instance that is frozen, so that this takes no longer than a slow handler.
 	claimSQL = `INSERT INTO tidegate_inbox.processed (consumer, msg_id) SELECT consumer, $3 FROM tidegate_inbox.active
 		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time()
-			AND NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = $4)
+			AND NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate IN ($4, $6))
+			AND ($4 <> $6 OR NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND ` + markersSQL + ` = $6))
 			AND set_config('idle_in_transaction_session_timeout', $5, true) IS NOT NULL
 		ON CONFLICT DO NOTHING RETURNING 1`
 
@@ -35,9 +36,12 @@ const (
 			SELECT $1, $4, $3, $5, $6::text::jsonb, $7, $8, $9, now() + $10::float8 * interval '1 ms' FROM claimed RETURNING 1)
 	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked)`
 
-	// takeSQL removes the first parked event of an aggregate if it is due. A rollback brings it back.
-	takeSQL = `DELETE FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = $2 AND retry_at <= now()
+	// takeSQL removes the first parked event of an aggregate if it is due and markers allow it. A rollback brings it back.
+	takeSQL = `DELETE FROM tidegate_inbox.parked AS p WHERE consumer = $1 AND aggregate = $2 AND retry_at <= now()
 			AND id = (SELECT min(id) FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate = $2)
+			AND NOT EXISTS (SELECT FROM (SELECT aggregate, id FROM tidegate_inbox.parked WHERE consumer = $1) AS m
+				WHERE m.aggregate = ` + markersSQL + ` AND m.id < p.id OFFSET 0) -- OFFSET: use the index, not a join
+			AND (right($2, 5) <> '/$all' OR NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND id < p.id AND ` + markersSQL + ` = $2))
 			AND EXISTS (SELECT FROM tidegate_inbox.active WHERE consumer = $1 AND holder = $3::uuid AND server = pg_postmaster_start_time())
 			AND set_config('idle_in_transaction_session_timeout', $4, true) IS NOT NULL
 		RETURNING id, msg_id, subject, headers::text, body, attempts`
@@ -105,7 +109,7 @@ func (s *session) apply(ctx context.Context, e *Event) error {
 	limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
 	var claimed int
-	tx, err := s.store.begin(limited, []any{&claimed}, claimSQL, s.cfg.Name, s.lease.holder, e.key, e.aggregate, s.idleTimeout())
+	tx, err := s.store.begin(limited, []any{&claimed}, claimSQL, s.cfg.Name, s.lease.holder, e.key, e.aggregate, s.idleTimeout(), e.markers)
 	if errors.Is(err, sql.ErrNoRows) {
 		return s.park(ctx, e, nil)
 	}

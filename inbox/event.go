@@ -31,6 +31,7 @@ type Event struct {
 	Marker string
 
 	aggregate string      // events with the same value are applied in order
+	markers   string      // the aggregate of its table's markers
 	key       string      // the ID as the database stores it
 	raw       nats.Header // as published
 	mark
@@ -56,13 +57,17 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	e.Version, _ = strconv.ParseInt(get("Tidegate-Version"), 10, 64) // 0 if it is no number
 	e.SchemaVersion, _ = strconv.Atoi(get("Schema-Version"))
 	e.CommittedAt, _ = time.Parse(time.RFC3339Nano, get("Tidegate-Committed-At"))
-	e.Late, e.Marker = get("Tidegate-Late"), get("Tidegate-Marker")
+	e.Late = get("Tidegate-Late")
 	if get("Tidegate-Null") != "" {
 		e.Data = nil
 	} else if data == nil {
 		e.Data = []byte{}
 	}
 	e.key, e.aggregate = storable(e.ID), storable(aggregate(e.ID, subject, header))
+	e.markers = markersOf(header.Get(nats.MsgIdHdr))
+	if marker := get("Tidegate-Marker"); marker != "" && e.markers != "" {
+		e.Marker, e.aggregate = marker, e.markers
+	}
 	return e
 }
 

@@ -44,8 +44,10 @@ const (
 		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() RETURNING seq`
 
 	parkedSQL = `SELECT count(*), count(error), coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
-		FROM (SELECT aggregate, error, retry_at, id = min(id) OVER (PARTITION BY aggregate) AS first
-		        FROM tidegate_inbox.parked WHERE consumer = $1) AS p`
+		FROM (SELECT aggregate, error, retry_at, id = min(id) OVER (PARTITION BY aggregate)
+		             AND (id = min(id) OVER earlier OR bool_or(aggregate = markers) OVER earlier IS NOT TRUE) AS first
+		        FROM (SELECT id, aggregate, error, retry_at, ` + markersSQL + ` AS markers FROM tidegate_inbox.parked WHERE consumer = $1) AS r
+		      WINDOW earlier AS (PARTITION BY markers ORDER BY id)) AS p`
 )
 
 // acquire waits until this instance is the active one.

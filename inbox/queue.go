@@ -32,20 +32,22 @@ type queue struct {
 
 	max int // events in memory
 
-	mu      sync.Mutex
-	lanes   map[string]*lane
-	stored  map[string]bool
-	unsaved []*Event // in stream order; the first one is not finished
-	done    mark     // the last event before unsaved
-	count   int
-	bytes   int
-	paused  bool
+	mu       sync.Mutex
+	lanes    map[string]*lane
+	barriers map[string]*barrier // by Event.markers
+	stored   map[string]bool
+	due      []string // aggregates with parked events that wait for a place in stored
+	unsaved  []*Event // in stream order; the first one is not finished
+	done     mark     // the last event before unsaved
+	count    int
+	bytes    int
+	paused   bool
 }
 
 func newQueue(done mark, limit int) *queue {
 	return &queue{
 		max: limit, ready: make(chan *lane, limit+maxStored), freed: make(chan struct{}, 1),
-		lanes: map[string]*lane{}, stored: map[string]bool{}, done: done,
+		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, stored: map[string]bool{}, done: done,
 	}
 }
 
@@ -70,13 +72,13 @@ func (q *queue) tryAdd(e *Event) bool {
 	q.count++
 	q.bytes += e.size
 	q.unsaved = append(q.unsaved, e)
-	if l := q.lanes[e.aggregate]; l != nil {
-		l.events = append(l.events, e)
-		return true
+	b := q.barriers[e.markers]
+	if b == nil {
+		b = &barrier{}
+		q.barriers[e.markers] = b
 	}
-	l := &lane{aggregate: e.aggregate, events: []*Event{e}}
-	q.lanes[e.aggregate] = l
-	q.ready <- l
+	b.waiting = append(b.waiting, e)
+	q.admit(b)
 	return true
 }
 
@@ -126,6 +128,11 @@ func (q *queue) finish(l *lane) {
 	} else {
 		q.ready <- l
 	}
+	b := q.barriers[e.markers]
+	b.open--
+	if q.admit(b); b.open == 0 {
+		delete(q.barriers, e.markers)
+	}
 	q.signal()
 }
 
@@ -150,13 +157,20 @@ func (q *queue) blocks(e *Event, workers int, patience time.Duration) bool {
 	return q.full() && len(q.lanes) < workers && time.Since(e.read) > patience
 }
 
-// release hands out a lane for the parked events of an aggregate, unless there is one already or there are enough.
-func (q *queue) release(aggregate string) {
+// release hands out a lane for the parked events of each aggregate that has none, maxStored at a time.
+func (q *queue) release(due ...string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.stored[aggregate] && len(q.stored) < maxStored {
-		q.stored[aggregate] = true
-		q.ready <- &lane{aggregate: aggregate, stored: true}
+	q.due = due
+	q.releaseDue()
+}
+
+func (q *queue) releaseDue() {
+	for ; len(q.due) > 0 && len(q.stored) < maxStored; q.due = q.due[1:] {
+		if aggregate := q.due[0]; !q.stored[aggregate] {
+			q.stored[aggregate] = true
+			q.ready <- &lane{aggregate: aggregate, stored: true}
+		}
 	}
 }
 
@@ -168,5 +182,6 @@ func (q *queue) released(l *lane, more bool) {
 		q.ready <- l
 	} else {
 		delete(q.stored, l.aggregate)
+		q.releaseDue()
 	}
 }

@@ -132,9 +132,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	}
 	s.stats.parked.Store(failed)
 	s.stats.waiting.Store(all - failed)
-	for _, aggregate := range due {
-		s.queue.release(aggregate)
-	}
+	s.queue.release(due...)
 	full := all >= int64(s.cfg.MaxParked)
 	if s.queue.pause(full) {
 		if full {
