@@ -3,6 +3,7 @@ package pgjson
 import (
 	"bytes"
 	"encoding/json"
+	"strconv"
 	"unicode/utf8"
 )
 
@@ -11,39 +12,69 @@ import (
 //
 // The result equals to_jsonb's as jsonb; spaces, the order of keys and the exponents of floats may differ. It is always valid JSON
 // in UTF-8: text that is not of the type is written as a string.
+//
+// Of the casts to json that extensions add, only hstore's is known. So a PostGIS geometry is a string of hexadecimal EWKB.
 func (t Type) Append(dst, text []byte) []byte {
-	switch t.Kind {
-	case Number:
-		if isNumber(text) { // NaN and the infinities are strings
-			return append(dst, text...)
-		}
-	case Bool:
-		switch string(text) {
-		case "t":
-			return append(dst, "true"...)
-		case "f":
-			return append(dst, "false"...)
-		}
-	case JSON:
-		if utf8.Valid(text) && json.Valid(text) {
-			return append(dst, text...)
-		}
+	if out, ok := t.appendTyped(dst, text); ok {
+		return out
 	}
 	return AppendString(dst, text)
 }
 
-func isNumber(text []byte) bool {
-	digits := bytes.TrimPrefix(text, []byte("-"))
-	return len(digits) > 0 && digits[0]-'0' <= 9 && json.Valid(text)
+// appendTyped returns false for text that is to be written as a string.
+func (t Type) appendTyped(dst, text []byte) ([]byte, bool) {
+	switch t.Kind {
+	case Number: // NaN and the infinities are strings
+		digits := bytes.TrimPrefix(text, []byte("-"))
+		return append(dst, text...), len(digits) > 0 && digits[0]-'0' <= 9 && json.Valid(text)
+	case Bool:
+		return strconv.AppendBool(dst, string(text) == "t"), string(text) == "t" || string(text) == "f"
+	case Timestamp:
+		return appendTimestamp(dst, text)
+	case JSON:
+		out := bytes.NewBuffer(dst)
+		err := json.Compact(out, validUTF8(text))
+		return out.Bytes(), err == nil
+	case Hstore:
+		return appendHstore(dst, text)
+	case Array:
+		return t.appendArray(dst, text)
+	case Composite:
+		return t.appendComposite(dst, text)
+	default:
+		return nil, false
+	}
+}
+
+// appendTimestamp writes "0044-03-15 12:00:00+00 BC" as "0044-03-15T12:00:00+00:00 BC". Zone and era are optional.
+func appendTimestamp(dst, text []byte) ([]byte, bool) {
+	text, bc := bytes.CutSuffix(text, []byte(" BC"))
+	date, clock, ok := bytes.Cut(text, []byte(" "))
+	dst = appendEscaped(append(appendEscaped(append(dst, '"'), date), 'T'), clock)
+	if bytes.HasSuffix(clock, []byte("+00")) {
+		dst = append(dst, ":00"...)
+	}
+	if bc {
+		dst = append(dst, " BC"...)
+	}
+	return append(dst, '"'), ok
+}
+
+func validUTF8(text []byte) []byte {
+	if utf8.Valid(text) {
+		return text
+	}
+	return bytes.ToValidUTF8(text, []byte("\uFFFD"))
 }
 
 // AppendString appends text as a JSON string. Bytes that are not UTF-8 become U+FFFD.
 func AppendString(dst, text []byte) []byte {
+	return append(appendEscaped(append(dst, '"'), text), '"')
+}
+
+func appendEscaped(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
-	if !utf8.Valid(text) {
-		text = bytes.ToValidUTF8(text, []byte("\uFFFD"))
-	}
-	dst = append(dst, '"')
+	text = validUTF8(text)
 	start := 0
 	for i, c := range text {
 		if c >= ' ' && c != '"' && c != '\\' {
@@ -59,5 +90,5 @@ func AppendString(dst, text []byte) []byte {
 			dst = append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
 		}
 	}
-	return append(append(dst, text[start:]...), '"')
+	return append(dst, text[start:]...)
 }

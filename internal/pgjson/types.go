@@ -3,7 +3,9 @@ package pgjson
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -51,58 +53,71 @@ var builtIn = map[uint32]Kind{
 	pgtype.Float4OID: Number, pgtype.Float8OID: Number, pgtype.NumericOID: Number,
 	pgtype.BoolOID: Bool, pgtype.TimestampOID: Timestamp, pgtype.TimestamptzOID: Timestamp,
 	pgtype.JSONOID: JSON, pgtype.JSONBOID: JSON, pgtype.TextOID: Text, pgtype.VarcharOID: Text,
+	pgtype.BPCharOID: Text, pgtype.DateOID: Text, pgtype.UUIDOID: Text,
 }
 
 // BuiltIn returns the Type of a common scalar type without the catalog, and Text for any other.
 func BuiltIn(oid uint32) Type { return Type{Kind: builtIn[oid]} }
 
-const typeSQL = `SELECT t.typbasetype, coalesce(e.oid, 0), coalesce(nullif(e.typdelim::text, ','), ''), p.proname::text, a.names, a.types
-	FROM pg_catalog.pg_type t JOIN pg_catalog.pg_proc p ON p.oid = t.typoutput LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem,
-	LATERAL (SELECT array_agg(attname::text ORDER BY attnum) AS names, array_agg(atttypid ORDER BY attnum) AS types
-		FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped) a
-	WHERE t.oid = $1::oid`
+const typeSQL = `SELECT coalesce((SELECT json_build_object('base', t.typbasetype::int8, 'output', p.proname,
+		'element', e.oid::int8, 'delimiter', nullif(e.typdelim::text, ','),
+		'fields', (SELECT json_agg(json_build_object('name', attname, 'oid', atttypid::int8) ORDER BY attnum)
+			FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped))::text
+	FROM pg_catalog.pg_type t JOIN pg_catalog.pg_proc p ON p.oid = t.typoutput LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem
+	WHERE t.oid = $1::text::oid), '{}')`
 
-// ReadTypes returns the Type of each OID, in their order. It reads only the catalog.
-func ReadTypes(ctx context.Context, q Querier, oids []uint32) ([]Type, error) {
-	types := make([]Type, len(oids))
+// ReadTypes returns the Type of each OID, in their order. It reads only the catalog. A type that was dropped is Text.
+func ReadTypes(ctx context.Context, q Querier, oids []uint32) (types []Type, err error) {
+	ask := func(sql, arg string) (answer string, err error) {
+		err = q.QueryRow(ctx, sql, arg).Scan(&answer)
+		return answer, err
+	}
+	types = make([]Type, len(oids))
 	for i, oid := range oids {
-		var err error
-		if types[i], err = readType(ctx, q, oid); err != nil {
-			return nil, err
+		if types[i], err = ReadType(oid, ask); err != nil {
+			return nil, fmt.Errorf("read type with OID %d: %w", oid, err)
 		}
 	}
 	return types, nil
 }
 
-func readType(ctx context.Context, q Querier, oid uint32) (Type, error) {
+// ReadType is ReadTypes for one type and any connection: ask runs a query that takes and returns one text.
+func ReadType(oid uint32, ask func(sql, arg string) (string, error)) (Type, error) {
 	if kind, ok := builtIn[oid]; ok {
 		return Type{Kind: kind}, nil
 	}
-	var (
-		base, element     uint32
-		delimiter, output string
-		names             []string
-		fields            []uint32
-	)
-	if err := q.QueryRow(ctx, typeSQL, oid).Scan(&base, &element, &delimiter, &output, &names, &fields); err != nil {
-		return Type{}, fmt.Errorf("reading the type with OID %d: %w", oid, err)
-	}
-	if base != 0 { // a domain
-		return readType(ctx, q, base)
-	}
-	switch output {
-	case "hstore_out":
-		return Type{Kind: Hstore}, nil
-	case "array_out":
-		t, err := readType(ctx, q, element)
-		return Type{Kind: Array, Element: &t, Delimiter: delimiter}, err
-	case "record_out":
-		types, err := ReadTypes(ctx, q, fields)
-		t := Type{Kind: Composite}
-		for i := range types {
-			t.Fields = append(t.Fields, Field{names[i], types[i]})
+	var row struct {
+		Base, Element     uint32
+		Output, Delimiter string
+		Fields            []struct {
+			Name string
+			OID  uint32
 		}
-		return t, err
 	}
-	return Type{}, nil
+	answer, err := ask(typeSQL, strconv.FormatUint(uint64(oid), 10))
+	if err == nil {
+		err = json.Unmarshal([]byte(answer), &row)
+	}
+	switch {
+	case err != nil:
+		return Type{}, err
+	case row.Base != 0: // a domain
+		return ReadType(row.Base, ask)
+	case row.Output == "hstore_out":
+		return Type{Kind: Hstore}, nil
+	case row.Output == "array_out":
+		element, err := ReadType(row.Element, ask)
+		return Type{Kind: Array, Element: &element, Delimiter: row.Delimiter}, err
+	case row.Output != "record_out":
+		return Type{}, nil
+	}
+	t := Type{Kind: Composite}
+	for _, f := range row.Fields {
+		field, err := ReadType(f.OID, ask)
+		if err != nil {
+			return Type{}, err
+		}
+		t.Fields = append(t.Fields, Field{f.Name, field})
+	}
+	return t, nil
 }

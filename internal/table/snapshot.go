@@ -51,6 +51,7 @@ func Snapshot(ctx context.Context, conn *pgx.Conn, snapshot string) (pgx.Tx, err
 var AsReplicated = []string{
 	"SET LOCAL row_security = off",
 	"SET LOCAL TimeZone = 'UTC'", "SET LOCAL DateStyle = 'ISO'", "SET LOCAL bytea_output = 'hex'", "SET LOCAL extra_float_digits = 3",
+	"SET LOCAL IntervalStyle = 'postgres'",
 }
 
 func prepare(ctx context.Context, tx pgx.Tx, first ...string) error {

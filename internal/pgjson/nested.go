@@ -1,0 +1,119 @@
+package pgjson
+
+import (
+	"bytes"
+	"cmp"
+)
+
+// scanner reads the text of an array, a composite or an hstore.
+type scanner struct {
+	rest     []byte
+	unquoted []byte // reused
+	bad      bool
+}
+
+// skip passes over prefix, if it comes next.
+func (s *scanner) skip(prefix string) (found bool) {
+	s.rest, found = bytes.CutPrefix(s.rest, []byte(prefix))
+	return found
+}
+
+func (s *scanner) expect(prefix string) { s.bad = !s.skip(prefix) || s.bad }
+
+func (s *scanner) done() bool { return !s.bad && len(s.rest) == 0 }
+
+// quoted reads a value after its opening quote. Arrays and hstore escape a quote with a backslash, and composites double it.
+func (s *scanner) quoted() []byte {
+	s.unquoted = s.unquoted[:0]
+	for i := 0; i < len(s.rest); i++ {
+		if c := s.rest[i]; i+1 < len(s.rest) && (c == '\\' || c == '"' && s.rest[i+1] == '"') {
+			i++
+		} else if c == '"' {
+			s.rest = s.rest[i+1:]
+			return s.unquoted
+		}
+		s.unquoted = append(s.unquoted, s.rest[i])
+	}
+	s.bad = true
+	return nil
+}
+
+// appendValue appends the next value. Without quotes, it ends before a character of ends, and the text null means NULL.
+func (s *scanner) appendValue(dst []byte, t Type, ends, null string) []byte {
+	if s.skip(`"`) {
+		return t.Append(dst, s.quoted())
+	}
+	text := s.rest
+	if n := bytes.IndexAny(text, ends); n >= 0 {
+		text = text[:n]
+	}
+	if s.rest = s.rest[len(text):]; string(text) == null {
+		return append(dst, "null"...)
+	}
+	return t.Append(dst, text)
+}
+
+// maxDimensions is PostgreSQL's limit for arrays.
+const maxDimensions = 6
+
+func (t Type) appendArray(dst, text []byte) ([]byte, bool) {
+	s := scanner{rest: text}
+	if s.skip("[") { // bounds, which JSON does not have
+		_, s.rest, _ = bytes.Cut(s.rest, []byte("="))
+	}
+	if t.Element == nil || !s.skip("{") {
+		return nil, false
+	}
+	dst = s.appendDimension(dst, t, 1)
+	return dst, s.done()
+}
+
+// appendDimension appends what follows an opening brace.
+func (s *scanner) appendDimension(dst []byte, t Type, depth int) []byte {
+	delimiter := cmp.Or(t.Delimiter, ",")
+	ends := delimiter + "}"
+	dst = append(dst, '[')
+	for first := true; !s.bad && !s.skip("}"); first = false {
+		if !first {
+			s.expect(delimiter)
+			dst = append(dst, ',')
+		}
+		if depth < maxDimensions && s.skip("{") {
+			dst = s.appendDimension(dst, t, depth+1)
+		} else {
+			dst = s.appendValue(dst, *t.Element, ends, "NULL")
+		}
+	}
+	return append(dst, ']')
+}
+
+func (t Type) appendComposite(dst, text []byte) ([]byte, bool) {
+	s := scanner{rest: text}
+	s.expect("(")
+	dst = append(dst, '{')
+	for i, f := range t.Fields {
+		if i > 0 {
+			s.expect(",")
+			dst = append(dst, ',')
+		}
+		dst = s.appendValue(append(AppendString(dst, []byte(f.Name)), ':'), f.Type, ",)", "")
+	}
+	s.expect(")")
+	return append(dst, '}'), s.done()
+}
+
+func appendHstore(dst, text []byte) ([]byte, bool) {
+	s := scanner{rest: text}
+	dst = append(dst, '{')
+	for first := true; !s.bad && len(s.rest) > 0; first = false {
+		if !first {
+			s.expect(", ")
+			dst = append(dst, ',')
+		}
+		s.expect(`"`)
+		dst = append(AppendString(dst, s.quoted()), ':')
+		s.expect("=>")
+		dst = s.appendValue(dst, Type{}, ",", "NULL")
+	}
+	return append(dst, '}'), s.done()
+}
