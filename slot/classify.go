@@ -45,6 +45,8 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 		return publicationGone(c.Publication, err)
 	case pe.Code == "42704" && names(pe.Message, c.Features):
 		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
+	case pe.Code == "42704" && names(pe.Message, c.Changes):
+		return fmt.Errorf("%w: %w", ErrChangesAbsent, err)
 	case pe.Code == "55000" && lostText(pe):
 		return &LostError{Slot: c.Slot, Reason: pe.Message, Err: err}
 	case Transient(err):

@@ -14,6 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
 // Defaults for zero fields of Config, and the longest time that connecting may take.
@@ -49,6 +51,10 @@ type Config struct {
 	FeatureTables []string
 	// FeatureColumns lists the columns that are read from each feature table.
 	FeatureColumns map[string][]string
+	// Changes names a third publication, which this package does not check; "" means none.
+	Changes string
+	// From, unless 0, is an LSN that was confirmed before. Earlier commits are not sent, even if a restart of the server has set the slot back.
+	From decoder.LSN
 
 	// MaxRow is the longest pgoutput message that is decoded, in bytes. A longer row becomes a
 	// *TooLargeError. A bytea value counts as its hexadecimal text.

@@ -75,8 +75,11 @@ func createSQL(name string, tables []string, publish operations) string {
 	for i, table := range tables {
 		quoted[i] = quoteTable(table)
 	}
-	return fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = '%s', publish_via_partition_root = true)",
-		quoteIdent(name), strings.Join(quoted, ", "), publish)
+	target := quoteIdent(name)
+	if len(tables) > 0 {
+		target += " FOR TABLE " + strings.Join(quoted, ", ")
+	}
+	return fmt.Sprintf("CREATE PUBLICATION %s WITH (publish = '%s', publish_via_partition_root = true)", target, publish)
 }
 
 func quoteTable(table string) string {

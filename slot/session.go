@@ -259,15 +259,17 @@ func (s *Stream) pendingError() error {
 // whole transactions after their commit, in commit order.
 func startCommand(c Config, version int) string {
 	names := quoteIdent(c.Publication)
-	if c.Features != "" {
-		names += "," + quoteIdent(c.Features)
+	for _, name := range []string{c.Features, c.Changes} {
+		if name != "" {
+			names += "," + quoteIdent(name)
+		}
 	}
 	literal := strings.ReplaceAll(names, "'", "''")
 	options := "proto_version '1', publication_names '" + literal + "'"
 	if version >= 140000 {
 		options += ", messages 'true'"
 	}
-	return fmt.Sprintf(`START_REPLICATION SLOT %s LOGICAL 0/0 (%s)`, quoteIdent(c.Slot), options)
+	return fmt.Sprintf(`START_REPLICATION SLOT %s LOGICAL %s (%s)`, quoteIdent(c.Slot), c.From, options)
 }
 
 func quoteIdent(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }

@@ -241,6 +241,9 @@ func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == "55000" && names(n.Message, s.cfg.Publication) {
 		return publicationGone(s.cfg.Publication, nil)
 	}
+	if n.Code == "55000" && names(n.Message, s.cfg.Changes) {
+		return ErrChangesAbsent
+	}
 	s.log.Warn("the server sent a notice", slog.String("code", n.Code), slog.String("message", n.Message))
 	return nil
 }

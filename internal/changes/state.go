@@ -11,6 +11,7 @@ import (
 type Ledger struct {
 	// Publication is the tables' publication, once the slot can decode with it.
 	Publication string           `json:"publication,omitempty"`
+	Since       decoder.LSN      `json:"since,omitempty"`  // the slot's position at that time
 	Tables      map[string]State `json:"tables,omitempty"` // by name
 	// Ranges are saved before they are used, and both ends lie beyond all that was streamed by then. So a transaction that is sent again
 	// has the same positions.
@@ -33,13 +34,10 @@ func (r Range) Has(commit decoder.LSN) bool { return commit >= r.From && (r.To =
 type State struct {
 	Signature Signature `json:"signature,omitzero"`
 	Problem   string    `json:"problem,omitempty"` // why its changes are not published; "" if they are
-	// Wanted is why a full copy is due; "" if none is. The copy clears it.
+	// Wanted is why a full copy is due; "" if none is. The copy abandons its run, begins another, and clears it.
 	Wanted string    `json:"wanted,omitempty"`
 	Copy   CopyState `json:"copy,omitzero"`
 }
-
-// Want asks for a full copy, and abandons one that has begun.
-func (s *State) Want(why string) { s.Wanted, s.Copy = why, CopyState{} }
 
 // Signature holds digests of the catalog rows that show changes of a table for which PostgreSQL streams nothing.
 type Signature struct {

@@ -28,15 +28,15 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outb
 	return oids, nil
 }
 
-// PublishedTables holds by which publication each table of the stream comes, if there are two. Only inserts into tables of the
+// PublishedTables holds by which publication each table of the stream comes, if there are several. Only inserts into tables of the
 // outboxes' publication count in the positions of rows, so positions do not depend on which features tables are followed.
 type PublishedTables struct {
 	Counted map[string]bool // by "schema.table": whether the outboxes' publication has it; nil: there is only one publication
 	UpTo    decoder.LSN     // rows committed after it may be from a table that was added since
 }
 
-// PublishedTables reads the tables of the outboxes' and the features' publication.
-func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn) (p PublishedTables, err error) {
+// PublishedTables reads the tables of the outboxes' and the features' publication, and of another one.
+func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other string) (p PublishedTables, err error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	defer func() {
@@ -54,8 +54,8 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn) (p Publishe
 	// The stream names a partition by its own name or by its root's. OFFSET 0 keeps the planner from looking up other tables,
 	// which may be forbidden.
 	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(t.pubname = $1)
-		FROM (SELECT pubname, to_regclass(format('%I.%I', schemaname, tablename)) AS held FROM pg_publication_tables WHERE pubname IN ($1, $2) OFFSET 0) AS t
-		JOIN pg_class c ON c.oid IN (held, pg_partition_root(held)) JOIN pg_namespace n ON n.oid = c.relnamespace GROUP BY 1`, s.Slot.Publication, s.Slot.Features)
+		FROM (SELECT pubname, to_regclass(format('%I.%I', schemaname, tablename)) AS held FROM pg_publication_tables WHERE pubname IN ($1, $2, $3) OFFSET 0) AS t
+		JOIN pg_class c ON c.oid IN (held, pg_partition_root(held)) JOIN pg_namespace n ON n.oid = c.relnamespace GROUP BY 1`, s.Slot.Publication, s.Slot.Features, other)
 	if err != nil {
 		return p, err
 	}

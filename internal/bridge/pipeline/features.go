@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"math"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -14,16 +15,17 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	}
 	b := s.Resources
 	s.slot = b.Slot
-	if b.Slot.Features == "" {
-		return nil
-	}
-	if s.withoutFeatures = s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
+	planned := s.o.Tables.ledger(math.MaxUint64)
+	s.slot.Changes, s.slot.From = planned.Publication, planned.Since
+	if s.withoutFeatures = b.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
 		s.slot.Features = ""
 		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Slot.Features, "lsn", s.o.FeaturesFrom.String())
-		return nil
+	} else {
+		s.receiver.featureTables = b.FeatureTables
 	}
-	s.receiver.featureTables = b.FeatureTables
-	s.receiver.published, err = b.PublishedTables(ctx, sql)
+	if s.slot.Features != "" || s.slot.Changes != "" {
+		s.receiver.published, err = b.PublishedTables(ctx, sql, s.slot.Changes)
+	}
 	return err
 }
 

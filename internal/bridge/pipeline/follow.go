@@ -34,7 +34,7 @@ func (r *Resources) followStreams(ctx context.Context) error {
 		seen    []*publish.Stream
 		problem string
 	)
-	for _, o := range r.Outboxes {
+	for _, o := range r.All() {
 		st := o.Stream
 		if slices.Contains(seen, st) {
 			continue

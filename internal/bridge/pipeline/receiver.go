@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -41,6 +42,10 @@ type receiver struct {
 	bindings map[uint32]*tableBinding
 	warned   map[string]bool // tables and kinds of change that are not published; each is logged once
 
+	tables     map[uint32]*tableInput // by OID
+	renumbered *changes.Range         // see renumberedIndex; usually nil
+	copier     Copier                 // nil without tables
+
 	begin decoder.Begin
 	at    event.Position // the outbox position of the next insert
 }
@@ -65,18 +70,22 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	case decoder.KindBegin:
 		s.begin = m.Begin
 		s.at = event.Position{Timeline: s.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
+		if s.renumbered != nil && s.renumbered.Has(s.at.Commit) {
+			s.at.Index = renumberedIndex
+		}
 	case decoder.KindInsert:
 		return s.insert(m)
 	case decoder.KindCommit:
 		s.commit(m.Commit.EndLSN)
 	case decoder.KindUpdate, decoder.KindDelete:
+		published := s.tableChanged(m.Relation, m, nil)
 		if b := s.bind(m.Relation); b.features != nil {
 			s.featureChanged(b, m)
-		} else {
+		} else if !published && !b.featuresOnly {
 			s.ignore(m)
 		}
 	case decoder.KindTruncate:
-		s.ignore(m)
+		s.truncate(m)
 	case decoder.KindLogical:
 		s.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
 	case decoder.KindOrigin, decoder.KindType, decoder.KindRelation: // each row refers to its relation
@@ -191,6 +200,9 @@ func (s *receiver) insert(m *decoder.Message) error {
 	if b.features != nil {
 		s.featureChanged(b, m)
 	}
+	if s.tableChanged(m.Relation, m, nil) {
+		return nil
+	}
 	at, isEvent, err := s.position(b)
 	if err != nil || !isEvent {
 		return err
@@ -247,6 +259,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	}
 	if b.outbox == nil && s.published.Counted != nil {
 		counted, known := s.published.Counted[name]
+		known = known || s.tables[rel.OID] != nil
 		b.featuresOnly, b.unknown = known && !counted, !known
 	}
 	switch {
@@ -256,7 +269,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.outbox = s.oids[rel.OID]
 		b.binding, _ = b.outbox.Table.Bind(rel)
 		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
-	case b.featuresOnly || b.features != nil:
+	case b.featuresOnly || b.features != nil || s.tables[rel.OID] != nil:
 	case !s.warned[name]:
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)

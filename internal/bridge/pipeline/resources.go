@@ -19,12 +19,13 @@ import (
 // Resources holds what outlives a session: the source, the connections, metrics and health.
 type Resources struct {
 	*source.Source
-	Conn        *publish.Conn
-	Checkpoints *publish.Checkpoints
-	Bucket      *publish.Stream // the KV bucket of parked rows
-	Link        *liveness.Link
-	Stall       *liveness.StallDetector
-	Drift       *drift.Monitor
+	Conn         *publish.Conn
+	Checkpoints  *publish.Checkpoints
+	Bucket       *publish.Stream // the KV bucket of parked rows
+	Link         *liveness.Link
+	Stall        *liveness.StallDetector
+	Drift        *drift.Monitor
+	TableWatcher *drift.TableWatcher
 
 	Health  *health.Health
 	Metrics *metrics.Metrics
@@ -40,7 +41,7 @@ type Resources struct {
 func NewResources(src *source.Source) *Resources {
 	r := &Resources{
 		Source: src, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Drift: drift.New(src), Stats: metrics.NewStats(), Began: func() {},
-		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
+		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name), TableWatcher: drift.NewTableWatcher(src),
 	}
 	r.Parked.Store(&ParkedStats{})
 	return r

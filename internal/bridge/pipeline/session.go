@@ -35,6 +35,7 @@ type Options struct {
 	// FeaturesFrom is an LSN at which the features' publication existed. PostgreSQL cannot decode older WAL with that
 	// publication. So while the slot is before this LSN, sessions read without it and look geometries up.
 	FeaturesFrom decoder.LSN
+	Tables       TablePlan
 
 	Parker     func(*Session) Parker
 	Copy       Copy // publishes rows that are older than the slot, in the modes that read tables
@@ -57,6 +58,8 @@ type Session struct {
 	history         slot.History
 	// confirmed is the slot's confirmed_flush_lsn when this session acquired it. It is read anew for each session.
 	confirmed decoder.LSN
+
+	tableProblems map[string]string // by table: the problem that was last logged
 
 	receiver    *receiver
 	transformer *Transformer
@@ -237,6 +240,9 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if err := s.loadCheckpoint(ctx); err != nil {
 		return err
 	}
+	if err := s.openTables(ctx); err != nil {
+		return err
+	}
 	b := s.Resources
 	if b.lookup != nil { // another server may be the primary now
 		b.lookup.Close()
@@ -255,6 +261,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Metrics.NewSession()
 	defer s.clearStatus()
 	b.Began()
+	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
 	b.Health.Clear("session")
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String())
@@ -270,6 +277,9 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	}
 	start(s.watchDrift)
 	start(s.watchStreams)
+	if s.saved.Tables != nil {
+		start(s.watchTables)
+	}
 	settled := make(chan struct{})
 	defer close(settled)
 	s.Spawn(func(context.Context) { s.dropLate(settled) })
@@ -294,6 +304,8 @@ func (s *Session) clearStatus() {
 	}
 	h.Degrade(ProblemParked, "")
 	h.Degrade(problemMapping, "")
+	h.Degrade(problemTables, "")
+	h.Degrade(problemTableCheck, "")
 	m.SetParked(0, time.Time{})
 	s.Resources.Parked.Store(&ParkedStats{})
 }

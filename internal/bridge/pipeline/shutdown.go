@@ -170,7 +170,7 @@ func (s *Session) finalCheckpoint(why error) error {
 // leavePostgres closes the replication connection. After a stop, or when PostgreSQL shuts down, it sends a last status update
 // first.
 func (s *Session) leavePostgres(why error) {
-	if errors.Is(why, context.Canceled) || errors.Is(why, errorpolicy.ErrShutdown) {
+	if errors.Is(why, context.Canceled) || errors.Is(why, errorpolicy.ErrShutdown) || errors.Is(why, ErrTablesChanged) {
 		ctx, cancel := context.WithTimeout(context.Background(), finalStatusTimeout)
 		defer cancel()
 		if err := s.replication.Finish(ctx); err != nil {

@@ -49,9 +49,10 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 		return errorpolicy.FromNATS(err)
 	}
 	resume := s.o.Mode == ModeResume
-	if resume != (cp != nil && cp.Phase == "") || resume && !bytes.Equal(cp.Catalog, s.o.Baseline) {
+	if resume != (cp != nil && cp.Phase == "") || resume && (!bytes.Equal(cp.Catalog, s.o.Baseline) || !bytes.Equal(cp.Tables, s.o.Tables.Saved)) {
 		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
+	s.ledger = s.o.Tables.ledger(s.replication.Progress().WALEnd)
 	sys := s.replication.System()
 	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Slot.Slot}
 	var srv *history.Server // nil if there is no history to compare
@@ -106,6 +107,7 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 		}
 	}
 	first := *cp
+	first.Tables = s.ledger.Encode()
 	first.Identity, first.Confirmable, first.CommittedAt, first.WrittenAt = me, s.confirmed, time.Now(), time.Now()
 	if s.o.Mode != ModeCopy {
 		first.Phase = ""

@@ -20,6 +20,7 @@ type Transformer struct {
 	outOfOrder *inflight.Queue // late rows, which do not come from the slot: released ones, and those that a command has requested
 	budget     *inflight.Budget
 	tails      map[*publish.Stream]*publish.Tail
+	renumbered map[commitRow]uint64 // stream sequences: see readRenumbered
 	lookup     *lookup.Lookup
 	builder    inflight.Builder
 	source     string
@@ -179,11 +180,14 @@ func (g *Transformer) identify(r *inflight.Row) {
 // not publish it. It reports whether that is so.
 func (g *Transformer) skipStored(r *inflight.Row) bool {
 	tail := g.tails[r.Pub.Stream]
-	if tail == nil || tail.Count == 0 || r.Event.ID == nil {
+	if tail == nil || tail.Count == 0 && g.renumbered == nil || r.Event.ID == nil {
 		return false
 	}
 	g.key = event.AppendMsgID(g.key[:0], g.source, r.Event.Table.Name, r.Event.Key, r.Event.Run)
 	seq, stored := tail.Has(g.key, r.Pub.Aggregate, r.Pub.Position)
+	if !stored && g.renumbered != nil {
+		seq, stored = g.renumbered[commitRow{r.Pub.Position.Commit, string(g.key)}]
+	}
 	if !stored && (!r.Pub.OutOfOrder || r.Parked && r.Event.Late != event.LateRepair) {
 		// If the stream has a later event of the aggregate and removes old messages, it had this one too. Otherwise this one is
 		// missing, and published late. A parked row is not late: later ones have waited behind it, unless it is a repair.

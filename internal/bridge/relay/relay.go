@@ -38,6 +38,7 @@ type Relay struct {
 	walsender    slot.Walsender // of the last session; it may still hold the slot after that session has ended
 	sawPrimary   bool           // postgres.url has led to a primary before
 	featuresFrom decoder.LSN    // an LSN at which the features' publication existed: see pipeline.Options
+	tablesAbsent bool           // the slot is before WAL that it cannot decode with the tables' publication
 }
 
 // New returns the relay for a configuration that config.Load has validated. Nothing is connected yet.
@@ -111,7 +112,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if errors.Is(err, pipeline.ErrReplayed) {
 			return nil
 		}
-		if errors.Is(err, errStartAgain) || errors.Is(err, pipeline.ErrStreamChanged) && stopped(err) == nil {
+		if errors.Is(err, errStartAgain) || (errors.Is(err, pipeline.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)) && stopped(err) == nil {
 			delay = retryMin
 			continue
 		}

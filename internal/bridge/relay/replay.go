@@ -86,7 +86,7 @@ func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.
 // replay from or no outbox keeps its rows. Errors are *exitcode.Error.
 func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
-	if err := b.RequireKeptRows("replay"); err != nil {
+	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 {
 		return false, err
 	}
 	if b.Polls() { // there is no slot to replace

@@ -43,6 +43,9 @@ func (b *Relay) start(ctx context.Context) error {
 		source.CloseSQL(ctx, sql)
 		return b.standBy(ctx)
 	}
+	if err := b.DescribeTables(ctx, sql); err != nil {
+		return err
+	}
 	cp, err := b.loadCheckpoint(ctx)
 	if err != nil {
 		if lost != nil && !b.mayReplaceSlot() { // the lost slot is the more serious problem
@@ -105,6 +108,7 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 		gap:     func() string { return b.countGap(ctx, sql, cp) },
 		rows:    func() (int64, string, error) { return b.countRows(ctx, sql) },
 		ordered: func(next pipeline.StartMode) error { return b.checkOrder(ctx, sql, next) },
+		tables:  func() error { return b.checkFirstTables(ctx, sql) },
 		deletes: len(b.LeftOut()) > 0,
 	}
 }
@@ -121,6 +125,10 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	}
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
+	}
+	survey, err := b.TableWatcher.Survey(ctx, sql, isFirst(next))
+	if err != nil {
+		return err
 	}
 	if next.MakesSlot() {
 		if err := b.SavePhase(ctx, cp, next, streams); err != nil {
@@ -147,12 +155,16 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
 		return err
 	}
+	if err := b.planTables(ctx, sql, &o, cp, survey); err != nil {
+		return err
+	}
 	s := pipeline.NewSession(b.Resources, o)
 	if err := s.ReadTables(ctx, sql); err != nil {
 		return err
 	}
 	source.CloseSQL(ctx, sql)
-	err := s.Run(ctx)
+	err = s.Run(ctx)
+	b.tablesAbsent = errors.Is(err, slot.ErrChangesAbsent)
 	if s.Walsender != (slot.Walsender{}) {
 		b.walsender = s.Walsender
 	}
@@ -274,7 +286,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		}
 		s.AtomicBatches = s.AtomicBatches && sc.Batches
 		streams = append(streams, s)
-		for _, o := range b.Outboxes {
+		for _, o := range b.All() {
 			if o.StreamName == sc.Name {
 				o.Stream = s
 			}

@@ -31,11 +31,16 @@ type startState struct {
 	// ordered returns an error if the tables cannot be read in order. It is called before a slot is created for a mode that reads
 	// them: a slot that cannot be used afterwards would retain WAL.
 	ordered func(pipeline.StartMode) error
+	// tables returns an error if the published tables do not allow a first start. It may be nil.
+	tables func() error
 }
 
 // decide returns how to start, after checking that this mode is possible.
 func (s startState) decide() (pipeline.StartMode, error) {
 	next, err := s.choose()
+	if err == nil && isFirst(next) && s.tables != nil {
+		err = s.tables()
+	}
 	if err == nil && next.ReadsTables() {
 		err = s.ordered(next)
 	}

@@ -13,7 +13,7 @@ import (
 // recordTakeovers records which rows are done already, for the outboxes that the slot has not published before. A record that was
 // lost is not made again, because it would hide missing rows from the repair.
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
-	first := next != pipeline.ModeResume && next != pipeline.ModeReplay
+	first := isFirst(next)
 	var known slot.Catalog
 	listed := !first && json.Unmarshal(cp.Catalog, &known) == nil
 	for _, o := range b.Outboxes {

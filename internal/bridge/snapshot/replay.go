@@ -56,7 +56,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 // compare compares the snapshot with the streams.
 func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint) (*backfill.Found, error) {
 	b := s.Resources
-	if err := b.RequireKeptRows("replay"); err != nil {
+	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 {
 		return nil, err
 	}
 	parked, err := b.ParkedRows(ctx, b.Conn)

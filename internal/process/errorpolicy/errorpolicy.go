@@ -36,7 +36,7 @@ var (
 )
 
 // restarts lists the errors that the next session resolves.
-var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent}
+var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
 func Fatal(err error) error {

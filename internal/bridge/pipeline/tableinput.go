@@ -1,0 +1,80 @@
+package pipeline
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// tableInput is the receiver's state for a table whose changes count in positions.
+type tableInput struct {
+	ranges  []changes.Range
+	outbox  *source.Outbox // nil if they are only counted: the table was refused, replaced or removed from the configuration
+	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
+
+	relation *decoder.Relation
+	reader   *changes.Reader // of relation; nil if that does not identify rows
+}
+
+// counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
+func (s *receiver) counted(rel *decoder.Relation) *tableInput {
+	t := s.tables[rel.OID]
+	if t == nil || !slices.ContainsFunc(t.ranges, func(r changes.Range) bool { return r.Has(s.at.Commit) }) {
+		return nil
+	}
+	return t
+}
+
+// tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
+// one, whatever is published of it. For tooLarge see changes.Reader.ReadPart.
+func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
+	t := s.counted(rel)
+	if t == nil {
+		return false
+	}
+	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
+	if s.at.Index++; m.Kind == decoder.KindUpdate {
+		s.at.Index++
+	}
+	if t.outbox == nil {
+		return true
+	}
+	if t.relation != rel {
+		t.relation = rel
+		t.reader, _ = t.outbox.Shape.Bind(rel)
+	}
+	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
+		t.misread.Store(true)
+	}
+	if t.reader == nil {
+		return true
+	}
+	all := t.reader.ReadPart(m, tooLarge)
+	for i := range all {
+		if origin.Position.Compare(s.storedUpTo) <= 0 {
+			s.metrics.Skipped.Inc()
+		} else {
+			if s.copier != nil {
+				s.copier.Changed(t.outbox, s.begin.XID, &all[i])
+			}
+			s.add(s.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
+		}
+		origin.Position.Index++
+	}
+	return true
+}
+
+// truncate processes a TRUNCATE, which may name several tables.
+func (s *receiver) truncate(m *decoder.Message) {
+	published := false
+	for _, rel := range m.Truncated {
+		published = s.tableChanged(rel, m, nil) || published
+	}
+	if !published {
+		s.ignore(m)
+	}
+}

@@ -1,0 +1,176 @@
+package pipeline
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
+
+// ErrTablesChanged ends a session so that the next one adds a table, reads it with other columns, or leaves the tables' publication.
+var ErrTablesChanged = errors.New("published tables changed")
+
+const problemTables = "tables"
+
+// TablePlan is what a start has decided about tables. It is zero if there are none.
+type TablePlan struct {
+	Saved     []byte // the checkpoint's Tables, on which it was decided
+	Ledger    changes.Ledger
+	Survey    changes.Survey
+	Confirmed decoder.LSN // the slot's position
+	Dropped   bool        // the slot cannot decode with the ledger's publication
+}
+
+// ledger returns the session's ledger. end lies beyond all that was ever streamed.
+func (p *TablePlan) ledger(end decoder.LSN) changes.Ledger {
+	l := p.Ledger
+	if p.Dropped {
+		l.Ranges, l.Renumbered = nil, end
+	}
+	return l.Next(p.Survey, p.Confirmed, end)
+}
+
+// openTables saves the ranges of the tables, and then lets the receiver use them.
+func (s *Session) openTables(ctx context.Context) error {
+	if data := s.ledger.Encode(); !bytes.Equal(data, s.saved.Tables) {
+		s.saved.Tables = data
+		if err := s.Resources.Checkpoints.Save(ctx, &s.saved); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	inputs := map[uint32]*tableInput{}
+	for _, r := range s.ledger.Ranges {
+		t := cmp.Or(inputs[r.OID], &tableInput{})
+		t.ranges, inputs[r.OID] = append(t.ranges, r), t
+	}
+	for _, o := range s.Resources.Tables {
+		if o.Refused == nil && inputs[o.Shape.OID] != nil {
+			inputs[o.Shape.OID].outbox = o
+		}
+	}
+	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
+	for name := range s.o.Tables.Ledger.Tables {
+		if _, kept := s.ledger.Tables[name]; !kept {
+			s.Log.Info("table is no longer configured", "table", name, "hint", "drop it from the tables' publication")
+		}
+	}
+	return s.readRenumbered(ctx)
+}
+
+// suspendMisread suspends the tables of which a change could not be read in full. A checkpoint that covers the change must record that.
+func (s *Session) suspendMisread() {
+	for _, t := range s.receiver.tables {
+		if t.misread.Swap(false) {
+			if state, live := s.TableState(t.outbox.Changes.Table); live {
+				state.Problem = "changes have arrived with other columns or another replica identity"
+				s.SetTableState(t.outbox.Changes.Table, state)
+			}
+		}
+	}
+}
+
+// watchTables compares the tables with the ledger until ctx ends. If they need a new session, it ends this one, but only when the slot has
+// passed the change: older WAL is best read with the older columns. Confirming never waits for it, because the ledger keeps the signatures.
+func (s *Session) watchTables(ctx context.Context) error {
+	watcher := s.Resources.TableWatcher
+	defer watcher.Disconnect(ctx)
+	var passed decoder.LSN // 0 unless a new session is due
+	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
+	for {
+		var err error
+		if began := time.Now(); began.After(surveyAt) {
+			var now changes.Survey
+			if now, err = watcher.Again(ctx); err == nil {
+				survey = now
+			}
+			surveyAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
+			s.showTableCheck(ctx, err)
+		}
+		due := make(chan bool, 1)
+		s.Post(ctx, func(time.Time) error {
+			restart := s.compareTables(survey)
+			s.showTables()
+			if s.saved.Confirmable < passed && passed <= s.tracker.confirmable {
+				s.ledgerEdits++ // an idle source would save its next checkpoint much later
+			}
+			due <- restart
+			return nil
+		})
+		select {
+		case <-ctx.Done():
+			return nil
+		case restart := <-due:
+			switch {
+			case !restart:
+				passed = 0
+			case passed == 0:
+				passed, err = watcher.Position(ctx)
+				s.showTableCheck(ctx, err)
+			case s.replication.Progress().Confirmed >= passed:
+				return ErrTablesChanged
+			}
+		}
+		if err := retry.Sleep(ctx, time.Second/4); err != nil {
+			return err
+		}
+	}
+}
+
+// compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
+func (s *Session) compareTables(survey changes.Survey) (restart bool) {
+	s.suspendMisread()
+	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
+	for name, planned := range next.Tables {
+		state := s.ledger.Tables[name]
+		problem := cmp.Or(planned.Problem, state.Problem, state.Signature.Drift(planned.Signature))
+		restart = restart || problem != "" && planned.Problem == ""
+		if problem != state.Problem {
+			state.Problem = problem
+			s.SetTableState(name, state)
+		} else if problem == "" && state.Signature != planned.Signature {
+			state.Signature = planned.Signature
+			s.SetTableState(name, state)
+		}
+	}
+	return restart || next.Publication != s.ledger.Publication || s.ledger.Renumbered != 0
+}
+
+// showTables reports the tables that are suspended.
+func (s *Session) showTables() {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(s.ledger.Tables)) {
+		problem := s.ledger.Tables[name].Problem
+		if problem == "" {
+			continue
+		}
+		if all = append(all, name+": "+problem); s.tableProblems[name] != problem {
+			s.tableProblems[name] = problem
+			s.Log.Warn("changes of a table may be missing; it is copied once it can be published", "table", name, "reason", problem)
+		}
+	}
+	s.Resources.Health.Degrade(problemTables, strings.Join(all, "; "))
+}
+
+const problemTableCheck = "table check"
+
+// showTableCheck reports whether the tables could be checked.
+func (s *Session) showTableCheck(ctx context.Context, err error) {
+	s.Post(ctx, func(time.Time) error {
+		why := ""
+		if err != nil {
+			why = "published tables cannot be checked for drift: " + err.Error()
+		}
+		s.Resources.Health.Degrade(problemTableCheck, why)
+		return nil
+	})
+}

@@ -1,0 +1,91 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// isFirst reports whether nothing was published from a slot yet.
+func isFirst(mode pipeline.StartMode) bool {
+	return mode != pipeline.ModeResume && mode != pipeline.ModeReplay
+}
+
+// checkFirstTables returns an error if a first start finds a table refused, or with rows while slot.snapshot is not set.
+func (b *Relay) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
+	for _, o := range b.Tables {
+		if o.Refused != nil {
+			return o.Refused
+		}
+	}
+	filled, err := b.undecidedTables(ctx, sql)
+	if err != nil || len(filled) == 0 {
+		return err
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("start source for the first time: tables already have rows (%s)", strings.Join(filled, ", ")),
+		Hint: "set slot.snapshot to publish (they are copied, as events of type existing) or to skip (only later changes are published)",
+	}
+}
+
+// undecidedTables returns the tables that have rows, unless slot.snapshot is set.
+func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []string, err error) {
+	for _, o := range b.Tables {
+		if b.Config.Slot.Snapshot != "" || o.Shape == nil {
+			continue
+		}
+		n, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT FROM "+o.Spec().Quoted()+" LIMIT 1) AS one")
+		if err != nil {
+			return nil, fmt.Errorf("look for rows of %s: %w", o.Changes.Table, err)
+		}
+		if n > 0 {
+			filled = append(filled, o.Changes.Table)
+		}
+	}
+	return filled, nil
+}
+
+// planTables sets o.Tables once the slot exists. The survey must be older than a slot that this start has created.
+func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, survey changes.Survey) (err error) {
+	p := &o.Tables
+	if p.Survey = survey; o.Created == nil {
+		p.Confirmed, p.Dropped = o.Found.Confirmed, b.tablesAbsent
+	}
+	switch o.Mode {
+	case pipeline.ModeResume:
+		p.Saved = cp.Tables
+		if p.Ledger, err = changes.DecodeLedger(cp.Tables); err != nil {
+			return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+		}
+	case pipeline.ModeReplay:
+		p.Ledger = changes.NewLedger(survey, func(table string) string {
+			b.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
+			return "the slot was lost"
+		})
+	default:
+		filled, err := b.undecidedTables(ctx, sql) // again: the creation of the slot has waited for open transactions
+		if err != nil {
+			return err
+		}
+		p.Ledger = changes.NewLedger(survey, func(table string) string {
+			if b.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
+				return "first start"
+			}
+			return ""
+		})
+		if o.Created == nil && b.TableWatcher.Extended { // the slot is older than that, so the tables are added like later ones
+			p.Ledger = changes.Ledger{}
+		}
+	}
+	return nil
+}

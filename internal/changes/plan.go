@@ -1,0 +1,105 @@
+package changes
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// Survey is what the catalog says about the configured tables at one time.
+type Survey struct {
+	Publication string
+	Tables      map[string]Seen
+}
+
+// Seen is one table of a Survey.
+type Seen struct {
+	OID       uint32
+	Signature Signature
+	Problem   string // why it is unfit or unpublished, with the fix
+	// Settled is an LSN by which all transactions had ended that were open when the table was published. PostgreSQL may leave out their
+	// changes. Until then it is 0, and Blocker is one of them.
+	Settled decoder.LSN
+	Blocker string
+}
+
+// NewLedger returns the ledger of a slot that is newer than the survey. wanted returns State.Wanted of a table.
+func NewLedger(s Survey, wanted func(table string) string) Ledger {
+	l := Ledger{Publication: s.Publication, Tables: map[string]State{}}
+	for name, seen := range s.Tables {
+		if seen.Problem == "" {
+			l.Tables[name] = State{Signature: seen.Signature, Wanted: wanted(name)}
+			l.Ranges = append(l.Ranges, Range{OID: seen.OID})
+		}
+	}
+	return l
+}
+
+// Next returns the ledger for a new session. confirmed is the slot's position, and end lies beyond all that was ever streamed.
+func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
+	next := *l
+	next.Tables = map[string]State{}
+	next.Ranges = slices.DeleteFunc(slices.Clone(l.Ranges), func(r Range) bool { return r.To != 0 && r.To <= confirmed })
+	if len(next.Ranges) == 0 {
+		next.Publication, next.Since = "", 0
+	}
+	if next.Renumbered <= confirmed {
+		next.Renumbered = 0
+	}
+	live := map[uint32]bool{}
+	for name, seen := range s.Tables {
+		state, known := l.Tables[name]
+		open := slices.ContainsFunc(next.Ranges, func(r Range) bool { return r.OID == seen.OID && r.To == 0 })
+		problem := seen.Problem
+		if !open || state.Signature.Member != seen.Signature.Member {
+			problem = cmp.Or(problem, next.admit(s.Publication, seen, confirmed))
+		}
+		if problem == "" {
+			switch drift := state.Signature.Drift(seen.Signature); {
+			case !known || state.Signature == Signature{}:
+				state.Wanted = "the table was added"
+			case drift != "" || !open || state.Problem != "":
+				state.Wanted = cmp.Or(drift, "its changes were not published for a time")
+			}
+			if !open {
+				next.Ranges = append(next.Ranges, Range{OID: seen.OID, From: end})
+			}
+			state.Signature, live[seen.OID] = seen.Signature, true
+		}
+		state.Problem = problem
+		next.Tables[name] = state
+	}
+	for i, r := range next.Ranges {
+		if r.To == 0 && !live[r.OID] {
+			next.Ranges[i].To = end
+		}
+	}
+	return next
+}
+
+// admit returns why a published table cannot be streamed yet. Otherwise it records that the slot reads the publication.
+func (l *Ledger) admit(publication string, seen Seen, confirmed decoder.LSN) (problem string) {
+	switch {
+	case seen.Settled == 0:
+		return "it is added when the open transactions have ended: " + seen.Blocker
+	case l.Publication == publication:
+	case l.Publication != "" || l.Renumbered != 0 || confirmed < seen.Settled:
+		return "it is added when the slot has passed the creation of publication " + publication
+	default:
+		l.Publication, l.Since = publication, confirmed
+	}
+	return ""
+}
+
+// Rebase asks for a copy of every table, after an operator has accepted a loss. The server's WAL may end earlier than it did.
+func (l *Ledger) Rebase(confirmed, end decoder.LSN) {
+	for name, state := range l.Tables {
+		state.Wanted, state.Copy = "a loss was accepted", CopyState{}
+		l.Tables[name] = state
+	}
+	for i, r := range l.Ranges {
+		l.Ranges[i].From, l.Ranges[i].To = min(r.From, end), min(r.To, end)
+	}
+	l.Since, l.Renumbered = min(l.Since, confirmed), min(l.Renumbered, end)
+}

@@ -1,0 +1,95 @@
+package table
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+)
+
+// Membership is how the tables' publication holds a table.
+type Membership struct {
+	Signature changes.Signature
+	Seen, Fix string // why it does not send every change under the table's name, and the SQL for that; "" if it does
+	Absent    bool   // Fix only creates or extends the publication
+}
+
+// membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
+// a time, which only its file shows.
+const membershipSQL = `
+WITH RECURSIVE roots AS (
+	SELECT $1::oid AS oid UNION SELECT inhparent FROM roots JOIN pg_class c USING (oid) JOIN pg_inherits ON inhrelid = c.oid AND c.relispartition
+), parts AS (
+	SELECT $1::oid AS oid UNION SELECT inhrelid FROM parts JOIN pg_inherits ON inhparent = oid
+), covers AS (
+	SELECT p.pubname, p.pubviaroot, c.oid AS rel, x.* FROM pg_publication p, roots JOIN pg_class c USING (oid), LATERAL (
+		SELECT r.oid || '/' || r.xmin::text AS version, true AS named, coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL AS partial
+		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid
+		UNION ALL SELECT 'all', false, false WHERE p.puballtables %s) x
+	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
+), own AS (SELECT * FROM covers WHERE pubname = $2)
+SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
+       (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind <> 'p')
+        AND (to_jsonb(p) ->> 'pubgencols' IS DISTINCT FROM 'n' OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = $1 AND attgenerated = 's'))) IS TRUE,
+       coalesce((SELECT min(rel::regclass::text) FROM covers WHERE rel <> $1 AND pubviaroot), ''),
+       concat_ws(' ', c.oid, p.oid, p.xmin, (SELECT string_agg(version, ' ' ORDER BY version) FROM own)),
+       coalesce((SELECT string_agg(oid || '/' || relfilenode, ' ' ORDER BY oid) FROM parts JOIN pg_class USING (oid)
+                  WHERE oid <> $1 OR NOT EXISTS (SELECT FROM own WHERE named AND rel = $1)), ''),
+       coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0)
+  FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(xmin::text, ' ' ORDER BY attname) AS versions
+          FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)) a
+  LEFT JOIN pg_class c ON c.oid = $1 LEFT JOIN pg_publication p ON p.pubname = $2`
+
+const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_publication_namespace n WHERE pnpubid = p.oid AND pnnspid = c.relnamespace`
+
+// ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
+func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
+	major, bySchema, options := 0, "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	if _, _ = fmt.Sscanf(sql.PgConn().ParameterStatus("server_version"), "%d", &major); major >= 15 {
+		bySchema = membershipBySchema
+	}
+	if major >= 18 {
+		options += ", publish_generated_columns = stored"
+	}
+	columns := make([]string, len(shape.Columns))
+	for i, c := range shape.Columns {
+		columns[i] = c.Name
+	}
+	var (
+		exists, held, partial, sends             bool
+		parent, member, parts, numbers, versions string
+	)
+	err = sql.QueryRow(ctx, fmt.Sprintf(membershipSQL, bySchema), shape.OID, publication, others, columns).
+		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &numbers, &versions, &m.Signature.File)
+	if err != nil {
+		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
+	}
+	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
+	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
+	pub, quoted := identifiers(publication), pgx.Identifier(strings.SplitN(shape.Name, ".", 2)).Sanitize()
+	add := "ALTER PUBLICATION " + pub + " ADD TABLE " + quoted
+	switch {
+	case parent != "":
+		m.Seen, m.Fix = "its changes are sent as those of "+parent, "name that table in tables instead"
+	case !exists:
+		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE "+quoted+" WITH ("+options+")", true
+	case !sends:
+		m.Seen, m.Fix = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")"
+	case !held:
+		m.Seen, m.Fix, m.Absent = "it is not in publication "+publication, add, true
+	case partial:
+		m.Seen, m.Fix = "publication "+publication+" has a row filter or column list for it", "ALTER PUBLICATION "+pub+" DROP TABLE "+quoted+"; "+add
+	}
+	return m, err
+}
+
+func digest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
+}
