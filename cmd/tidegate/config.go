@@ -63,8 +63,11 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 		for _, p := range warnings {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n  what to do: %s\n", p, p.Hint)
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "configuration is ok: source %s, %s, %s\n", cfg.Source.Name,
-			count(len(cfg.Outboxes), "outbox", "outboxes"), count(len(cfg.Streams), "stream", "streams"))
+		inputs := count(len(cfg.Outboxes), "outbox", "outboxes")
+		if len(cfg.Tables) > 0 {
+			inputs += ", " + count(len(cfg.Tables), "table", "tables")
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "configuration is ok: source %s, %s, %s\n", cfg.Source.Name, inputs, count(len(cfg.Streams), "stream", "streams"))
 		return nil
 	}
 	return cmd

@@ -21,7 +21,7 @@ import (
 // initFlags holds the flags of init.
 type initFlags struct {
 	url, output, provider, role, format, kind string
-	outboxes                                  []string
+	outboxes, tables                          []string
 	force, sql, nats                          bool
 }
 
@@ -39,6 +39,7 @@ func newInitCmd(s *settings) *cobra.Command {
 		Args: noArgs,
 		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate\n" +
 			"  tidegate init --url postgres://localhost/app --nats-url nats://localhost:4222 --source-kind poll --outbox shop.changes\n" +
+			"  tidegate init --url postgres://localhost/gis --table piers --table roads\n" +
 			"  tidegate init --sql --provider rds > grants.sql\n" +
 			"  tidegate init --nats > tidegate-user.conf",
 	}
@@ -46,6 +47,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
+	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox; may be repeated")
 	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default wal, unless the provider allows no slot)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file")
@@ -81,6 +83,8 @@ func (f *initFlags) check(asJSON bool) error {
 		return usage("--json and --source-kind apply to a new configuration, not to --sql or --nats", "leave them out")
 	case f.url == "" && len(f.outboxes) > 0:
 		return usage("--outbox needs a database", "add --url")
+	case f.url == "" && len(f.tables) > 0:
+		return usage("--table needs a database", "add --url")
 	}
 	if f.kind = cmp.Or(f.kind, os.Getenv("TIDEGATE_SOURCE_KIND")); f.kind != "" && f.kind != "wal" && f.kind != "poll" {
 		return usage(fmt.Sprintf("unknown source kind %q", f.kind), "wal or poll")

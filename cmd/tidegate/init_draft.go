@@ -46,7 +46,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 		return config.Draft{}, err
 	}
 	end := showElapsed(log, "searching the database for outboxes")
-	seen, err := look(ctx, f.url, f.outboxes)
+	seen, err := look(ctx, f.url, f.outboxes, f.tables)
 	end()
 	if err != nil {
 		return config.Draft{}, err
@@ -57,8 +57,11 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 		return config.Draft{}, err
 	}
 	r.add(seen)
-	r.needsGrants = polls || f.role != ""
+	r.needsGrants = polls || f.role != "" || len(seen.tables) > 0
 	d := detect.Draft(seen.finds, seen.skipped, polls)
+	if err := seen.addTables(&d, polls); err != nil {
+		return d, err
+	}
 	d.Values["postgres.url"] = at
 	r.undecided = d.Values["slot.snapshot"] == ""
 	if why != "" {
@@ -71,6 +74,30 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
 	return d, nil
+}
+
+// addTables adds the tables of --table to a draft, or else a note about the layers that no outbox refers to.
+func (s *seen) addTables(d *config.Draft, polls bool) error {
+	if len(s.tables) > 0 && len(s.finds) == 0 {
+		d.Notes, d.Values["slot.snapshot"] = nil, "publish"
+	}
+	for _, t := range s.tables {
+		if polls {
+			return usage("init: --table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/capture.md")
+		}
+		if slices.ContainsFunc(s.finds, func(f detect.Find) bool { return f.Table == t.Name }) {
+			return usage("init: "+printable([]byte(t.Name))+" is given with --table and with --outbox", "keep one of the two")
+		}
+		d.Tables = append(d.Tables, t.Item())
+	}
+	layers := slices.DeleteFunc(s.layers, func(name string) bool {
+		return slices.ContainsFunc(s.finds, func(f detect.Find) bool { return f.Table == name || f.Feature.Table == name })
+	})
+	if len(layers) > 0 && !polls {
+		d.Notes = append(d.Notes, "Found "+count(len(layers), "layer", "layers")+" with a geometry: "+cut(strings.Join(layers, ", "), 200)+
+			". To publish one without an outbox, run init again with --force --table NAME.")
+	}
+	return nil
 }
 
 // keepUsable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a requested table is skipped.
@@ -164,11 +191,13 @@ func loginAs(conn, role string) (at string, hadPassword bool, err error) {
 type seen struct {
 	finds    []detect.Find
 	skipped  []detect.Skipped
+	tables   []detect.Table
+	layers   []string
 	database string // its name
 	signs    detect.Signs
 }
 
-func look(ctx context.Context, at string, outboxes []string) (s seen, err error) {
+func look(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	conn, err := connectToLook(ctx, at)
@@ -176,8 +205,14 @@ func look(ctx context.Context, at string, outboxes []string) (s seen, err error)
 		defer conn.Close(context.WithoutCancel(ctx))
 		s.database = conn.Config().Database
 		if s.signs, err = detect.ReadSigns(ctx, conn); err == nil {
+			s.tables, s.layers, err = detect.Tables(ctx, conn, tables)
+		}
+		if err == nil && (len(tables) == 0 || len(outboxes) > 0) {
 			s.finds, s.skipped, err = detect.Outboxes(ctx, conn, outboxes...)
 		}
+	}
+	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
+		return s, usage("init: "+printable([]byte(refused.Error())), printable([]byte(refused.Fix)))
 	}
 	if usage := new(*exitcode.Error); errors.As(err, usage) {
 		return s, err

@@ -23,6 +23,7 @@ type initReport struct {
 	Config     string         `json:"config,omitempty"` // with -o -
 	SourceKind string         `json:"source_kind"`
 	Outboxes   []foundOutbox  `json:"outboxes"`
+	Tables     []foundOutbox  `json:"tables,omitempty"` // of kind table
 	Skipped    []skippedTable `json:"skipped"`
 	Notes      []string       `json:"notes"`
 	Next       string         `json:"next,omitempty"`
@@ -54,6 +55,12 @@ func (r *initReport) add(s seen) {
 			Table: f.Table, Kind: f.Kind, Framework: f.Framework, Guessed: f.Keys, Existing: f.Existing(), Notes: append([]string{}, f.Notes...),
 		})
 	}
+	for _, t := range s.tables {
+		r.Tables = append(r.Tables, foundOutbox{
+			Table: t.Name, Kind: "table", Guessed: t.Keys, Notes: append([]string{}, t.Notes...),
+			Existing: "the first start publishes all (slot.snapshot: skip publishes none)",
+		})
+	}
 	for _, t := range s.skipped {
 		r.Skipped = append(r.Skipped, skippedTable{t.Table, t.Reason})
 	}
@@ -69,11 +76,13 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 	if err == nil {
 		src, err = source.New(cfg, slog.New(slog.DiscardHandler))
 	}
-	for i := range r.Outboxes {
-		if o := &r.Outboxes[i]; err != nil {
-			o.Problem = "the file is not valid yet: " + oneLine(err).Error()
-		} else {
-			o.Message, o.Problem = newestMessage(ctx, src, o.Table)
+	for _, found := range [][]foundOutbox{r.Outboxes, r.Tables} {
+		for i := range found {
+			if o := &found[i]; err != nil {
+				o.Problem = "the file is not valid yet: " + oneLine(err).Error()
+			} else {
+				o.Message, o.Problem = newestMessage(ctx, src, o.Table)
+			}
 		}
 	}
 }
@@ -94,8 +103,8 @@ func newestMessage(ctx context.Context, src *source.Source, table string) (m *re
 // print writes the report for a terminal. Names and values come from the database, so all are made printable.
 func (r *initReport) print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for i := range r.Outboxes {
-		r.Outboxes[i].print(t)
+	for _, o := range slices.Concat(r.Outboxes, r.Tables) {
+		o.print(t)
 	}
 	for _, s := range r.Skipped {
 		fmt.Fprintf(t, "skipped %s; the configuration has it as a comment\n", printable([]byte(s.Table+": "+s.Reason)))
@@ -118,7 +127,11 @@ func (o *foundOutbox) print(w io.Writer) {
 			}
 		}
 	}
-	fmt.Fprintf(w, "found %s, an outbox of kind %s\n", printable([]byte(o.Table)), o.Kind)
+	what, row := "an outbox of kind "+o.Kind, "newest row"
+	if o.Kind == "table" {
+		what, row = "a table whose changes are published", "a row"
+	}
+	fmt.Fprintf(w, "found %s, %s\n", printable([]byte(o.Table)), what)
 	lines("framework", o.Framework)
 	var guessed []string
 	for _, key := range slices.Sorted(maps.Keys(o.Guessed)) {
@@ -137,7 +150,7 @@ func (o *foundOutbox) print(w io.Writer) {
 		}
 		message = append(message, "body    "+cut(body, shownBody))
 	}
-	lines("newest row", message...)
+	lines(row, message...)
 	lines("existing rows", o.Existing)
 	for _, note := range o.Notes {
 		lines("note", note)
@@ -158,7 +171,7 @@ func (f *initFlags) next(r *initReport) string {
 	switch {
 	case f.url == "":
 		return "set postgres.url and nats.url in the file, then " + doctor
-	case len(r.Outboxes) == 0:
+	case len(r.Outboxes)+len(r.Tables) == 0:
 		return "tidegate migrate up" + file + ", or this command again with --force --outbox schema.table"
 	case !r.needsGrants:
 		return doctor

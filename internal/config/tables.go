@@ -77,7 +77,7 @@ func (l *loader) checkTables(c *Config) {
 	if len(c.Tables) == 0 {
 		return
 	}
-	l.require(!c.Polls(), "source.kind", "is poll, and tables need a slot", "write source.kind: wal, or fill an outbox with the triggers of tidegate capture")
+	l.require(!c.Polls(), "source.kind", "is poll, and tables need a slot", "write source.kind: wal, or fill an outbox with the triggers of tidegate migrate capture")
 	const publication = "slot.tables_publication"
 	name := c.Slot.TablesPublication
 	l.require(name != "" && len(name) <= 63, publication, "is empty or longer than 63 bytes", "write the publication's name")

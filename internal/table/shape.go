@@ -149,8 +149,8 @@ func covers(all, names []string) bool {
 
 func (r *Relation) checkKey(key []string) error {
 	name := r.Parts[0].Name
-	if len(key) == 0 && r.Parts[0].Kind == "p" {
-		return r.refuse("it has no primary key", "add one that includes the partition key, or set tables[].key")
+	if r.Parts[0].Kind == "p" && (len(r.Keys) == 0 || !r.Keys[0].Primary || r.Keys[0].Deferrable) {
+		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail", "add a primary key that is not deferrable")
 	}
 	if len(key) == 0 {
 		column := "id"

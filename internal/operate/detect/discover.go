@@ -40,7 +40,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	if err != nil {
 		return nil, nil, fmt.Errorf("look for outboxes: %w", err)
 	}
-	tables, err := choose(all, named)
+	tables, err := choose(all, named, "outbox")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,7 +57,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 }
 
 // choose returns the named tables, or all if none is named. Schema and case matter only if a name is ambiguous without them.
-func choose(all []*relation, names []string) ([]*relation, error) {
+func choose(all []*relation, names []string, what string) ([]*relation, error) {
 	var chosen []string
 	for _, name := range names {
 		plain := strings.ReplaceAll(name, `"`, "")
@@ -73,11 +73,11 @@ func choose(all []*relation, names []string) ([]*relation, error) {
 		}
 		switch len(like) {
 		case 0:
-			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find outbox %q: no such table", name), Hint: "write schema.table; views and partitions cannot be outboxes"}
+			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find %s %q: no such table", what, name), Hint: "write schema.table; views, foreign tables and partitions are not searched"}
 		case 1:
 			chosen = append(chosen, like[0])
 		default:
-			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find outbox %q: several tables have this name", name), Hint: fmt.Sprintf("write one of %q", like)}
+			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("find %s %q: several tables have this name", what, name), Hint: fmt.Sprintf("write one of %q", like)}
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(t *relation) bool { return len(names) > 0 && !slices.Contains(chosen, t.Name) }), nil

@@ -145,7 +145,7 @@ const eventsOf = "events of "
 
 func (p *Permissions) stream(c *config.Config, s config.Stream, api string) error {
 	var subjects []string
-	for _, o := range c.Outboxes {
+	for _, o := range c.Routed() {
 		if o.Stream != s.Name {
 			continue
 		}

@@ -42,6 +42,7 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	s.reads()
 	s.publication()
 	s.featuresPublication()
+	s.tables()
 	s.monitoring()
 	s.messages()
 	s.maintenance()
@@ -126,6 +127,10 @@ func (s *script) login() {
 }
 
 func (s *script) reads() {
+	if len(s.outboxes) == 0 {
+		s.section("2. Read access is granted below, with each table.")
+		return
+	}
 	s.section("2. Read access. Replication needs no SELECT on an outbox. The first start does, for rows that are older than the slot (not with",
 		"slot.snapshot: skip), and so do the commands that compare tables with streams.")
 	for _, schema := range schemasOf(s.outboxes) {
@@ -146,6 +151,10 @@ func (s *script) readFeatures() {
 		s.sql("GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(s.role))
 	}
 	s.sql("GRANT SELECT ON %s TO %s", each(s.features, relation), ident(s.role))
+	s.usePostGIS()
+}
+
+func (s *script) usePostGIS() {
 	s.do(`DECLARE
   gis name := (SELECT n.nspname FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace WHERE e.extname = 'postgis');
 BEGIN
