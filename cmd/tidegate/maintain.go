@@ -73,6 +73,9 @@ func newMaintainCmd(s *settings) *cobra.Command {
 }
 
 func printMaintained(w io.Writer, results []*maintain.Result, dryRun bool) {
+	if results != nil && len(results) == 0 {
+		fmt.Fprintln(w, "nothing to maintain: the configuration has no outbox")
+	}
 	deleted, created, dropped := "deleted", "created", "dropped"
 	if dryRun {
 		deleted, created, dropped = "would delete", "would create", "would drop"

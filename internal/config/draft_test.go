@@ -43,7 +43,12 @@ var forOneKind = regexp.MustCompile(`(?m)^ *#(geometry|h3_resolution|h3_point|co
 func TestDraftExplainsEveryKeyAndKeepsTheDefaults(t *testing.T) {
 	url := map[string]string{"postgres.url": "postgres://tidegate@localhost:5432/app"}
 	text := draft(t, config.Draft{Values: url})
+	withTable := draft(t, config.Draft{Values: url, Tables: []config.DraftItem{{Values: map[string]string{"table": "public.piers"}}}})
 	for _, k := range config.Keys() {
+		text := text
+		if strings.HasPrefix(k.Path, "tables[]") {
+			text = withTable
+		}
 		name := k.Path[strings.LastIndexByte(k.Path, '.')+1:]
 		if !regexp.MustCompile(`(?m)^[ #-]*` + name + `: `).MatchString(text) {
 			t.Errorf("%s is not in the draft", k.Path)

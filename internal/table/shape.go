@@ -74,8 +74,8 @@ func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, 
 	return s, err
 }
 
-// LockTimeout begins every fix that locks a table. The application's statements queue behind a lock that is waited for.
-const LockTimeout = "SET lock_timeout = '2s';"
+// lockTimeout begins every fix that locks a table. The application's statements queue behind a lock that is waited for.
+const lockTimeout = "SET lock_timeout = '2s';"
 
 func (r *Relation) refuse(seen, fix string) error {
 	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: fix}
@@ -83,7 +83,7 @@ func (r *Relation) refuse(seen, fix string) error {
 
 // alter returns the SQL that applies an action to quoted tables.
 func alter(action string, tables ...string) string {
-	return LockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
+	return lockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
 }
 
 func identifiers(names ...string) string {
@@ -178,7 +178,7 @@ func (r *Relation) checkKey(key []string) error {
 }
 
 func (r *Relation) checkIdentity(s *changes.Shape) error {
-	var key, notFull []string
+	var key []string
 	for _, i := range s.Key {
 		key = append(key, s.Columns[i].Name)
 	}
@@ -188,7 +188,6 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 		case p.Full && r.NotFull != "":
 			return r.refuse("with REPLICA IDENTITY FULL, UPDATE fails because of "+r.NotFull, "change that, or use the primary key as replica identity")
 		case p.Full:
-			continue
 		case len(p.Identity) == 0:
 			seen = p.Name + " has no replica identity, so UPDATE and DELETE fail while it is published"
 		case !covers(p.Identity, key):
@@ -196,7 +195,6 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 		case s.Geometry >= 0:
 			seen = p.Name + " has a geometry and not REPLICA IDENTITY FULL, so a deleted row has no place"
 		}
-		notFull = append(notFull, p.Name)
 	}
 	switch {
 	case seen == "":
@@ -204,7 +202,18 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	case r.NotFull != "":
 		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
 	}
-	return r.refuse(seen, alter("REPLICA IDENTITY FULL", notFull...))
+	return r.refuse(seen, r.FullSQL())
+}
+
+// FullSQL returns the SQL that gives REPLICA IDENTITY FULL to the Parts that lack it.
+func (r *Relation) FullSQL() string {
+	var names []string
+	for _, p := range r.Parts {
+		if !p.Full {
+			names = append(names, p.Name)
+		}
+	}
+	return alter("REPLICA IDENTITY FULL", names...)
 }
 
 func (r *Relation) checkAccess(s *changes.Shape) error {

@@ -107,6 +107,9 @@ func Newest(ctx context.Context, src *source.Source, name string) (*Explanation,
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
+	if o.Changes != nil {
+		return newExplaining(src, sql, o).sample(ctx)
+	}
 	row, err := table.Newest(ctx, sql, o.Spec())
 	if err != nil || row.Values == nil {
 		return nil, errorpolicy.ToExit(err)
@@ -165,6 +168,10 @@ func (x *explaining) build(ctx context.Context, row table.Row) error {
 		x.out.Refused = "outboxes[].only excludes the row"
 		return nil
 	}
+	return x.buildMessage(ctx, r)
+}
+
+func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
 	builder := inflight.Builder{LookUp: x.lookUp, MaxPayload: x.maxPayload()}
 	if err := builder.Build(ctx, []*inflight.Row{r}); err != nil {
 		return err

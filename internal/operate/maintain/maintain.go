@@ -47,6 +47,9 @@ type Result struct {
 // Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
+	if len(m.Outboxes) == 0 {
+		return []*Result{}, nil
+	}
 	if m.change, err = slot.ConnectSQL(ctx, m.Slot, "maintain"); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,47 @@
+package explain
+
+import (
+	"context"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// sample builds the message that a copy makes of any one row of a published table, which need not be set up yet. It returns nil if the
+// table is empty.
+func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
+	c := x.outbox.Changes
+	relation, err := table.ReadRelation(ctx, x.sql, c.Table)
+	if err != nil {
+		return nil, err
+	}
+	shape, err := relation.Shape(ctx, x.sql, c.Columns, c.Key, c.Geometry)
+	if err == nil {
+		err = x.SetShape(x.outbox, shape)
+	}
+	if err != nil {
+		return nil, err
+	}
+	tx, _, err := table.Look(ctx, x.sql)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback(ctx) }()
+	columns := make([]string, len(shape.Columns))
+	for i, column := range shape.Columns {
+		columns[i] = table.Column(column.Name)
+	}
+	var r *inflight.Row
+	err = table.Rows(ctx, tx, "SELECT "+strings.Join(columns, ", ")+" FROM "+table.Quote(c.Table)+" AS t LIMIT 1", nil, func(row decoder.Tuple) error {
+		change := changes.Change{Action: changes.Existing, Key: shape.AppendKey(nil, row), New: row}
+		r = new(inflight.Pool).Row(inflight.ChangeRecord(x.outbox, change, inflight.Origin{Run: "RUN"}))
+		return nil
+	})
+	if err != nil || r == nil {
+		return nil, err
+	}
+	return x.out, x.buildMessage(ctx, r)
+}
