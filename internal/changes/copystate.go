@@ -1,11 +1,15 @@
 package changes
 
+import (
+	"unsafe"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
 // CopyState is how far the existing rows of a table are copied. It is part of the checkpoint. Its slices are never changed in place.
 type CopyState struct {
 	Run  Run `json:"run,omitzero"`  // the copy of the table or of a box that is under way
 	Last Run `json:"last,omitzero"` // the last one that has ended
-	// Request is the revision of the last request of a command that was accepted.
-	Request uint64 `json:"request,omitempty"`
 
 	// Queued are the keys of rows that were published without some value (Change.NeedsCopy), and KeyRun is the copy of earlier such
 	// rows. Overflow means that there were too many, so that the whole table is copied next.
@@ -37,3 +41,20 @@ type Run struct {
 
 // IsFull reports whether the run copies the whole table. Only then is it framed by markers.
 func (r *Run) IsFull() bool { return r.Box == nil && r.Keys == nil }
+
+// KeyValues returns the key of a row as a Run records it.
+func (s *Shape) KeyValues(row decoder.Tuple) []string {
+	key := make([]string, len(s.Key))
+	for n, i := range s.Key {
+		key[n] = string(row[i].Data)
+	}
+	return key
+}
+
+// Memory returns the bytes that a row holds.
+func Memory(row decoder.Tuple) (bytes int) {
+	for _, v := range row {
+		bytes += int(unsafe.Sizeof(v)) + len(v.Data)
+	}
+	return bytes
+}

@@ -130,7 +130,7 @@ func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
 func IsTrue(v decoder.Value) bool { return string(v.Data) == "t" }
 
 // Rows calls each with the rows of a query as text. A row is valid only during the call.
-func Rows(ctx context.Context, tx pgx.Tx, sql string, args []any, each func(decoder.Tuple) error) error {
+func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(decoder.Tuple) error) error {
 	modes := []any{pgx.QueryExecModeExec, pgx.QueryResultFormats{pgx.TextFormatCode}}
 	rows, err := tx.Query(ctx, sql, append(modes, args...)...)
 	if err != nil {
