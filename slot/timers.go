@@ -54,6 +54,7 @@ func (t *timers) watch() time.Time {
 type signals struct {
 	asked  atomic.Uint64 // the LSN to confirm
 	dirty  atomic.Bool   // asked has advanced since the last status
+	ping   atomic.Bool   // a keepalive is to be requested
 	kicked atomic.Bool   // the current or next read must be interrupted
 	wake   chan struct{} // ends a pause
 	armed  time.Time     // the read deadline in force; zero if unknown. Owned by Run.
@@ -74,6 +75,12 @@ func (s *Stream) Confirm(lsn decoder.LSN) {
 	if !s.dirty.Swap(true) {
 		s.interrupt()
 	}
+}
+
+// RequestKeepalive makes Run ask the server how far it has sent the WAL: see Handler.Idle. Any goroutine may call it.
+func (s *Stream) RequestKeepalive() {
+	s.ping.Store(true)
+	s.interrupt()
 }
 
 // Wake makes Run check again whether a full Handler accepts messages. Any goroutine may call it.
@@ -139,6 +146,9 @@ func (s *Stream) due() time.Time {
 func (s *Stream) tick(ctx context.Context, now time.Time) error {
 	if err := s.tickSilence(ctx, now); err != nil {
 		return err
+	}
+	if s.ping.Swap(false) {
+		return s.status(now, true)
 	}
 	since := now.Sub(s.clock.sent)
 	if since >= s.clock.interval {

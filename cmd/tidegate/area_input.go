@@ -27,6 +27,14 @@ var (
 )
 
 func readBox(text string) (*area.Area, error) {
+	box, err := boxNumbers(text)
+	if err != nil {
+		return nil, err
+	}
+	return area.Box(box[0], box[1], box[2], box[3])
+}
+
+func boxNumbers(text string) ([]float64, error) {
 	if wktStart.MatchString(text) {
 		return nil, fmt.Errorf("--bbox %.30q: want 4 numbers, got WKT, which --geojson reads from a file or from standard input", text)
 	}
@@ -42,7 +50,7 @@ func readBox(text string) (*area.Area, error) {
 		}
 		box[i] = v
 	}
-	return area.Box(box[0], box[1], box[2], box[3])
+	return box[:], nil
 }
 
 // readArea reads GeoJSON or WKT from a file, or from stdin if the name is -.

@@ -25,6 +25,7 @@ const (
 	Retry   Action = "retry"   // publish parked rows, and the rows that wait behind them
 	Discard Action = "discard" // never publish parked rows
 	Publish Action = "publish" // publish rows of a table again, or for the first time
+	Copy    Action = "copy"    // begin to copy the existing rows of a published table
 )
 
 // Request is an entry that a command writes. Only commands write requests and only the bridge writes answers, so neither
@@ -42,6 +43,9 @@ type Request struct {
 	Late  string   `json:"late,omitempty"`  // the value of Tidegate-Late
 	Run   string   `json:"run,omitempty"`   // names a deliberate redelivery
 	More  bool     `json:"more,omitempty"`  // the command has more rows to publish; no other command may begin before them
+
+	// For Copy: Table, Run, and optionally west, south, east and north. A refusal has index 0.
+	Box []float64 `json:"bbox,omitempty"`
 }
 
 // Answer is the progress of the bridge with a request. Its key contains the revision of the request.
@@ -88,7 +92,7 @@ func ReadRequest(e *publish.Message) (*Request, error) {
 	if err := json.Unmarshal(e.Data, &r); err != nil {
 		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
 	}
-	if r.Action != Retry && r.Action != Discard && r.Action != Publish {
+	if r.Action != Retry && r.Action != Discard && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
 		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
 	}
 	return &r, nil
@@ -169,6 +173,19 @@ func Ask(ctx context.Context, c *publish.Conn, source string, action Action, row
 		requests = append(requests, a)
 	}
 	return requests, nil
+}
+
+// AskCopy writes a request to copy a table, or the rows in a box. The bridge answers once the copy has begun.
+func AskCopy(ctx context.Context, c *publish.Conn, source, table string, box []float64) (*Asked, error) {
+	run := nuid.Next()
+	a := &Asked{conn: c, source: source, key: requestKey + source + "." + run}
+	return a, a.write(ctx, Request{Action: Copy, Table: table, Run: run, Box: box})
+}
+
+// Withdraw empties the request. A bridge that has read it already still carries it out.
+func (a *Asked) Withdraw(ctx context.Context) error {
+	_, err := a.conn.Put(ctx, a.key, nil, a.revision)
+	return err
 }
 
 // Publishing returns the source's last request to publish rows, finished or not. If there is none it returns an empty one that is

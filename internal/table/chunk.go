@@ -169,18 +169,19 @@ func (q *ChunkQuery) sql(from, key string, types []string, postgis string) strin
 		strings.Join(columns, ", "), from, q.inBox(postgis), where, key, q.Rows)
 }
 
-// inBox transforms the row and not the box, which may reach beyond the area of the row's SRID.
+// inBox transforms the row and not the box, which may reach beyond the area of the row's SRID. Longitudes may differ by whole turns.
 func (q *ChunkQuery) inBox(postgis string) string {
 	if q.Box == nil {
 		return "SELECT true"
 	}
-	both := "AND"
+	east := q.Box[2]
 	if q.Box[0] > q.Box[2] { // across the antimeridian
-		both = "OR"
+		east += 360
 	}
-	return fmt.Sprintf(`SELECT (%[1]s.ST_XMax(g) >= %[4]v %[8]s %[1]s.ST_XMin(g) <= %[6]v) AND %[1]s.ST_YMax(g) >= %[5]v AND %[1]s.ST_YMin(g) <= %[7]v
+	return fmt.Sprintf(`SELECT ceil((%[4]v - %[1]s.ST_XMax(g)) / 360) <= floor((%[6]v - %[1]s.ST_XMin(g)) / 360)
+		AND %[1]s.ST_YMax(g) >= %[5]v AND %[1]s.ST_YMin(g) <= %[7]v
 		FROM %[1]s.ST_Transform(%[1]s.ST_SetSRID(%[2]s::%[1]s.geometry, COALESCE(NULLIF(%[1]s.ST_SRID(%[2]s), 0), NULLIF(%[3]d, 0))), 4326) AS g OFFSET 0`,
-		postgis, Column(q.Shape.Columns[q.Shape.Geometry].Name), q.AssumeSRID, q.Box[0], q.Box[1], q.Box[2], q.Box[3], both)
+		postgis, Column(q.Shape.Columns[q.Shape.Geometry].Name), q.AssumeSRID, q.Box[0], q.Box[1], east, q.Box[3])
 }
 
 // Writers returns the transactions that may have written to a table and have not ended, and their processes. Unless among is nil, it

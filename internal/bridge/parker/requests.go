@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -97,6 +98,10 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 	}
 	a := &activeRequest{Request: *request, Answer: answer, revision: e.Seq}
 	s.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
+	if request.Action == parking.Copy {
+		s.beginCopy(a)
+		return true
+	}
 	if request.Action != parking.Publish {
 		s.decide(a, now)
 		return true
@@ -105,6 +110,16 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 		a.answer = s.lateAnswer(a)
 	}
 	return true
+}
+
+// beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
+func (s *Parker) beginCopy(a *activeRequest) {
+	s.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
+		if a.Done = true; refused != "" {
+			a.Refused[0] = refused
+		}
+		s.answer(a, s.lateAnswer(a), time.Now())
+	})
 }
 
 // decide carries out a request to retry or discard parked rows.

@@ -15,11 +15,56 @@ type Copier interface {
 	// They have no position, and are dispatched in order like rows from the slot.
 	Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.Item
 
-	// Step is called by the loop before it starts a checkpoint. It starts the copies that are due.
+	// Step is called by the loop after it has taken rows, and before a checkpoint can cover them. It starts the copies that are due.
 	Step()
 	// Discarded is called in the loop when a parked row of a table is discarded.
 	Discarded(table string)
 	// Request is called in the loop to start the copy that a command asks for. answer is called there too: with the reason for a
 	// refusal, or with "" once a saved checkpoint has the run.
-	Request(revision uint64, table string, run changes.Run, answer func(refused string))
+	Request(table string, run changes.Run, answer func(refused string))
+}
+
+// CopiedRows is the Owner of a Copier's rows. The loop calls Finished for each that is stored, parked or postponed.
+type CopiedRows interface{ Finished(r *inflight.Row) }
+
+// NoSuchTable is the refusal to copy a table that the bridge does not know.
+const NoSuchTable = "the running bridge does not have it under tables; restart the bridge after a change of its configuration"
+
+// UseCopier sets the Copier, if the session has tables to copy. It is called before Run.
+func (s *Session) UseCopier(create func(*Session) Copier) {
+	if len(s.Resources.Tables) > 0 && !s.o.ReplayOnly {
+		s.receiver.copier = create(s)
+		s.Discarded = s.receiver.copier.Discarded
+	}
+}
+
+// RequestCopy calls Copier.Request.
+func (s *Session) RequestCopy(table string, run changes.Run, answer func(refused string)) {
+	if s.receiver.copier == nil {
+		answer(NoSuchTable)
+		return
+	}
+	s.receiver.copier.Request(table, run, answer)
+}
+
+// AppendCopied appends a row for Copier.Reached.
+func (s *Session) AppendCopied(pending []inflight.Item, r *inflight.Row) []inflight.Item {
+	s.budget.Grow(r)
+	return append(pending, inflight.Item{Row: r})
+}
+
+// RequestKeepalive leads to a call of Copier.Reached even if the server is idle. Any goroutine may call it.
+func (s *Session) RequestKeepalive() { s.replication.RequestKeepalive() }
+
+// WatchSave returns a function that reports whether the checkpoint in NATS has every SetTableState before this call.
+func (s *Session) WatchSave() func() bool {
+	edits := s.ledgerEdits
+	return func() bool { return s.savedEdits >= edits }
+}
+
+// reached adds the copied rows that belong at an LSN between transactions.
+func (s *receiver) reached(lsn decoder.LSN) {
+	if s.copier != nil {
+		s.pending = s.copier.Reached(lsn, s.pending)
+	}
 }

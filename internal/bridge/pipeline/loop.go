@@ -40,6 +40,9 @@ func (s *Session) publishLoop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if c := s.receiver.copier; c != nil {
+			c.Step()
+		}
 		now := time.Now()
 		// 2. Send as many messages as the window allows, one at a time for each aggregate, and detect overdue acknowledgements.
 		if err := s.Publisher.Tick(now); err != nil {
@@ -150,6 +153,9 @@ func (s *Session) FinishRow(r *inflight.Row) {
 	}
 	if r.Admitted {
 		s.barriers[r.Outbox].open--
+	}
+	if copied, ok := r.Owner.(CopiedRows); ok {
+		copied.Finished(r)
 	}
 	s.budget.Finish(r.Pub.Size)
 	s.Resources.pool.Put(r)

@@ -100,6 +100,7 @@ func (s *receiver) commit(end decoder.LSN) {
 		d.End(s.metrics.DirectChanges)
 	}
 	s.pending = inflight.AppendMark(s.pending, end, end)
+	s.reached(end)
 }
 
 // Oversize handles a row larger than publish.max_row, of which only the beginning was read. If it belongs to an outbox, it
@@ -142,6 +143,7 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 // Idle adds a mark at the end of the server's WAL. It is called while no transaction is open in the stream.
 func (s *receiver) Idle(walEnd decoder.LSN) {
 	s.pending = inflight.AppendMark(s.pending, walEnd, 0)
+	s.reached(walEnd)
 }
 
 // Flush passes on the rows and marks that were added since the last Flush.

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -159,6 +160,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		return err
 	}
 	s := pipeline.NewSession(b.Resources, o)
+	s.UseCopier(tablecopy.New)
 	if err := s.ReadTables(ctx, sql); err != nil {
 		return err
 	}
