@@ -78,7 +78,11 @@ func (b *Builder) check(ctx context.Context, r *Row) error {
 		return nil
 	}
 	if IsLimit(err) && b.ReadLimits != nil {
-		err = b.current(ctx, known).Check(r)
+		known = b.current(ctx, known)
+		err = known.Check(r)
+	}
+	if IsLimit(err) && r.isChange() && r.routeWithoutPrevious() {
+		err = known.Check(r)
 	}
 	if IsLimit(err) || r.Pub.OutOfOrder { // a late row does not end the session
 		r.Unpublishable, err = err, nil

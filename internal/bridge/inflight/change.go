@@ -1,8 +1,10 @@
 package inflight
 
 import (
+	"slices"
 	"sync"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
@@ -48,11 +50,28 @@ func (r *Row) changedFeature() *geometry.Feature {
 	if r.geo.before.lookup.Given {
 		feature.Previous = r.lookedUpPrevious()
 	}
-	size, most := len(r.Event.Payload)+len(r.Event.Column(changes.PreviousColumn)), r.Outbox.Features.MaxBytes
+	size, most := len(r.Event.Payload), r.Outbox.Features.MaxBytes
 	for f := feature; f != nil; f = f.Previous {
 		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
 			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
 		}
+		size += len(r.Event.Column(changes.PreviousColumn))
 	}
 	return feature
+}
+
+// routeWithoutPrevious fills the messages again with null as the previous properties, so that a row that fits a message can also be
+// changed. It returns false if there are none.
+func (r *Row) routeWithoutPrevious() bool {
+	whole := r.Event
+	if whole.Column(changes.PreviousColumn) == nil {
+		return false
+	}
+	defer func() { r.Event = whole }()
+	columns, values := whole.Row()
+	values[slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == changes.PreviousColumn })].Data = []byte("null")
+	binding, _ := whole.Table.BindColumns(columns) // they were bound before
+	origin := Origin{Position: whole.Position, CommittedAt: whole.CommittedAt, Late: whole.Late}
+	r.Event = new(Pool).Row(Record{Binding: binding, Values: values, Origin: origin}).Event
+	return r.route() == nil
 }
