@@ -55,7 +55,7 @@ test_postgres() {
 		not='^TestHeartbeatNeedsOnlyAPlainRoleAndAWritableServer$' # 13 does not send logical messages to the readers of a slot
 	fi
 	run internal/slotmonitor -test.skip "$not"
-	run internal/operate/grants -test.run 'TestScriptAdds|TestScriptNeeds|TestEveryProvider'
+	run internal/operate/grants -test.run 'TestScriptAdds|TestScriptNever|TestScriptNeeds|TestEveryProvider'
 	if [ -e "$place/share/extension/postgis.control" ]; then
 		run internal/lookup
 	fi

@@ -219,6 +219,13 @@ func tableChecks() []check {
 			checkFollowing,
 		},
 		{
+			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication",
+			"the table's changes are not published",
+			"the SQL in the finding, or that of `tidegate init --sql`",
+			[]need{withSlot(), sql, server},
+			checkChanges,
+		},
+		{
 			"uncaptured", "whether changes that [capture triggers](capture.md) could not write to the outbox wait in `tidegate.uncaptured`", "no event about them is published",
 			"remove the cause, then run `tidegate migrate capture` again",
 			[]need{sql},

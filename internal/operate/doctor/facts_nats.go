@@ -74,9 +74,11 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
-	for _, o := range f.outboxes {
-		for _, subject := range f.config.SubjectsWithin(o.StreamName, o.Route.Subjects()) {
-			f.addStream(o.StreamName, subject)
+	for _, o := range f.bridge.All() {
+		for _, filter := range o.Filters() {
+			for _, subject := range f.config.SubjectsWithin(o.StreamName, filter) {
+				f.addStream(o.StreamName, subject)
+			}
 		}
 	}
 	for _, s := range f.streams {

@@ -220,7 +220,14 @@ func (f *Facts) readTables(ctx context.Context) error {
 		t := f.tables[o.Table.Name]
 		t.outbox, t.outboxErr = table.Open(ctx, f.sql, o.Spec())
 	}
-	return nil
+	for _, c := range f.config.Tables {
+		t, err := readTable(ctx, f.sql, c.Table)
+		if err != nil {
+			return err
+		}
+		f.tables[c.Table] = t
+	}
+	return f.bridge.DescribeTables(ctx, f.sql)
 }
 
 func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, error) {

@@ -44,7 +44,7 @@ func (f *Facts) keepsRows() bool {
 // accept returns the steps that resume from the present state and publish what the streams lack.
 func (f *Facts) accept(rows string) []Step {
 	steps := []Step{step(Command, "tidegate accept --yes")}
-	if f.keepsRows() {
+	if f.keepsRows() && len(f.outboxes) > 0 {
 		steps = append(append(f.orderRows(), steps...), step(Command, "tidegate verify --repair%s", rows))
 	}
 	return steps

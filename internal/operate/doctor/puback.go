@@ -31,12 +31,7 @@ func (f *Facts) replace(s *stream) []Step {
 		step(NATS, "nats stream edit %s --force --subjects=%q", s.name, "retired."+s.name),
 		step(Config, "streams[%d].name: %s", f.streamAt(s.name), other),
 	}
-	for i, o := range f.outboxes {
-		if o.StreamName == s.name {
-			steps = append(steps, step(Config, "outboxes[%d].stream: %s", i, other))
-		}
-	}
-	return steps
+	return append(steps, f.moveTo(s.name, other)...)
 }
 
 func copies(n int) string {

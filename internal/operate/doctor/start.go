@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -30,6 +32,8 @@ func checkStart(ctx context.Context, f *Facts) []Finding {
 	}
 	var missing *slot.MissingSlotError
 	switch {
+	case slices.ContainsFunc(f.bridge.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
+		return one(found(Unknown, "not checked: a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:
 		return one(found(Fail, fmt.Sprintf("slot %s does not exist, and slot.create is false", f.slot.Slot),
 			makeSlot(f.slot.Slot)))

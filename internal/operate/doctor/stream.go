@@ -56,11 +56,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	if taken := f.taken(ctx, s); taken != "" {
 		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", taken),
 			step(Config, "streams[%d].name: %s", f.streamAt(s.name), taken))
-		for i, o := range f.outboxes {
-			if o.StreamName == s.name {
-				finding.Fix = append(finding.Fix, step(Config, "outboxes[%d].stream: %s", i, taken))
-			}
-		}
+		finding.Fix = append(finding.Fix, f.moveTo(s.name, taken)...)
 		return finding
 	}
 	if other := f.inLocalDomain(ctx, s); other != "" {

@@ -1,0 +1,88 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkChanges checks each table of tables[] with run's own code.
+func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Tables {
+		all = append(all, f.changes(ctx, i, o).of(o.Changes.Table))
+	}
+	return all
+}
+
+func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
+	var refused *slot.RefusedError
+	switch {
+	case errors.As(o.Refused, &refused):
+		return found(Fail, refused.Seen, stepsOf(refused.Fix)...)
+	case o.Shape == nil:
+		return unseen("the table", f.tablesErr)
+	}
+	published := f.changesPublished(ctx, o)
+	r, err := table.ReadRelation(ctx, f.sql, o.Changes.Table)
+	switch {
+	case published.Level != OK:
+	case err != nil:
+		return unseen("the table", err)
+	case !o.Shape.Full && r.NotFull == "":
+		finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
+		finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
+		return finding
+	case o.Places != nil && r.Column(o.Places.Geom).NoSRID:
+		published.Seen += fmt.Sprintf("; geometries without an SRID are read as %d (tables[%d].assume_srid)", o.Changes.AssumeSRID, i)
+	}
+	return published
+}
+
+// changesPublished checks that the tables' publication sends every change of a table, or that run can add it.
+func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding {
+	in, err := table.ReadMembership(ctx, f.sql, o.Shape, f.config.Slot.TablesPublication, f.slot.Publication, f.slot.Features)
+	switch why := f.mayNotPublish([]string{o.Changes.Table}); {
+	case err != nil:
+		return unseen("whether the publication includes the table", err)
+	case in.Seen == "":
+		return ok("every change is published")
+	case in.Absent && why == "":
+		return ok("%s: the next start of tidegate run adds it", in.Seen)
+	case in.Absent:
+		in.Seen += ", and " + why
+	}
+	return found(Fail, in.Seen, stepsOf(in.Fix)...)
+}
+
+var beginsWithKeyword = regexp.MustCompile(`^[A-Z]{2,} `)
+
+// stepsOf returns the steps of a fix that is either advice, or SQL with an optional comment.
+func stepsOf(fix string) []Step {
+	if !beginsWithKeyword.MatchString(fix) {
+		return []Step{step(Do, "%s", fix)}
+	}
+	if sql, comment, has := strings.Cut(fix, "; -- "); has {
+		return append(statements(sql), step(Do, "%s", comment))
+	}
+	return statements(fix)
+}
+
+// moveTo returns the steps that send the outboxes and tables of one stream to another.
+func (f *Facts) moveTo(from, to string) (steps []Step) {
+	add := func(list string, all []*source.Outbox) {
+		for i, o := range all {
+			if o.StreamName == from {
+				steps = append(steps, step(Config, "%s[%d].stream: %s", list, i, to))
+			}
+		}
+	}
+	add("outboxes", f.outboxes)
+	add("tables", f.bridge.Tables)
+	return steps
+}
