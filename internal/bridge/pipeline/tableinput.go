@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // tableInput is the receiver's state for a table whose changes count in positions.
@@ -18,6 +19,13 @@ type tableInput struct {
 
 	relation *decoder.Relation
 	reader   *changes.Reader // of relation; nil if that does not identify rows
+}
+
+func (t *tableInput) bind(rel *decoder.Relation) {
+	if t.outbox != nil && t.relation != rel {
+		t.relation = rel
+		t.reader, _ = t.outbox.Shape.Bind(rel)
+	}
 }
 
 // counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
@@ -43,10 +51,7 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	if t.outbox == nil {
 		return true
 	}
-	if t.relation != rel {
-		t.relation = rel
-		t.reader, _ = t.outbox.Shape.Bind(rel)
-	}
+	t.bind(rel)
 	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
 		t.misread.Store(true)
 	}
@@ -66,6 +71,31 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		origin.Position.Index++
 	}
 	return true
+}
+
+// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table.
+func (s *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
+	t := s.counted(rel)
+	if t == nil {
+		return nil, nil
+	}
+	if t.bind(rel); t.reader == nil {
+		return []int{}, nil // it still takes its positions
+	}
+	return t.reader.Wanted()
+}
+
+// HandlePart processes such a change. It is parked unless the wanted columns are complete.
+func (s *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
+	if b := s.bind(m.Relation); b.features != nil {
+		s.oversizedFeatureChange(b, e)
+	}
+	var tooLarge error
+	if !complete {
+		e.Prefix, tooLarge = nil, e // its text must not show an unpublished column
+	}
+	s.tableChanged(m.Relation, m, tooLarge)
+	return nil
 }
 
 // truncate processes a TRUNCATE, which may name several tables.
