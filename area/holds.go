@@ -6,7 +6,7 @@ import (
 	"math"
 )
 
-// Holds reports whether a feature is in the area after the message with this body (of a CloudEvent: its data). A follower stores the
+// Holds reports whether a feature is in the area after the message with this body. A follower stores the
 // feature if so, and deletes it otherwise.
 //
 // A feature is in the area if its geometry has a position in the area or on its edge, as with ST_Intersects in EPSG:4326, to the

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,8 +19,8 @@ import (
 
 // areaFlags holds the flags of area.
 type areaFlags struct {
-	bbox, geojson, outbox string
-	options               area.Options
+	bbox, geojson, outbox, table string
+	options                      area.Options
 }
 
 func newAreaCmd(s *settings) *cobra.Command {
@@ -29,8 +30,9 @@ func newAreaCmd(s *settings) *cobra.Command {
 		Short: "Print the subject filters that follow an area",
 		Long: "Prints the subject filters for a consumer that follows an area, one per line. They match every feature whose routing point lies in the\n" +
 			"area or on its edge, and some features in a margin around it: at most 1.6 km with h3_resolution 8, 2.4 km at a pole (--json prints\n" +
-			"it). Filters do not overlap, as nats-server requires. The subject template and the resolution come from the configured outbox, or\n" +
-			"from --subject and --resolution. With both flags, no configuration is needed. The command connects to no server.",
+			"it). Filters do not overlap, as nats-server requires. The subject template and the resolution come from the configured outbox or\n" +
+			"table, or from --subject and --resolution. With both flags, no configuration is needed. The command connects to no server.\n" +
+			"For a table, one more filter matches its markers.",
 		Example: "  tidegate area --bbox 13.37,52.50,13.43,52.54\n" +
 			"  tidegate area --geojson district.json --subject 'geo.parcels.*.{h3}' --resolution 8\n" +
 			"  tidegate area --bbox 177,-19,-178,-16 | sed 's/^/--filter=/' | xargs nats consumer add OUTBOX fiji --pull --defaults",
@@ -43,6 +45,9 @@ func newAreaCmd(s *settings) *cobra.Command {
 	cmd.Flags().StringVar(&f.options.Subject, "subject", "", "subject template with {h3}, instead of the outbox's; a value in place of a placeholder narrows it")
 	cmd.Flags().IntVar(&f.options.Resolution, "resolution", 0, "the resolution of {h3} in the subjects")
 	cmd.Flags().IntVar(&f.options.Max, "max", area.DefaultMax, "maximum number of filters, up to 100000; with fewer filters the margin is wider")
+	cmd.Flags().StringVar(&f.table, "table", "", "the layer under tables to follow, as schema.table, if there are several")
+	cmd.Flags().Float64Var(&f.options.Reach, "reach", 0, "also match every feature of up to this diameter, in metres, that only touches the area")
+	cmd.Flags().BoolVar(&f.options.Markers, "markers", false, "add the filter for a table's markers; the default for a configured table")
 	asJSON := addJSON(cmd)
 	printCover := func() error {
 		a, err := f.area(cmd.InOrStdin())
@@ -90,6 +95,8 @@ func (f *areaFlags) area(stdin io.Reader) (a *area.Area, err error) {
 	switch {
 	case (f.bbox == "") == (f.geojson == ""):
 		err = errors.New("tidegate area: needs either --bbox or --geojson")
+	case f.outbox != "" && f.table != "":
+		return nil, &exitcode.Error{Code: exitcode.Usage, Err: errors.New("tidegate area: takes either --outbox or --table"), Hint: "run it once for each"}
 	case f.options.Max < 1:
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--max %d: want at least 1", f.options.Max), Hint: "the default is " + strconv.Itoa(area.DefaultMax)}
 	case f.bbox != "":
@@ -127,18 +134,21 @@ func (f *areaFlags) cover(a *area.Area) (*area.Cover, error) {
 // complete takes the subject template and the resolution from the configured outbox, unless flags set them.
 func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	subject, resolution := cmd.Flags().Changed("subject"), cmd.Flags().Changed("resolution")
-	if subject && resolution && f.outbox == "" {
+	if subject && resolution && f.outbox+f.table == "" {
 		return nil
 	}
 	cfg, _, err := s.load(cmd)
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "with --subject and --resolution no configuration is needed"}
 	}
-	o, err := f.choose(cfg.Outboxes)
+	o, err := f.choose(cfg)
 	if err != nil {
 		return err
 	}
 	routed := source.AreaOptions(o)
+	if !cmd.Flags().Changed("markers") {
+		f.options.Markers = routed.Markers
+	}
 	if !subject {
 		f.options.Subject = routed.Subject
 	}
@@ -148,8 +158,35 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	return nil
 }
 
-// choose returns the outbox of kind feature that the flags select.
-func (f *areaFlags) choose(outboxes []config.Outbox) (*config.Outbox, error) {
+// choose returns how the table or outbox that the flags select is routed. Without a flag, outboxes of kind feature come first.
+func (f *areaFlags) choose(cfg *config.Config) (*config.Outbox, error) {
+	hasOutbox := slices.ContainsFunc(cfg.Outboxes, func(o config.Outbox) bool { return o.Kind == "feature" })
+	if f.table == "" && (f.outbox != "" || hasOutbox || len(cfg.Tables) == 0) {
+		return f.chooseOutbox(cfg.Outboxes)
+	}
+	var names []string
+	var chosen []config.Outbox
+	for _, t := range cfg.Tables {
+		if o := t.Outboxes()[0]; o.Kind == "feature" {
+			if names = append(names, t.Table); f.table == "" || f.table == t.Table {
+				chosen = append(chosen, o)
+			}
+		}
+	}
+	problem, hint := "--table "+f.table+": the configuration has no such table with a geometry", "choose one with --table: "+strings.Join(names, ", ")
+	switch {
+	case len(chosen) == 1:
+		return &chosen[0], nil
+	case len(names) == 0:
+		problem, hint = "tidegate area: the configuration has no table with a geometry", "add the layer under tables, or name another file with --config"
+	case f.table == "":
+		problem = fmt.Sprintf("tidegate area: the configuration has %d tables that may have a geometry", len(names))
+	}
+	return nil, &exitcode.Error{Code: exitcode.Usage, Err: errors.New(problem), Hint: hint}
+}
+
+// chooseOutbox returns the outbox of kind feature that the flags select.
+func (f *areaFlags) chooseOutbox(outboxes []config.Outbox) (*config.Outbox, error) {
 	var names []string
 	var chosen *config.Outbox
 	for i, o := range outboxes {
