@@ -28,7 +28,7 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 		c.source = given(c.postgis)
 		return c, nil
 	}
-	for _, column := range []string{t.Geom, t.Version} {
+	for _, column := range append([]string{t.Geom, t.Version}, t.Properties...) {
 		if column == "" {
 			continue
 		}
@@ -63,7 +63,7 @@ func (s *session) columnType(ctx context.Context, t *Table, column string) (stri
 		return "", err
 	}
 	drift := &exitcode.Error{Code: exitcode.Drift, Hint: "correct feature." +
-		"table, .id, .version and .geometry of the outbox in the configuration, or restore the table"}
+		"table, .id, .version, .geometry and .properties of the outbox in the configuration, or restore the table"}
 	if table == "" {
 		drift.Err = fmt.Errorf("look up %s: the table does not exist", t.Table)
 	} else {

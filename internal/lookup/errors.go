@@ -55,7 +55,7 @@ func classify(doing string, err error) error {
 	case pg.Code == "42501":
 		return refuse(exitcode.Postgres, "GRANT USAGE on the schema and SELECT on the features table to the bridge's role")
 	case class == "42", class == "3F":
-		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version and .geometry of the outbox")
+		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version, .geometry and .properties of the outbox")
 	case class == "28", class == "3D":
 		return refuse(exitcode.Postgres, "check postgres.url (or lookup_url): user, password, database and pg_hba.conf")
 	default:

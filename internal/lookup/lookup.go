@@ -38,6 +38,7 @@ type Table struct {
 	AssumeSRID int    // for geometries with SRID 0; 0 = such geometries are unsupported
 	MaxBytes   int    // larger geometries are left out, with bbox and routing point kept; 0 = no limit
 	Point      geometry.PointMode
+	Properties []string // columns that are read with the geometry
 }
 
 // Row is one feature to look up. Batch fills Feature, which must not be nil. Its slices stay valid until it is filled again.
@@ -52,6 +53,9 @@ type Row struct {
 	Given    bool
 	Geometry []byte
 	Feature  *geometry.Feature
+	// Values holds the columns Table.Properties: the OIDs of their types, and the text of a record, as in `23 25 (7,"a b")`. It is
+	// given or read with the geometry. Batch writes it to Properties as a JSON object, unless that is too large.
+	Values, Properties []byte
 }
 
 // question is what rows must have in common to be answered by one statement.
@@ -177,7 +181,7 @@ func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 	l.asked = l.asked[:0]
 	l.refreshSnapshot(ctx, rows)
 	for _, r := range rows {
-		if !r.Given || !l.sees(r) || !answerHere(r) {
+		if !r.Given || r.Values != nil || !l.sees(r) || !answerHere(r) {
 			l.asked = append(l.asked, r)
 		}
 	}
@@ -259,6 +263,9 @@ func (l *Lookup) round(ctx context.Context) error {
 	for rest := l.pending; len(rest) > 0; {
 		same := partition(rest)
 		if err := l.session.answer(ctx, rest[:same]); err != nil {
+			return err
+		}
+		if err := l.session.writeProperties(ctx, rest[:same]); err != nil {
 			return err
 		}
 		rest = rest[same:]

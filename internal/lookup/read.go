@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"strings"
@@ -13,6 +14,9 @@ func fill(r *Row, values [][]byte) {
 	f := r.Feature
 	version := f.Version[:0] // its memory is reused
 	f.Reset()
+	if !r.Given {
+		r.Values = bytes.Clone(values[colValues])
+	}
 	switch {
 	case values[colFound] == nil:
 		f.Status = geometry.StatusMissing

@@ -136,7 +136,7 @@ func (r *replica) fill(ctx context.Context, rows []*Row) error {
 		return err
 	}
 	for _, row := range r.asked {
-		if s := row.Feature.Status; s == geometry.StatusMissing || s == geometry.StatusStale {
+		if s := row.Feature.Status; s == geometry.StatusMissing || s == geometry.StatusStale || row.PropertiesStatus() == geometry.StatusStale {
 			r.rest = append(r.rest, row)
 		}
 	}

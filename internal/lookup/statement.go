@@ -22,6 +22,7 @@ const (
 	colEWKB            // bytea in 4326, null = big, or cannot be transformed
 	colBroken          // bool, big and with invalid coordinates
 	colPlace           // bytea of six float8, only if big: see fillBig
+	colValues          // text: see Row.Values
 	columns
 )
 
@@ -41,7 +42,7 @@ func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 // given returns the FROM item for a parameter that holds the geometries themselves, as PostgreSQL writes them. No table is
 // read.
 func given(postgis string) string {
-	return fmt.Sprintf(`(SELECT ord, true AS found, NULL::text AS version, value::%s.geometry AS geom
+	return fmt.Sprintf(`(SELECT ord, true AS found, NULL::text AS version, NULL::text AS vals, value::%s.geometry AS geom
           FROM unnest($1::text[]) WITH ORDINALITY AS k(value, ord) OFFSET 0) AS t`, postgis)
 }
 
@@ -57,8 +58,8 @@ func (t *Table) features(postgis string, keys []string) string {
 		fmt.Fprintf(&ids, "%s AS id%d, ", quote(column), i+1)
 	}
 	return fmt.Sprintf(`unnest($1::text[]) WITH ORDINALITY AS k(id, ord)
-          LEFT JOIN (SELECT true AS found, %s%s AS version, %s::%s.geometry AS geom FROM %s) AS t ON %s`,
-		ids.String(), version, quote(t.Geom), postgis, relation(t.Table), match(keys))
+          LEFT JOIN (SELECT true AS found, %s%s AS version, %s AS vals, %s::%s.geometry AS geom FROM %s) AS t ON %s`,
+		ids.String(), version, t.values(), quote(t.Geom), postgis, relation(t.Table), match(keys))
 }
 
 // match returns the condition under which a feature t has the key k.id.
@@ -101,8 +102,8 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
           FROM (SELECT seen, {gis}.{point}({gis}.ST_CollectionExtract(seen, {gis}.ST_Dimension(seen) + 1)) AS point
           FROM (SELECT CASE WHEN {gis}.ST_XMax(geom) - {gis}.ST_XMin(geom) > 180 THEN {gis}.ST_ShiftLongitude(geom) ELSE geom END AS seen
                 OFFSET 0) AS turned
-                OFFSET 0) AS measured) END
-  FROM (SELECT ord, found, version, stored, big, flat, {valid} AS valid,
+                OFFSET 0) AS measured) END, vals
+  FROM (SELECT ord, found, version, vals, stored, big, flat, {valid} AS valid,
                CASE WHEN srid = 4326 THEN {gis}.ST_SetSRID(wanted, 4326)
                     WHEN (SELECT true FROM {gis}.spatial_ref_sys AS r WHERE r.srid = flattened.srid)
                     THEN {gis}.ST_Transform({gis}.ST_SetSRID(wanted, srid), 4326) END AS geom
@@ -111,7 +112,7 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
                        ELSE (SELECT {gis}.ST_Collect(CASE {gis}.GeometryType(part.geom) WHEN 'TRIANGLE'
                                                      THEN {gis}.ST_MakePolygon({gis}.ST_ExteriorRing(part.geom)) ELSE part.geom END)
                                FROM {gis}.ST_Dump(linear) AS part WHERE NOT {gis}.ST_IsEmpty(part.geom)) END AS flat
-  FROM (SELECT ord::int4, t.found, t.version, {gis}.ST_SRID(t.geom) AS stored,
+  FROM (SELECT ord::int4, t.found, t.version, t.vals, {gis}.ST_SRID(t.geom) AS stored,
                COALESCE(NULLIF({gis}.ST_SRID(t.geom), 0), {assume}) AS srid,
                {gis}.ST_MemSize(t.geom) > {max} AS big, {gis}.GeometryType(t.geom) AS kind,
                CASE WHEN {gis}.GeometryType(t.geom) IN
@@ -129,6 +130,6 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
 func (t *Table) plainSQL(c catalog) string {
 	return strings.NewReplacer("{source}", c.source, "{gis}", c.postgis).Replace(`
 SELECT ord::int4, pg_catalog.pg_current_snapshot()::text,
-       t.found, t.version, {gis}.ST_SRID(t.geom), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea
+       t.found, t.version, {gis}.ST_SRID(t.geom), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals
   FROM {source}`)
 }

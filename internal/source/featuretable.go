@@ -14,12 +14,12 @@ import (
 // addFeatureTable adds the table of a look-up to those whose changes come with the slot's stream.
 func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 	same := func(f *features.Table) bool {
-		return f.Name == t.Table && slices.Equal(f.ID, t.ID) && f.Version == t.Version && f.Geometry == t.Geom
+		return f.Name == t.Table && slices.Equal(f.ID, t.ID) && f.Version == t.Version && f.Geometry == t.Geom && slices.Equal(f.Properties, t.Properties)
 	}
 	if i := slices.IndexFunc(s.FeatureTables, same); i >= 0 {
 		return s.FeatureTables[i]
 	}
-	f := &features.Table{Number: len(s.FeatureTables), Name: t.Table, ID: t.ID, Version: t.Version, Geometry: t.Geom}
+	f := &features.Table{Number: len(s.FeatureTables), Name: t.Table, ID: t.ID, Version: t.Version, Geometry: t.Geom, Properties: t.Properties}
 	s.FeatureTables = append(s.FeatureTables, f)
 	s.Slot.Features = s.Config.Slot.FeaturesPublication
 	if !slices.Contains(s.Slot.FeatureTables, t.Table) {
@@ -28,7 +28,7 @@ func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 	if s.Slot.FeatureColumns == nil {
 		s.Slot.FeatureColumns = map[string][]string{}
 	}
-	s.Slot.FeatureColumns[t.Table] = slices.Concat(s.Slot.FeatureColumns[t.Table], t.ID, []string{t.Version, t.Geom})
+	s.Slot.FeatureColumns[t.Table] = slices.Concat(s.Slot.FeatureColumns[t.Table], t.ID, []string{t.Version, t.Geom}, t.Properties)
 	return f
 }
 

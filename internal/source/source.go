@@ -126,6 +126,7 @@ const bodyOverhead = 16 << 10
 func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 	o.Places = &lookup.Table{
 		Table: c.Feature.Table, ID: c.Feature.ID, Version: c.Feature.Version, Geom: c.Feature.Geometry, AssumeSRID: c.Feature.AssumeSRID,
+		Properties: c.Feature.Properties,
 	}
 	if c.Geometry == "none" {
 		return

@@ -20,6 +20,7 @@ type Changes struct {
 // Version is the geometry of a feature at one version. It never changes, so rows keep it after Changes has dropped it.
 type Version struct {
 	Geometry []byte // as PostgreSQL writes it; nil: null
+	Values   []byte // its properties: see lookup.Row
 
 	key     string
 	feature int // the length of key's part that names the feature alone
@@ -31,7 +32,9 @@ func (v *Version) Key() string { return v.key }
 // versionOverhead is the memory of a Version in addition to its bytes. It was measured, and includes two entries in the map.
 const versionOverhead = 200
 
-func (v *Version) size() int64 { return int64(len(v.key)+len(v.Geometry)) + versionOverhead }
+func (v *Version) size() int64 {
+	return int64(len(v.key)+len(v.Geometry)+cap(v.Values)) + versionOverhead
+}
 
 // NewChanges returns Changes that hold up to so many bytes.
 func NewChanges(limit int64) Changes { return Changes{limit: limit} }
@@ -55,12 +58,13 @@ func (c *Changes) Add(at Columns, m *decoder.Message) *Version {
 	key, feature := appendKey(c.key[:0], at.Table, id, m.New[at.versionAt].Data)
 	c.key = key
 	geometry, known := c.geometryAfter(at, m, id)
-	if !known {
+	values, sent := at.valuesOf(m.New)
+	if !known || !sent {
 		delete(c.versions, string(key))
 		delete(c.versions, string(key[:feature]))
 		return nil
 	}
-	v := &Version{key: string(key), feature: feature, Geometry: geometry}
+	v := &Version{key: string(key), feature: feature, Geometry: geometry, Values: values}
 	if c.versions == nil {
 		c.versions = map[string]*Version{}
 	}

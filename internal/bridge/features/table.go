@@ -5,6 +5,7 @@ package features
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -16,6 +17,7 @@ type Table struct {
 	Name              string
 	ID                []string // the columns of the key
 	Version, Geometry string   // columns
+	Properties        []string // columns
 }
 
 // Columns holds where a relation has the columns of a Table.
@@ -23,8 +25,10 @@ type Columns struct {
 	*Table
 	idAt                  []int
 	versionAt, geometryAt int
-	keyed                 bool // the id is part of the replica identity: an update reveals a changed id
-	full                  bool // REPLICA IDENTITY FULL: a change brings the whole row before it
+	propertiesAt          []int
+	types                 []byte // the OIDs of the properties' types, each followed by a space
+	keyed                 bool   // the id is part of the replica identity: an update reveals a changed id
+	full                  bool   // REPLICA IDENTITY FULL: a change brings the whole row before it
 }
 
 // identityFull is the value of a relation's replica identity when the server sends the whole row before a change.
@@ -41,7 +45,38 @@ func (t *Table) Columns(rel *decoder.Relation) (Columns, bool) {
 		c.idAt = append(c.idAt, i)
 		c.keyed = c.keyed && i >= 0 && rel.Columns[i].Key
 	}
+	for _, name := range t.Properties {
+		i := at(name)
+		if i < 0 {
+			return c, false
+		}
+		c.propertiesAt, c.types = append(c.propertiesAt, i), fmt.Appendf(c.types, "%d ", rel.Columns[i].TypeOID)
+	}
 	return c, c.versionAt >= 0 && c.geometryAt >= 0 && !slices.Contains(c.idAt, -1)
+}
+
+// valuesOf returns a feature's properties in the form of lookup.Row.Values. It returns false if PostgreSQL did not send one.
+func (c Columns) valuesOf(row decoder.Tuple) ([]byte, bool) {
+	if c.propertiesAt == nil {
+		return nil, true
+	}
+	values := append(slices.Clip(c.types), '(')
+	for _, at := range c.propertiesAt {
+		if row[at].Kind == decoder.ValueUnchanged {
+			return nil, false
+		}
+		if row[at].Kind != decoder.ValueNull {
+			values = append(values, '"')
+			for _, b := range row[at].Data {
+				if values = append(values, b); b == '"' || b == '\\' {
+					values = append(values, b)
+				}
+			}
+			values = append(values, '"')
+		}
+		values = append(values, ',')
+	}
+	return append(values[:len(values)-1], ')'), true
 }
 
 // idOf returns a feature's id as events have it, or nil if a part of it is null. A key of several columns is written as PostgreSQL

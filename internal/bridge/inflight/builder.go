@@ -67,6 +67,9 @@ func (r *Row) route() error {
 	if hasPrevious && feature.Previous.Status != "" && !r.isChange() { // only this is kept of a geometry if the row is parked
 		r.Event.PreviousKey = route.PreviousKey(&r.Event)
 	}
+	if err == nil && r.hasProperties() {
+		r.addProperties()
+	}
 	return err
 }
 

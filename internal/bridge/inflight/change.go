@@ -50,13 +50,7 @@ func (r *Row) changedFeature() *geometry.Feature {
 	if r.geo.before.lookup.Given {
 		feature.Previous = r.lookedUpPrevious()
 	}
-	size, most := len(r.Event.Payload), r.Outbox.Features.MaxBytes
-	for f := feature; f != nil; f = f.Previous {
-		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
-			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
-		}
-		size += len(r.Event.Column(changes.PreviousColumn))
-	}
+	r.makeRoom(len(r.Event.Payload), len(r.Event.Column(changes.PreviousColumn)))
 	return feature
 }
 

@@ -47,7 +47,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 		return r.addChangeLookups(batch)
 	}
 	if r.Geometry != nil {
-		r.geo.lookup.Given, r.geo.lookup.Geometry = true, r.Geometry.Geometry
+		r.geo.lookup.Given, r.geo.lookup.Geometry, r.geo.lookup.Values = true, r.Geometry.Geometry, r.Geometry.Values
 	}
 	if r.Outbox.Features != nil {
 		batch = append(batch, &r.geo.lookup)
@@ -64,6 +64,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 // lookUpGiven makes g the look-up of a geometry that is given. It waits for the same transaction as the row's own look-up.
 func (r *Row) lookUpGiven(g *geo, text []byte) *lookup.Row {
 	g.lookup = r.geo.lookup
+	g.lookup.Values = nil
 	g.lookup.Version, g.lookup.Given, g.lookup.Geometry, g.lookup.Feature = nil, true, text, &g.feature
 	return &g.lookup
 }
@@ -96,12 +97,16 @@ func (r *Row) LookedUp() *geometry.Feature {
 	if r.foundSuccessor() {
 		feature.Reset()
 		feature.Status = geometry.StatusMissing
+		r.geo.lookup.Values, r.geo.lookup.Properties = nil, nil
 	}
 	switch {
 	case r.Previous != nil:
 		feature.Previous = r.lookedUpPrevious()
 	case r.Event.PreviousPlace != nil:
 		feature.Previous = r.previousPlace()
+	}
+	if r.hasProperties() {
+		r.makeRoom(len(r.geo.lookup.Properties), 0)
 	}
 	r.Geometry, r.geo.lookup.Geometry = nil, nil
 	return feature
@@ -114,7 +119,8 @@ func (r *Row) foundSuccessor() bool {
 		return false
 	}
 	status := r.geo.feature.Status
-	return status == geometry.StatusStale || r.Event.PreviousPlace != nil && status != geometry.StatusNull
+	stale := status == geometry.StatusStale || r.geo.lookup.PropertiesStatus() == geometry.StatusStale
+	return stale || r.Event.PreviousPlace != nil && status != geometry.StatusNull
 }
 
 // previousPlace returns the previous place, or nil if it is unknown.

@@ -185,7 +185,7 @@ func (r *Row) Memory() int64 {
 	}
 	for _, s := range [...]*features.Version{r.Geometry, r.Previous} {
 		if s != nil {
-			held += len(s.Geometry)
+			held += len(s.Geometry) + len(s.Values)
 		}
 	}
 	if r.whole != nil {

@@ -219,7 +219,7 @@ func (g *Transformer) lookUpBatch(ctx context.Context, batch []*lookup.Row) erro
 		if !l.Given || l.Version != nil { // not a previous geometry
 			g.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
-		g.largest = max(g.largest, int64(len(l.Feature.JSON)))
+		g.largest = max(g.largest, int64(len(l.Feature.JSON)+len(l.Values)+len(l.Properties)))
 	}
 	return nil
 }

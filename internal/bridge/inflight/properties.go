@@ -1,0 +1,39 @@
+package inflight
+
+import (
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/geometry"
+)
+
+// makeRoom omits the geometries that do not fit beside properties of this size. The previous one goes first, and also gives way
+// to the previous properties.
+func (r *Row) makeRoom(size, previous int) {
+	most := r.Outbox.Features.MaxBytes
+	for f := &r.geo.feature; f != nil; f = f.Previous {
+		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
+			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
+		}
+		size += previous
+	}
+}
+
+func (r *Row) hasProperties() bool {
+	return r.Outbox.Features != nil && len(r.Outbox.Features.Properties) > 0
+}
+
+// addProperties moves the looked-up properties of an outbox's feature into the row's messages, as their last members.
+func (r *Row) addProperties() {
+	found := &r.geo.lookup
+	status, properties := found.PropertiesStatus(), found.Properties
+	if properties == nil {
+		properties = []byte("null")
+	}
+	for _, m := range [...]*event.Message{&r.Pub.Msg, r.Pub.First} {
+		if m != nil {
+			m.Body = fmt.Appendf(m.Body[:len(m.Body)-1], `,"properties":%s,"properties_status":"%s"}`, properties, status)
+		}
+	}
+	found.Values, found.Properties = nil, nil
+}
