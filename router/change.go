@@ -54,23 +54,3 @@ func (r *Route) appendChange(dst []byte, ev *event.Event) []byte {
 	dst = appendString(append(dst, `{"action":`...), ev.EventType)
 	return append(r.appendValues(dst, ev, nil), '}')
 }
-
-// appendValues appends the key and properties of a change, and the member "previous" of a change or a feature.
-func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
-	var properties []byte
-	if r.config.Table.Changes && !r.marker {
-		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(previousProperties)
-	}
-	moved := g != nil && g.Previous != nil && !r.stayed(g)
-	if !moved && properties == nil {
-		return dst
-	}
-	dst = append(dst, `,"previous":{`...)
-	if moved {
-		dst = append(appendShape(appendBBox(appendRoutingKey(dst, r.before.key), g.Previous), g.Previous), ',')
-	}
-	if properties != nil {
-		dst = append(append(append(dst, `"properties":`...), properties...), ',')
-	}
-	return append(dst[:len(dst)-1], '}')
-}

@@ -37,6 +37,26 @@ func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geo
 	return append(r.appendTiles(dst, g), '}')
 }
 
+// appendValues appends the key and properties of a change, and the member "previous" of a change or a feature.
+func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
+	var properties []byte
+	if r.config.Table.Changes && !r.marker {
+		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(previousProperties)
+	}
+	moved := g != nil && g.Previous != nil && !r.stayed(g)
+	if !moved && properties == nil {
+		return dst
+	}
+	dst = append(dst, `,"previous":{`...)
+	if moved {
+		dst = append(appendShape(appendBBox(appendRoutingKey(dst, r.before.key), g.Previous), g.Previous), ',')
+	}
+	if properties != nil {
+		dst = append(append(append(dst, `"properties":`...), properties...), ',')
+	}
+	return append(dst[:len(dst)-1], '}')
+}
+
 // stayed reports whether the feature is where it was, if nothing but its previous place is known.
 func (r *Route) stayed(g *geometry.Feature) bool {
 	return g.Previous.Status == "" && g.HasBBox && g.BBox == g.Previous.BBox && bytes.Equal(r.key, r.before.key)
