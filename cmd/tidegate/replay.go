@@ -77,7 +77,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if f.redeliver && window == (backfill.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
-	f.leftOut = v.LeftOut()
+	f.leftOut, f.tables = append(v.LeftOut(), v.TableNames()...), v.TableNames()
 	end := showElapsed(cmd.ErrOrStderr(), "checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	end()

@@ -28,7 +28,8 @@ type verifyFlags struct {
 	rate       float64
 	list, json *bool
 	polls      bool     // the messages have no position, so their order is not checked
-	leftOut    []string // outboxes whose rows are deleted
+	leftOut    []string // outboxes whose rows are deleted, and tables
+	tables     []string
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {
@@ -77,7 +78,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
-	f.polls, f.leftOut = v.Polls(), v.LeftOut()
+	f.polls, f.leftOut, f.tables = v.Polls(), append(v.LeftOut(), v.TableNames()...), v.TableNames()
 	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: showPublished(prog)})
@@ -259,6 +260,10 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 
 func (f *verifyFlags) printLeftOut(w io.Writer) {
 	for _, name := range f.leftOut {
+		if slices.Contains(f.tables, name) {
+			fmt.Fprintf(w, "left out: %s: a table keeps no history; its present rows are copied after a lost slot, and by tidegate snapshot\n", name)
+			continue
+		}
 		fmt.Fprintf(w, "left out: %s: the application deletes its rows (rows: deleted), so missing events cannot be found or published\n", name)
 	}
 }

@@ -49,7 +49,7 @@ func (s *Source) RequireKeptRows(doing string) error {
 	}
 	if len(s.Outboxes) == 0 {
 		return &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("%s: the configuration has only tables, which keep no history", doing),
+			Code: exitcode.Usage, Err: fmt.Errorf("%s: the configuration has only tables, which keep no history: %s", doing, strings.Join(s.TableNames(), ", ")),
 			Hint: "tidegate snapshot TABLE publishes the present rows of a table again",
 		}
 	}

@@ -32,6 +32,7 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outb
 // outboxes' publication count in the positions of rows, so positions do not depend on which features tables are followed.
 type PublishedTables struct {
 	Counted map[string]bool // by "schema.table": whether the outboxes' publication has it; nil: there is only one publication
+	Others  map[string]bool // the tables that only the other publication has; nil without a features' publication
 	UpTo    decoder.LSN     // rows committed after it may be from a table that was added since
 }
 
@@ -44,6 +45,11 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 			err = fmt.Errorf("read tables of publications %s and %s: %w", s.Slot.Publication, s.Slot.Features, err)
 		}
 	}()
+	if s.Slot.Features == "" {
+		other = "" // not needed, and from PostgreSQL 16 on the query would wait for locks on its tables
+	} else {
+		p.Others = map[string]bool{}
+	}
 	var now string
 	if err := sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&now); err != nil {
 		return p, err
@@ -53,7 +59,7 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	}
 	// The stream names a partition by its own name or by its root's. OFFSET 0 keeps the planner from looking up other tables,
 	// which may be forbidden.
-	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(t.pubname = $1)
+	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(t.pubname = $1), bool_and(t.pubname = $3)
 		FROM (SELECT pubname, to_regclass(format('%I.%I', schemaname, tablename)) AS held FROM pg_publication_tables WHERE pubname IN ($1, $2, $3) OFFSET 0) AS t
 		JOIN pg_class c ON c.oid IN (held, pg_partition_root(held)) JOIN pg_namespace n ON n.oid = c.relnamespace GROUP BY 1`, s.Slot.Publication, s.Slot.Features, other)
 	if err != nil {
@@ -61,11 +67,15 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	}
 	p.Counted = map[string]bool{}
 	var (
-		table   string
-		counted bool
+		table           string
+		counted, others bool
 	)
-	_, err = pgx.ForEachRow(rows, []any{&table, &counted}, func() error {
-		p.Counted[table] = counted
+	_, err = pgx.ForEachRow(rows, []any{&table, &counted, &others}, func() error {
+		if others {
+			p.Others[table] = true
+		} else {
+			p.Counted[table] = counted
+		}
 		return nil
 	})
 	return p, err

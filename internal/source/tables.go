@@ -87,3 +87,11 @@ func (o *Outbox) Filters() (filters []string) {
 	}
 	return filters
 }
+
+// TableNames returns the names of the published tables.
+func (s *Source) TableNames() (names []string) {
+	for _, o := range s.Tables {
+		names = append(names, o.Changes.Table)
+	}
+	return names
+}

@@ -73,12 +73,12 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
 	pub, quoted := identifiers(publication), pgx.Identifier(strings.SplitN(shape.Name, ".", 2)).Sanitize()
-	add := "ALTER PUBLICATION " + pub + " ADD TABLE " + quoted
+	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
 	switch {
 	case parent != "":
 		m.Seen, m.Fix = "its changes are sent as those of "+parent, "name that table in tables instead"
 	case !exists:
-		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE "+quoted+" WITH ("+options+")", true
+		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE ONLY "+quoted+" WITH ("+options+")", true
 	case !sends:
 		m.Seen, m.Fix = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")"
 	case !held:

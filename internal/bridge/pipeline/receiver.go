@@ -62,6 +62,7 @@ type tableBinding struct {
 	announces    *features.DirectChanges // of the features table that the outbox's rows are about
 	featuresOnly bool                    // its inserts do not count in outbox positions
 	unknown      bool                    // it was in neither publication when the session began, so that is not known
+	ofTables     bool                    // it is unknown, but not new in the features' publication, and the session reads that of tables
 }
 
 // Handle processes one message of the replication stream.
@@ -81,7 +82,7 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		published := s.tableChanged(m.Relation, m, nil)
 		if b := s.bind(m.Relation); b.features != nil {
 			s.featureChanged(b, m)
-		} else if !published && !b.featuresOnly {
+		} else if !published && !b.ofTables {
 			s.ignore(m)
 		}
 	case decoder.KindTruncate:
@@ -184,9 +185,9 @@ func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 // those into an outbox are events.
 func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
 	switch {
-	case b.unknown && s.begin.FinalLSN > s.published.UpTo: // the table may have been added to either publication
+	case b.unknown && !b.ofTables && s.begin.FinalLSN > s.published.UpTo: // the table may have been added to either publication
 		return at, false, errorpolicy.ErrPublicationGrew
-	case b.featuresOnly:
+	case b.featuresOnly, b.ofTables && !s.readsTables():
 		return at, false, nil
 	}
 	at = s.at
@@ -261,8 +262,8 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	}
 	if b.outbox == nil && s.published.Counted != nil {
 		counted, known := s.published.Counted[name]
-		known = known || s.tables[rel.OID] != nil
 		b.featuresOnly, b.unknown = known && !counted, !known
+		b.ofTables = !known && len(s.tables) > 0 && (s.published.Others == nil || s.published.Others[name])
 	}
 	switch {
 	case b.outbox != nil:
@@ -271,7 +272,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.outbox = s.oids[rel.OID]
 		b.binding, _ = b.outbox.Table.Bind(rel)
 		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
-	case b.featuresOnly || b.features != nil || s.tables[rel.OID] != nil:
+	case b.featuresOnly || b.ofTables || b.features != nil || s.tables[rel.OID] != nil:
 	case !s.warned[name]:
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)

@@ -31,7 +31,7 @@ func (t *tableInput) bind(rel *decoder.Relation) {
 // counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
 func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 	t := s.tables[rel.OID]
-	if t == nil || !slices.ContainsFunc(t.ranges, func(r changes.Range) bool { return r.Has(s.at.Commit) }) {
+	if t == nil || !t.counts(s.at.Commit) {
 		return nil
 	}
 	return t
@@ -107,4 +107,18 @@ func (s *receiver) truncate(m *decoder.Message) {
 	if !published {
 		s.ignore(m)
 	}
+}
+
+// readsTables reports whether the open transaction is always sent with the tables' publication.
+func (s *receiver) readsTables() bool {
+	for _, t := range s.tables {
+		if t.counts(s.at.Commit) {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *tableInput) counts(commit decoder.LSN) bool {
+	return slices.ContainsFunc(t.ranges, func(r changes.Range) bool { return r.Has(commit) })
 }

@@ -59,9 +59,11 @@ func (s *Session) openTables(ctx context.Context) error {
 		}
 	}
 	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
-	for name := range s.o.Tables.Ledger.Tables {
-		if _, kept := s.ledger.Tables[name]; !kept {
+	for name, was := range s.o.Tables.Ledger.Tables {
+		if is, kept := s.ledger.Tables[name]; !kept {
 			s.Log.Info("table is no longer configured", "table", name, "hint", "drop it from the tables' publication")
+		} else if is.Wanted != was.Wanted && was.Problem == "" {
+			s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", is.Wanted)
 		}
 	}
 	return s.readRenumbered(ctx)

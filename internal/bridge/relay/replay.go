@@ -67,6 +67,9 @@ func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpo
 			parts = append(parts, o.Table.Name+": unknown")
 		}
 	}
+	for _, name := range b.TableNames() {
+		parts = append(parts, name+": unknown")
+	}
 	return strings.Join(parts, ", ")
 }
 

@@ -116,6 +116,9 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	}
 	a.Plan = history.Rebase(a.source.Config.Source.Name, cp, srv, found, events, names, time.Now())
 	a.Next.Catalog = catalog
+	if err := a.rebaseTables(kept, srv); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
 	if drifted != nil {
 		a.Findings = append(a.Findings, *drifted)
 	}
@@ -167,6 +170,9 @@ func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	defer cancel()
 	_ = slot.WaitFree(leaving, a.source.Slot, nil) // if the slot is still held, that is found below
 	sql, srv, err := a.source.Inspect(ctx)
+	if err == nil {
+		err = a.source.DescribeTables(ctx, sql) // their subjects depend on it
+	}
 	if sql != nil {
 		source.CloseSQL(ctx, sql)
 	}

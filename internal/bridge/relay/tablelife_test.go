@@ -1,0 +1,334 @@
+package relay_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	lifeConfig = `
+source: {name: app}
+postgres: {url: "{{.PG}}"}
+streams: [{name: OUTBOX, duplicate_window: 100ms}]
+nats: {url: "{{.NATS}}"}
+http: {listen: "127.0.0.1:0"}
+`
+	lifeOutbox = "outboxes: [{table: public.outbox, kind: event}]\n"
+	lifePiers  = "tables:\n- {table: public.piers, columns: [name]}\n"
+	lifeBoth   = lifePiers + "- {table: public.buoys, columns: [name]}\n"
+	makePiers  = "CREATE TABLE piers (id int PRIMARY KEY, name text);"
+)
+
+// tableLife is a source with an outbox and two plain tables.
+type tableLife struct {
+	bridgeEnv
+	t       *testing.T
+	natsURL string
+	relay   *relay.Relay
+	replay  *snapshot.ReplayOptions
+}
+
+func newTableLife(t *testing.T) *tableLife {
+	t.Helper()
+	nats := testkit.NATS(t)
+	s := &tableLife{t: t, natsURL: nats.URL()}
+	s.url, s.js = testkit.SharedPostgres(t).Database(t), nats.JetStream(t)
+	s.exec(outboxTable + ";" + makePiers + "CREATE TABLE buoys (LIKE piers INCLUDING ALL)")
+	return s
+}
+
+func (s *tableLife) exec(sql string) {
+	s.t.Helper()
+	testkit.Exec(s.t, s.url, sql)
+}
+
+func (s *tableLife) config(text string) *config.Config {
+	return load(s.t, lifeConfig+text, map[string]string{"PG": s.url, "NATS": s.natsURL})
+}
+
+// run starts a bridge, and waits until it streams. stop requires a clean end.
+func (s *tableLife) run(text string) (stop func()) {
+	s.t.Helper()
+	b, err := relay.New(s.config(text), slog.New(slog.NewTextHandler(s.t.Output(), nil)))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	b.SetReplay(s.replay)
+	ctx, cancel := context.WithCancel(context.Background())
+	running := &bridge{stop: cancel, done: make(chan error, 1)}
+	go func() { running.done <- b.RunSessions(ctx) }()
+	s.relay, stop = b, func() {
+		if err := running.end(s.t); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.t.Cleanup(stop)
+	testkit.Eventually(s.t, time.Minute, func() bool { return b.Status().Bridge.Role == "active" || ended(running) }, "the bridge streams")
+	return stop
+}
+
+// events returns type and key of the messages under a subject.
+func (s *tableLife) events(subject string) string {
+	var all []string
+	for _, m := range stored(s.t, s.js, subject) {
+		all = append(all, strings.TrimSuffix(m.Headers().Get(event.HeaderEventType)+" "+m.Headers().Get(event.HeaderAggregateID), " $all"))
+	}
+	return strings.Join(all, ", ")
+}
+
+// await waits until the messages of a table end with want.
+func (s *tableLife) await(table, want string) {
+	s.t.Helper()
+	got := ""
+	defer func() { s.t.Logf("%s: %s", table, got) }()
+	testkit.Eventually(s.t, time.Minute, func() bool {
+		got = s.events("table." + table + ".>")
+		return strings.HasSuffix(got, want)
+	}, "%s ends with %s", table, want)
+}
+
+func (s *tableLife) awaitDegraded(want string) {
+	s.t.Helper()
+	testkit.Eventually(s.t, time.Minute, func() bool { return strings.Contains(fmt.Sprint(s.relay.Status().Bridge.Degraded), want) }, "degraded: %s", want)
+}
+
+func (s *tableLife) checkpoints() jetstream.KeyValue {
+	kv, err := s.js.KeyValue(s.t.Context(), publish.Bucket)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return kv
+}
+
+func (s *tableLife) awaitCheckpoint(want string) {
+	s.t.Helper()
+	testkit.Eventually(s.t, time.Minute, func() bool {
+		e, err := s.checkpoints().Get(s.t.Context(), "app")
+		return err == nil && strings.Contains(string(e.Value()), want)
+	}, "the checkpoint has %s", want)
+}
+
+// openTransaction runs sql in a transaction that stays open.
+func openTransaction(t *testing.T, url, sql string) (commit func()) {
+	t.Helper()
+	conn := testkit.Connect(t, url)
+	exec := func(sql string) {
+		if _, err := conn.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exec("BEGIN; " + sql)
+	return func() { exec("COMMIT") }
+}
+
+const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
+
+func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
+	s := newTableLife(t)
+	s.exec("INSERT INTO piers VALUES (1, 'a')")
+	refused := func(code int, hint string) {
+		if err := start(t, s.config(lifeBoth)).wait(t, time.Minute); exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), hint) {
+			t.Errorf("ended with %v, hint %q", err, exitcode.Hint(err))
+		}
+	}
+	refused(exitcode.Usage, "slot.snapshot")
+	s.exec("ALTER TABLE buoys REPLICA IDENTITY NOTHING")
+	refused(exitcode.Postgres, "REPLICA IDENTITY FULL")
+	if n := testkit.Value[int](t, s.url, "SELECT count(*)::int FROM pg_publication") + slots(t, s.url, "true"); n != 0 {
+		t.Errorf("%d publications and slots were created", n)
+	}
+}
+
+func TestTableLifeKeepsPositionsWhenTheTableIsRemoved(t *testing.T) {
+	for name, prepare := range map[string]string{
+		"own publications": "SELECT",
+		"for all tables":   "CREATE PUBLICATION tidegate FOR ALL TABLES; CREATE PUBLICATION tidegate_tables FOR ALL TABLES",
+	} {
+		t.Run(name, func(t *testing.T) {
+			if prepare != "SELECT" {
+				testkit.Long(t)
+			}
+			const tx = "INSERT INTO piers VALUES (1, 'a'); UPDATE piers SET name = 'b'; DELETE FROM piers; TRUNCATE piers, buoys;" + insertRow
+			s := newTableLife(t)
+			s.exec(prepare)
+			stop := s.run(lifeOutbox + lifePiers)
+			s.exec(tx)
+			s.await("piers", "created 1, changed 1, removed 1, truncated")
+			s.awaitCheckpoint(`"version":3`)
+			stop()
+			s.exec(tx)
+			s.run(lifeOutbox)
+			s.awaitCheckpoint(`"version":2`)
+			rows := stored(t, s.js, "outbox.>")
+			for _, m := range rows {
+				if at := m.Headers().Get(event.HeaderPosition); !strings.HasSuffix(at, "00000005") {
+					t.Errorf("position %s, want index 5", at)
+				}
+			}
+			if n := messages(t, s.js, "OUTBOX"); len(rows) != 2 || n != 6 {
+				t.Errorf("%d outbox rows among %d messages", len(rows), n)
+			}
+		})
+	}
+}
+
+func TestTableLifeWaitsForTransactionsThatAreOlderThanItsPublication(t *testing.T) {
+	s := newTableLife(t)
+	s.run(lifeOutbox + "slot: {snapshot: skip}")()
+	for _, added := range [][2]string{{"piers", lifePiers}, {"buoys", lifeBoth}} {
+		t.Run(added[0], func(t *testing.T) {
+			if s.t = t; added[0] == "buoys" {
+				testkit.Long(t)
+			}
+			commit := openTransaction(t, s.url, "INSERT INTO "+added[0]+" VALUES (1, 'a')")
+			s.run(lifeOutbox + added[1])
+			s.awaitDegraded("open transactions have ended: pid")
+			commit()
+			s.await(added[0], copyOfOne)
+			s.exec("DELETE FROM " + added[0])
+			s.await(added[0], "removed 1")
+			s.awaitDegraded("[]")
+		})
+	}
+}
+
+func TestTableLifeGoesOnAfterDrift(t *testing.T) {
+	testkit.Long(t)
+	const partitioned = `DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
+		CREATE TABLE p1 PARTITION OF piers FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF piers DEFAULT`
+	const drop, add = "ALTER PUBLICATION tidegate_tables DROP TABLE piers;", "ALTER PUBLICATION tidegate_tables ADD TABLE piers;"
+	for name, c := range map[string]struct{ prepare, drift, report, fix string }{
+		"recreated":           {"", "DROP TABLE piers", "does not exist", makePiers + "INSERT INTO piers VALUES (1, 'b')"},
+		"renamed":             {"", "ALTER TABLE piers RENAME TO quays", "does not exist", "ALTER TABLE quays RENAME TO piers"},
+		"unpublished":         {"", drop, "ADD TABLE", add},
+		"column dropped":      {"", "ALTER TABLE piers DROP name", "no column name", "ALTER TABLE piers ADD name text"},
+		"briefly unpublished": {drift: drop + "UPDATE piers SET name = 'b';" + add},
+		"key briefly renamed": {drift: "ALTER TABLE piers RENAME id TO n; UPDATE piers SET name = 'b'; ALTER TABLE piers RENAME n TO id"},
+		"rewritten":           {drift: "ALTER TABLE piers ALTER name TYPE text USING upper(name)"},
+		"partition truncated": {prepare: partitioned, drift: "TRUNCATE p2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTableLife(t)
+			s.exec(c.prepare)
+			s.run(lifeBoth)
+			s.exec("INSERT INTO piers VALUES (1, 'a')")
+			s.await("piers", "created 1")
+			s.exec(c.drift)
+			s.awaitDegraded(c.report)
+			s.exec("VACUUM FULL buoys")
+			s.exec("INSERT INTO buoys VALUES (1, 'a')")
+			s.waitConfirmed(t)
+			s.exec(c.fix)
+			s.await("piers", copyOfOne)
+			s.exec("DELETE FROM piers")
+			s.await("piers", "removed 1")
+			s.awaitDegraded("[]")
+			if got := s.events("table.buoys.>"); got != "created 1" {
+				t.Errorf("the other table has %s", got)
+			}
+		})
+	}
+}
+
+// The rest of a half-published transaction arrives without the changes of tables, and so at other positions.
+func TestTableLifeSurvivesADroppedPublication(t *testing.T) {
+	testkit.Long(t)
+	const rows = 20000
+	s := newTableLife(t)
+	stop := s.run(lifeOutbox + lifePiers + "publish: {max_in_flight: 4}")
+	s.exec(fmt.Sprintf(`INSERT INTO piers SELECT generate_series(1, 500); INSERT INTO outbox (aggregate_type, aggregate_id, event_type)
+		SELECT 'order', i %% 100, 'placed' FROM generate_series(1, %d) i`, rows))
+	testkit.Eventually(t, time.Minute, func() bool { return messages(t, s.js, "OUTBOX") > 1000 }, "some rows are stored")
+	stop()
+	s.exec("DROP PUBLICATION tidegate_tables")
+	s.exec("DELETE FROM piers WHERE id > 1")
+	s.run(lifeOutbox + lifePiers)
+	s.await("piers", copyOfOne)
+	ids, all := map[string]bool{}, stored(t, s.js, "outbox.>")
+	for _, m := range all {
+		ids[m.Headers().Get(event.HeaderID)] = true
+	}
+	if len(ids) != rows || len(all) != rows {
+		t.Errorf("%d messages with %d ids, want %d", len(all), len(ids), rows)
+	}
+}
+
+func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
+	testkit.Long(t)
+	for name, lose := range map[string]func(*tableLife) error{
+		"slot": func(s *tableLife) error {
+			testkit.Eventually(s.t, time.Minute, func() bool { return slots(s.t, s.url, "active") == 0 }, "the slot is free")
+			s.exec("SELECT pg_drop_replication_slot('tidegate')")
+			s.replay = &snapshot.ReplayOptions{Follow: true}
+			return nil
+		},
+		"stream":     func(s *tableLife) error { return s.js.DeleteStream(s.t.Context(), "OUTBOX") },
+		"checkpoint": func(s *tableLife) error { return s.checkpoints().Purge(s.t.Context(), "app") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTableLife(t)
+			stop := s.run(lifePiers)
+			s.exec("INSERT INTO piers VALUES (1, 'a')")
+			s.await("piers", "created 1")
+			s.waitConfirmed(t)
+			stop()
+			if err := lose(s); err != nil {
+				t.Fatal(err)
+			}
+			if s.replay == nil {
+				acceptAll(t, s.config(lifePiers), "public.piers")
+			}
+			s.run(lifePiers)
+			s.await("piers", copyOfOne)
+		})
+	}
+}
+
+func TestTableLifeOfAFeaturesTable(t *testing.T) {
+	testkit.Long(t)
+	s := newFeatureEnv(t, partitionedFeatures, walOutbox+"\ntables: [{table: public.features, columns: [version]}]")
+	b := s.run(t)
+	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1); SELECT emit('a', 2); SELECT edit('a', 2, at(2)); DELETE FROM features")
+	testkit.Eventually(t, time.Minute, func() bool {
+		return len(stored(t, s.js, "geo.features.removed.>")) == 1 && len(stored(t, s.js, "outbox.>")) == 2
+	}, "both arrive")
+	if got := s.eventsByFeature(t)["a"]; got != " v1 at 1 v2 at 2" {
+		t.Errorf("the outbox has%s", got)
+	}
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
+	testkit.Long(t)
+	s := newTableLife(t)
+	s.exec(partitionedFeatures)
+	const text = "slot: {snapshot: skip}\noutboxes:\n" + walOutbox
+	s.run(strings.Replace(text, "wal", "lookup", 1))()
+	commit := openTransaction(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
+	s.exec("CREATE PUBLICATION tidegate_features FOR TABLE features WITH (publish_via_partition_root)")
+	stop := s.run(text)
+	s.exec("INSERT INTO features VALUES ('b', 1, 1, at(2)); SELECT emit('b', 1)")
+	s.waitConfirmed(t)
+	stop() // its walsender has cached the publication
+	s.run(text)
+	commit()
+	if got := (&featureEnv{url: s.url, js: s.js}).eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
+		t.Errorf("got %q", got)
+	}
+}
