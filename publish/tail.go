@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
@@ -24,6 +25,7 @@ type Tail struct {
 	stored  map[place]uint64          // the stream sequence of each message
 	highest map[string]event.Position // of each aggregate, by its key
 	left    map[string]event.Position // the same, of messages that remain where others were lost: see Stream.SetLostUpTo
+	markers map[string]event.Position // of the last marker of each published table
 	removed bool                      // the stream may have removed messages that it stored after the mark
 	lastID  string                    // the id of the message at Last, if it is the source's
 	scratch []byte
@@ -57,7 +59,7 @@ func NewTail(s *Stream, source string, after uint64, state State) *Tail {
 	return &Tail{
 		Stream: s, Last: state.Last, source: source,
 		stored: make(map[place]uint64), highest: make(map[string]event.Position), left: make(map[string]event.Position),
-		removed: s.removes() || state.First > after+1 || state.Deleted > 0,
+		markers: make(map[string]event.Position), removed: s.removes() || state.First > after+1 || state.Deleted > 0,
 	}
 }
 
@@ -114,6 +116,23 @@ func (t *Tail) Overtaken(aggregate []byte, p event.Position) (removed, yes bool)
 	return t.Stream.MaxMsgsPerSubject > 0, p.Compare(t.left[string(aggregate)]) < 0
 }
 
+// RemovedAtMarker reports whether the change or marker of a published table at outbox position p was stored and removed since. A later
+// marker shows that for a change, and any later message of the table for a marker.
+func (t *Tail) RemovedAtMarker(table string, marker bool, p event.Position) bool {
+	if !t.removed || p.IsZero() || p.Compare(t.Newest) >= 0 {
+		return false
+	}
+	if marker {
+		prefix := strings.TrimSuffix(string(event.AggregateKey(nil, table, nil, nil)), "\x00") // without the length of the type
+		for aggregate, at := range t.highest {
+			if strings.HasPrefix(aggregate, prefix) && p.Compare(at) < 0 {
+				return true
+			}
+		}
+	}
+	return p.Compare(t.markers[table]) < 0
+}
+
 // Add records a message if it belongs to the source.
 func (t *Tail) Add(m *Message) {
 	id, ok := m.ID(t.source)
@@ -140,6 +159,9 @@ func (t *Tail) Add(m *Message) {
 		reached = t.left
 	} else {
 		t.Newest = later(t.Newest, p)
+		if m.Header.Get(event.HeaderMarker) != "" {
+			t.markers[id.Table] = later(t.markers[id.Table], p)
+		}
 	}
 	if m.Seq > t.Stream.foreign && aggregate != nil {
 		reached[string(aggregate)] = later(reached[string(aggregate)], p)

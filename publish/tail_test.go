@@ -375,3 +375,27 @@ func TestLostRowIsOvertakenByRemainingMessages(t *testing.T) {
 		}
 	}
 }
+
+// A truncation that is published again would remove the later rows, and an earlier change would bring its row back.
+func TestTailKnowsWhatWasRemovedAroundAMarker(t *testing.T) {
+	c := connect(t, startServer(t, nil))
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	marker := rowFor(s, "all", 3)
+	marker.Msg.Headers = append(marker.Msg.Headers, event.Header{Name: event.HeaderMarker, Value: "truncated"})
+	put(t, c, marker)
+	put(t, c, rowFor(s, "b", 6))
+	tail := readTail(t, s, 0)
+	for _, tail.removed = range []bool{false, true} {
+		for _, tc := range []struct {
+			table        string
+			index        uint32
+			marker, want bool
+		}{{"t", 2, false, true}, {"t", 4, false, false}, {"t", 4, true, true}, {"t", 7, true, false}, {"u", 2, true, false}} {
+			at := marker.Position
+			at.Index = tc.index
+			if got := tail.RemovedAtMarker(tc.table, tc.marker, at); got != (tc.want && tail.removed) {
+				t.Errorf("%+v, the stream removes messages: %t; got %t", tc, tail.removed, got)
+			}
+		}
+	}
+}

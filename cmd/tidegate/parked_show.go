@@ -99,12 +99,12 @@ func whatToDo(r *parking.Row, first uint64) string {
 	case !r.State.Unresolved():
 		return "nothing: the row is " + string(r.State)
 	case first != 0:
-		return fmt.Sprintf("resolve parked row %d of its aggregate first: tidegate parked show %[1]d", first)
+		return fmt.Sprintf("resolve parked row %d first: tidegate parked show %[1]d", first)
 	case r.State == parking.Waiting:
 		return "nothing: a running bridge publishes it"
 	}
 	text := fmt.Sprintf("fix the cause, then tidegate parked retry %d; or discard it: tidegate parked discard %[1]d --yes", r.Queue)
-	if len(r.Content.Columns) == 0 {
+	if len(r.Content.Columns) == 0 || r.Content.Incomplete() != "" {
 		text += ". The row was too large, so its values were not stored here: retry reads it from its table"
 	}
 	return text

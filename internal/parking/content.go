@@ -12,6 +12,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// IncompleteColumn follows the columns of a table's change if some of its values were too large to be read. It holds the reason.
+const IncompleteColumn = "tidegate: incomplete"
+
+// Incomplete returns the value of IncompleteColumn, or "".
+func (c *Content) Incomplete() string {
+	if n := len(c.Columns) - 1; n >= 0 && c.Columns[n].Name == IncompleteColumn {
+		return string(c.Values[n].Data)
+	}
+	return ""
+}
+
 // storedContent is Content as JSON in the bucket. A value that is not UTF-8 is stored as bytes: a database with encoding
 // SQL_ASCII may hold any.
 type storedContent struct {

@@ -151,7 +151,6 @@ const (
 	headerKey       = "Tidegate-Key"
 	headerRun       = "Tidegate-Run"
 	headerAggregate = "Tidegate-Aggregate"
-	headerMarker    = "Tidegate-Marker"
 	headerHash      = "Tidegate-Hash"
 	headerPlace     = "Tidegate-Place"
 	headerQueue     = "Tidegate-Queue"
@@ -214,7 +213,7 @@ func (r *Row) fillHeaders(m *event.Message) {
 	add(event.HeaderLate, r.Late)
 	add(headerAggregate, r.Aggregate)
 	if r.Marker {
-		add(headerMarker, r.EventType)
+		add(event.HeaderMarker, r.EventType)
 	}
 	if r.Hash != 0 {
 		add(headerHash, strconv.FormatInt(r.Hash, 10))
@@ -269,7 +268,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 		Table: get(headerTable), Key: get(headerKey), Run: get(headerRun), Late: get(event.HeaderLate),
 		State: State(get(headerState)), Reason: get(headerReason), Aggregate: get(headerAggregate),
 		ID: get(event.HeaderID), AggregateType: get(event.HeaderAggregateType), AggregateID: get(event.HeaderAggregateID),
-		EventType: get(event.HeaderEventType), Marker: get(headerMarker) != "", Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
+		EventType: get(event.HeaderEventType), Marker: get(event.HeaderMarker) != "", Queue: e.Seq, Revision: e.Seq, ParkedAt: e.At, ChangedAt: e.At,
 	}
 	if !named || r.State == "" {
 		return nil, false

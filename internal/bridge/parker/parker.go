@@ -245,8 +245,10 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if r.Unpublishable != nil && !behind {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
-	if !isOversize(r.Unpublishable) {
-		p.Content.Columns, p.Content.Values = r.Content()
+	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
+		if p.Content.Columns, p.Content.Values = r.Content(); large {
+			markIncomplete(&p.Content, r.Unpublishable)
+		}
 	}
 	return p
 }

@@ -27,6 +27,9 @@ type fetched struct {
 	kept *parkedRow
 	row  *inflight.Row
 	err  error // why it cannot be published
+
+	requested bool // a command has asked for its retry
+	needsCopy bool // see wantCopy
 }
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
@@ -51,7 +54,7 @@ func (s *Parker) startRelease(now time.Time) {
 				break
 			}
 			s.setBusy(kept)
-			batch = append(batch, &fetched{kept: kept})
+			batch = append(batch, &fetched{kept: kept, requested: kept.request != nil})
 			if kept.Marker {
 				break
 			}
@@ -117,6 +120,9 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 		if f.err != nil && !isUnpublishable(f.err) {
 			return f.err
 		}
+		if f.row != nil && f.kept.Content.Incomplete() != "" {
+			b.repair(ctx, &table, f)
+		}
 		if f.row != nil {
 			size += f.row.Event.Size()
 		}
@@ -151,6 +157,9 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 		if f.err != nil {
 			s.cancelRelease(f.kept, f.err, now)
 			continue
+		}
+		if f.needsCopy {
+			s.wantCopy(f.kept.Table)
 		}
 		sent++
 		r := f.row

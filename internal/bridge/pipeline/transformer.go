@@ -167,7 +167,7 @@ func (g *Transformer) Prepare(ctx context.Context, items []inflight.Item) error 
 // identify sets the row's stream, and the aggregate in whose order the row is stored. A row whose aggregate is unknown has none.
 func (g *Transformer) identify(r *inflight.Row) {
 	r.Pub.Stream, r.Pub.Aggregate = r.Outbox.Stream, r.Pub.Aggregate[:0]
-	r.Pub.Varies = r.Outbox.Features != nil
+	r.Pub.Varies = r.Outbox.Features != nil || r.Outbox.Changes != nil && (r.Parked || r.Event.Run != "") // it may be read from its table
 	switch {
 	case r.Unpublishable != nil && errorpolicy.IsSchema(r.Unpublishable): // IsSchema allocates
 		r.Pub.Aggregate = append(r.Pub.Aggregate, r.Outbox.UnreadableAggregate...)
@@ -192,7 +192,7 @@ func (g *Transformer) skipStored(r *inflight.Row) bool {
 		// If the stream has a later event of the aggregate and removes old messages, it had this one too. Otherwise this one is
 		// missing, and published late. A parked row is not late: later ones have waited behind it, unless it is a repair.
 		removes, overtaken := tail.Overtaken(r.Pub.Aggregate, r.Pub.Position)
-		stored = overtaken && removes
+		stored = overtaken && removes || r.Outbox.Changes != nil && tail.RemovedAtMarker(r.Event.Table.Name, r.IsMarker(), r.Pub.Position)
 		if overtaken && !removes && !r.Parked {
 			r.Event.Late = event.LateRepair
 		}
