@@ -45,6 +45,9 @@ func (s *Parker) startRelease(now time.Time) {
 		if q.table && !q.ofMarkers() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
 			continue
 		}
+		if s.awaitsRegroup(q) {
+			continue
+		}
 		delete(s.ready, q)
 		if q.busy+q.writing > 0 {
 			continue
@@ -73,6 +76,16 @@ func (s *Parker) startRelease(now time.Time) {
 			return s.release(batch, err, now)
 		})
 	})
+}
+
+// awaitsRegroup reports whether earlier rows of q's aggregate may still be leaving the queue of their table. A row that cannot be
+// published moves to q before those are stored.
+func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
+	if q.table || q.outbox == nil || len(q.rows) == 0 || len(q.waiting) > 0 {
+		return false
+	}
+	whole := s.queues[q.outbox.UnreadableKey]
+	return whole != nil && (whole.releasing || whole.busy > 0) && len(whole.rows) > 0 && whole.rows[0].Queue < q.rows[len(q.rows)-1].Queue
 }
 
 // hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.

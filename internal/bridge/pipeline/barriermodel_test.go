@@ -29,7 +29,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-var barrierSeeds = flag.Uint64("barrier.seeds", 8, "how many histories the model of markers tries")
+var barrierSeeds = flag.Uint64("barrier.seeds", 5, "how many histories the model of markers tries")
 
 // barrierModel runs the real transformer, barrier, publisher and parker against a NATS server, in one goroutine and with its own clock.
 // It chooses the order of messages and background jobs, and the faults.
@@ -59,7 +59,11 @@ type modelChange struct {
 // RunBarrierModel checks that each change is stored once or discarded, and never after a later marker or a later change of its key.
 func RunBarrierModel(t *testing.T, parker func(*Session) Parker) {
 	url := testkit.NATS(t).URL()
-	for seed := range *barrierSeeds {
+	seeds := []uint64{25, 95, 104} // a row leaves the table's queue before an earlier one of its key
+	for n := range *barrierSeeds {
+		seeds = append(seeds, 1000+n)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &barrierModel{t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Now(), byID: map[string]*modelChange{}}
 			m.connect(url, parker)
@@ -106,7 +110,7 @@ tables: [{table: public.faulty, columns: [id], geometry: none}, {table: public.s
 		defer b.Close()
 		m.must(errors.Join(js.DeleteStream(context.Background(), "S"), js.DeleteStream(context.Background(), publish.ParkedStream)))
 	})
-	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"table.>"}, Duplicates: time.Hour})
+	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"table.>"}, Duplicates: time.Hour, Storage: jetstream.MemoryStorage})
 	m.must(err)
 	stream, err := b.Conn.OpenStream(ctx, "S", src.Subjects("S"))
 	m.must(err)
