@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,21 +78,28 @@ func TestTruncationWaitsForARepairAcrossARestart(t *testing.T) {
 	if why := e.requestAndWait(t, parking.Retry, "existing")["existing"]; !strings.Contains(why, "publish.max_row") {
 		t.Fatalf("the retry of a row that is still too large answers %q", why)
 	}
-	testkit.Exec(t, e.url, `TRUNCATE piers; INSERT INTO piers (id, name) VALUES (2, repeat('x', 9000)), (3, 'small');
+	testkit.Exec(t, e.url, `DELETE FROM piers`)
+	e.wantStates(t, "parked existing, waiting removed")
+	e.retry(t, "existing")
+	e.next(t, `removed {"a,b",1} repair`, `removed {"a,b",1} parked`, "snapshot_end $all")
+
+	testkit.Exec(t, e.url, `INSERT INTO piers (id, name) VALUES (1, 'small'); UPDATE piers SET name = repeat('x', 9000);
+		TRUNCATE piers; INSERT INTO piers (id, name) VALUES (2, repeat('x', 9000)), (3, 'small');
 		UPDATE piers SET name = 'older' WHERE id = 2; UPDATE piers SET name = 'present' WHERE id = 2`)
-	e.wantStates(t, "parked existing, waiting truncated, waiting created, waiting created, waiting changed, waiting changed")
-	if rows := e.parked(t); parking.Blocker(rows, rows[3]) != rows[0].Queue {
+	e.wantStates(t, "parked changed, waiting truncated, waiting created, waiting created, waiting changed, waiting changed")
+	rows := slices.DeleteFunc(e.parked(t), func(r *parking.Row) bool { return !r.State.Unresolved() })
+	if parking.Blocker(rows, rows[3]) != rows[0].Queue {
 		t.Error("a change behind the marker does not name the row that it waits for")
 	}
 	if err := b.end(t); err != nil {
 		t.Fatal(err)
 	}
 	defer start(t, e.cfg).end(t)
-	e.retry(t, "existing")
-	e.next(t, `removed {"a,b",1} repair`, "truncated $all parked", `created {"a,b",3} parked`)
+	e.request(t, parking.Retry, func(r *parking.Row) bool { return r.State == parking.Parked })
+	e.next(t, `created {"a,b",1}`, `removed {"a,b",1} repair`, "truncated $all parked", `created {"a,b",3} parked`)
 	e.wantStates(t, "parked created, waiting changed, waiting changed")
 	e.retry(t, "created")
-	got := e.next(t, `created {"a,b",2} repair`, `changed {"a,b",2} parked`, `changed {"a,b",2} parked`, "snapshot_end $all")
+	got := e.next(t, `created {"a,b",2} repair`, `changed {"a,b",2} parked`, `changed {"a,b",2} parked`)
 	for i, name := range []string{"present", "older", "present"} {
 		if !strings.Contains(string(got[i].Data), `"properties":{"name":"`+name+`"}`) {
 			t.Errorf("body %s, want the name %s", got[i].Data, name)
