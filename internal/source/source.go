@@ -63,6 +63,7 @@ type Outbox struct {
 
 	spec           table.Spec
 	unmappedLogged bool
+	storedUnder    []string // see RecallSubjects
 	unnamedLogged  bool
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -85,7 +86,20 @@ func (o *Outbox) Filters() (filters []string) {
 	for _, c := range o.Changes.Outboxes() {
 		filters = append(filters, config.SubjectsOf(c))
 	}
+	if i := slices.IndexFunc(filters, func(f string) bool { return slices.Contains(o.storedUnder, f) }); i >= 0 {
+		return filters[i : i+1]
+	}
 	return filters
+}
+
+// RecallSubjects makes a table without a Shape keep the subject that it had. The other one may belong to another stream. cp may be nil.
+func (s *Source) RecallSubjects(cp *publish.Checkpoint) {
+	if cp == nil {
+		return
+	}
+	for _, o := range s.Tables {
+		o.storedUnder = cp.Subjects[o.StreamName]
+	}
 }
 
 // TableNames returns the names of the published tables.

@@ -14,8 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -270,6 +270,7 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 // ensureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
 // the checkpoint refers to messages in it.
 func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
+	b.RecallSubjects(cp)
 	var streams []*publish.Stream
 	for _, sc := range b.Config.Streams {
 		subjects := b.Subjects(sc.Name)

@@ -94,7 +94,11 @@ func (s *tableLife) events(subject string) string {
 func (s *tableLife) await(table, want string) {
 	s.t.Helper()
 	got := ""
-	defer func() { s.t.Logf("%s: %s", table, got) }()
+	defer func() {
+		if s.t.Failed() {
+			s.t.Logf("%s: %s", table, got)
+		}
+	}()
 	testkit.Eventually(s.t, time.Minute, func() bool {
 		got = s.events("table." + table + ".>")
 		return strings.HasSuffix(got, want)
@@ -120,6 +124,11 @@ func (s *tableLife) awaitCheckpoint(want string) {
 		e, err := s.checkpoints().Get(s.t.Context(), "app")
 		return err == nil && strings.Contains(string(e.Value()), want)
 	}, "the checkpoint has %s", want)
+}
+
+func (s *tableLife) dropSlot() {
+	testkit.Eventually(s.t, time.Minute, func() bool { return slots(s.t, s.url, "active") == 0 }, "the slot is free")
+	s.exec("SELECT pg_drop_replication_slot('tidegate')")
 }
 
 // openTransaction runs sql in a transaction that stays open.
@@ -271,8 +280,7 @@ func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 	testkit.Long(t)
 	for name, lose := range map[string]func(*tableLife) error{
 		"slot": func(s *tableLife) error {
-			testkit.Eventually(s.t, time.Minute, func() bool { return slots(s.t, s.url, "active") == 0 }, "the slot is free")
-			s.exec("SELECT pg_drop_replication_slot('tidegate')")
+			s.dropSlot()
 			s.replay = &snapshot.ReplayOptions{Follow: true}
 			return nil
 		},
@@ -330,5 +338,56 @@ func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 	commit()
 	if got := (&featureEnv{url: s.url, js: s.js}).eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestTableLifeContinuesOnAStandbyWithoutADroppedTable(t *testing.T) {
+	testkit.Long(t)
+	s := newTableLife(t)
+	if _, err := s.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"geo.>"}}); err != nil {
+		t.Fatal(err)
+	}
+	stop := s.run(lifeBoth)
+	standby := start(t, s.config(lifeBoth))
+	s.exec("INSERT INTO buoys VALUES (1, 'a')")
+	s.await("buoys", "created 1")
+	s.exec("DROP TABLE piers")
+	stop()
+	s.exec("DELETE FROM buoys")
+	s.await("buoys", "created 1, removed 1")
+	s.exec(makePiers + "INSERT INTO piers VALUES (1, 'a')")
+	s.await("piers", copyOfOne)
+	if err := standby.end(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTableLifeIsLeftOutOfVerifyAndReplay(t *testing.T) {
+	testkit.Long(t)
+	for name, c := range map[string]struct {
+		text string
+		args []string
+	}{
+		"verify":                {lifeOutbox + lifePiers, []string{"verify", "--all"}},
+		"replay without outbox": {lifePiers, []string{"replay", "--missing"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newTableLife(t)
+			stop := s.run(c.text)
+			s.exec("INSERT INTO piers VALUES (1, 'a')")
+			s.await("piers", "created 1")
+			if c.args[0] == "replay" {
+				stop()
+				s.dropSlot()
+			}
+			text := testkit.ConfigText(t, lifeConfig+c.text, map[string]string{"PG": s.url, "NATS": s.natsURL})
+			if code, got := testkit.Binary(t).Run(t, time.Minute, testkit.Call{Args: c.args, Config: text}); code != 0 || !strings.Contains(got, "left out: public.piers") {
+				t.Fatalf("exit %d: %s", code, got)
+			}
+			if c.args[0] == "replay" {
+				s.run(c.text)
+				s.await("piers", "created 1, "+copyOfOne)
+			}
+		})
 	}
 }

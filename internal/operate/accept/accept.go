@@ -87,6 +87,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if err := alive(cp, srv, time.Now()); err != nil {
 		return err
 	}
+	a.source.RecallSubjects(cp)
 	found, open, err := a.surveyStreams(ctx, cp, srv)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
