@@ -46,7 +46,7 @@ func newTableLife(t *testing.T) *tableLife {
 	t.Helper()
 	nats := testkit.NATS(t)
 	s := &tableLife{t: t, natsURL: nats.URL()}
-	s.url, s.js = testkit.SharedPostgres(t).Database(t), nats.JetStream(t)
+	s.url, s.js = testkit.SharedPostgres(t).PlainDatabase(t), nats.JetStream(t)
 	s.exec(outboxTable + ";" + makePiers + "CREATE TABLE buoys (LIKE piers INCLUDING ALL)")
 	return s
 }
@@ -325,7 +325,7 @@ func TestTableLifeOfAFeaturesTable(t *testing.T) {
 func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 	testkit.Long(t)
 	s := newTableLife(t)
-	s.exec(partitionedFeatures)
+	s.exec("CREATE EXTENSION postgis;" + partitionedFeatures)
 	const text = "slot: {snapshot: skip}\noutboxes:\n" + walOutbox
 	s.run(strings.Replace(text, "wal", "lookup", 1))()
 	commit := openTransaction(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
