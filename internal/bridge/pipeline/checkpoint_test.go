@@ -40,7 +40,7 @@ func TestCheckpointAfterTheInitialCopyIsWrittenAtOnce(t *testing.T) {
 // unconnectedSession returns a session without connections.
 func unconnectedSession() *Session {
 	b := &Resources{Source: &source.Source{Config: &config.Config{}, Log: discard}, Metrics: metrics.New("s"), Health: health.NewHealth(0)}
-	s := &Session{Resources: b, Log: discard, parker: noParkedRows{}, budget: inflight.NewBudget(1 << 20)}
+	s := &Session{Resources: b, receiver: &receiver{}, Log: discard, parker: noParkedRows{}, budget: inflight.NewBudget(1 << 20)}
 	s.Publisher = ordered.New(nil, "inbox", ordered.Options{})
 	return s
 }
