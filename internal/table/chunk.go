@@ -54,7 +54,8 @@ const withPartitions = `(WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION SELEC
 const chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, ARRAY(SELECT pg_snapshot_xip(pg_current_snapshot())::text::int8),
 	bool_or(relfilenode <> pg_relation_filenode(oid)) IS TRUE, COALESCE(sum(reltuples) FILTER (WHERE relkind = 'r' AND reltuples > 0), 0)::int8,
 	bool_or(relkind = 'p') IS TRUE,
-	ARRAY(SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = $1 AND attrelid = to_regclass($2) AND attname = ANY ($3::text[])
+	ARRAY(SELECT format_type(COALESCE(NULLIF(typbasetype, 0), atttypid), -1) FROM pg_attribute JOIN pg_type y ON y.oid = atttypid
+		WHERE attrelid = $1 AND attrelid = to_regclass($2) AND attname = ANY ($3::text[])
 		ORDER BY array_position($3::text[], attname::text)),
 	COALESCE((SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'postgis'), ''),
 	set_config('search_path', concat_ws(',', NULLIF(current_setting('search_path'), ''), (SELECT string_agg(opcnamespace::regnamespace::text, ',')

@@ -36,6 +36,7 @@ func TestChunksHaveEveryRowOnce(t *testing.T) {
 	url := testkit.SharedPostgres(t).Database(t)
 	conn := testkit.Connect(t, url)
 	testkit.Exec(t, url, "CREATE SCHEMA x; CREATE EXTENSION citext SCHEMA x; CREATE TYPE mood AS ENUM ('z', 'a'); CREATE TYPE pair AS (a int, b text)")
+	testkit.Exec(t, url, "CREATE DOMAIN positive AS int")
 	keyed := func(typ string) string { return "(k " + typ + " PRIMARY KEY, v text)" }
 	for _, c := range []struct{ table, rows, want string }{
 		{keyed("int"), "(10), (9), (-1)", "-1 9 10"},
@@ -46,6 +47,8 @@ func TestChunksHaveEveryRowOnce(t *testing.T) {
 		{keyed("float4"), "('0.1'), ('0.3'), ('NaN')", "0.1 0.3 NaN"},
 		{keyed("bytea"), `('\x00'), ('\xff')`, `\x00 \xff`},
 		{keyed("timestamptz"), "('2020-01-01 01:00+01'), ('infinity')", "2020-01-01 00:00:00+00 infinity"},
+		{keyed("bit(2)"), "('10'), ('11')", "10 11"},
+		{keyed("positive"), "(-2), (-1); ALTER DOMAIN positive ADD CHECK (VALUE > 0) NOT VALID", "-2 -1"},
 		{keyed("mood"), "('a'), ('z')", "z a"},
 		{keyed("pair"), "('(1,b)'), ('(1,a)')", "(1,a) (1,b)"},
 		{keyed("int[]"), "('{1,2}'), ('{1}')", "{1} {1,2}"},

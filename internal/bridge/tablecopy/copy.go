@@ -43,6 +43,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 		if err := frame(ctx, in, w, run, changes.SnapshotBegin); err != nil {
 			return err
 		}
+		run.Sending = changes.Existing
 	}
 	var greatest []string // rows beyond it come from the stream, so a growing table is not chased
 	for more := run.Sending != changes.SnapshotEnd; more; {
@@ -89,7 +90,7 @@ func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *tab
 		return ok, err
 	}
 	if run.Upto == nil {
-		run.Sending, run.Upto = changes.Existing, chunk.Last
+		run.Upto = chunk.Last
 		if err := in.announce(ctx, run); err != nil {
 			return false, err
 		}

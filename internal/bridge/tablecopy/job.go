@@ -18,7 +18,7 @@ import (
 const (
 	// Events from the slot wait behind a chunk, so it is small. The number of rows doubles while they fit.
 	firstChunkRows = 16
-	chunkRows      = 1024
+	chunkRows      = 512
 	chunkBytes     = 1 << 20
 
 	longestTurn = time.Second // so that a table whose stream is full does not stop the others
@@ -45,6 +45,7 @@ type job struct {
 	problem  string        // as the checkpoint has it
 	waited   time.Duration // since the last progress
 	loggedAt time.Time
+	scanned  int // rows since the last announcement
 }
 
 // run tries until the copy is complete or the job is stopped. A failure is reported, and stops nothing else.
@@ -195,6 +196,11 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *table.Chunk, err error) {
 	j.endTurn()
+	if j.scanned > 64*chunkRows && run.Box != nil && run.Upto == nil { // rows outside a box are progress too
+		if err := j.announce(ctx, run); err != nil {
+			return nil, err
+		}
+	}
 	select {
 	case j.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -210,14 +216,16 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 		})
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
+		return nil, err
+	}
+	switch j.scanned += chunk.Scanned; {
 	case chunk.Scanned == j.limit:
 		j.limit = min(2*j.limit, chunkRows)
 	case chunk.More:
 		j.limit = chunk.Scanned
 	}
-	return chunk, err
+	return chunk, nil
 }
 
 func (j *job) announce(ctx context.Context, run *changes.Run) error {
@@ -225,7 +233,7 @@ func (j *job) announce(ctx context.Context, run *changes.Run) error {
 		j.loggedAt = time.Now()
 		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
 	}
-	j.problem, j.waited = "", 0
+	j.problem, j.waited, j.scanned = "", 0, 0
 	j.Resources.Health.Degrade("copy "+j.id, "")
 	next := *run
 	return j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {

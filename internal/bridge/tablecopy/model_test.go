@@ -50,7 +50,7 @@ func TestTheModelNeedsEveryRule(t *testing.T) {
 	}
 }
 
-var errKilled = errors.New("killed")
+var errKilled, errFailed = errors.New("killed"), errors.New("a statement has failed")
 
 // row has a small value, which is also its place, and a TOAST value, which is 0 if unknown.
 type row struct{ small, toast int }
@@ -102,7 +102,11 @@ func simulate(ctx context.Context, seed uint64, without string) error {
 		m.step()
 	}
 	for {
-		if run := m.saved; copyRows(ctx, m, m.window, &run) != nil || m.pause(ctx) != nil {
+		run, err := m.saved, errFailed
+		for m.recalled = nil; errors.Is(err, errFailed); {
+			err = copyRows(ctx, m, m.window, &run)
+		}
+		if err != nil || m.pause(ctx) != nil {
 			m.flying, m.streamed = nil, m.confirmed
 			if without == finishRange {
 				m.saved.Upto = nil
@@ -147,7 +151,7 @@ func (m *model) step() {
 		m.confirmed = m.streamed
 	case n == 19 && len(m.parked) > 0:
 		if e := m.parked[0]; e.key != "" && m.IntN(4) == 0 {
-			m.discarded, m.incomplete = append(m.discarded, e), m.saved.Sending != ""
+			m.discarded, m.incomplete = append(m.discarded, e), m.incomplete || m.saved.Sending != ""
 		} else {
 			m.stream = append(m.stream, e)
 		}
@@ -269,6 +273,9 @@ func (m *model) awaitUnparked(context.Context) (bool, error) {
 }
 
 func (m *model) recall(_ context.Context, run *changes.Run) error {
+	if m.recalled != nil {
+		return nil
+	}
 	m.recalled = map[string]bool{}
 	for _, e := range slices.Concat(m.stream[run.From:], m.parked, m.discarded) {
 		m.recalled[e.id] = m.without != recallStored
@@ -277,6 +284,9 @@ func (m *model) recall(_ context.Context, run *changes.Run) error {
 }
 
 func (m *model) read(ctx context.Context, run *changes.Run, upto []string) (*table.Chunk, error) {
+	if m.IntN(20) == 0 {
+		return nil, errFailed
+	}
 	if m.without == readAgain {
 		m.window.reset()
 	}
