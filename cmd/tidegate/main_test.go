@@ -30,7 +30,7 @@ func TestScripts(t *testing.T) {
 				env.Setenv("DATABASE", postgres().Database(t))
 				env.Setenv("PLAIN", postgres().PlainDatabase(t))
 			}
-			if strings.HasPrefix(filepath.Base(env.WorkDir), "script-postgres_parked") {
+			if name := filepath.Base(env.WorkDir); strings.HasPrefix(name, "script-postgres_parked") || name == "script-postgres_snapshot" {
 				env.Setenv("TIDEGATE_POSTGRES_URL", env.Getenv("DATABASE"))
 				env.Setenv("TIDEGATE_NATS_URL", testkit.NATS(t).URL())
 			}
