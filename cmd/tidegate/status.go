@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -24,8 +26,9 @@ func newStatusCmd(s *settings) *cobra.Command {
 		Long: "Shows on one screen how much WAL the slot retains, when that reaches its limit and why, how many rows are not published yet, and\n" +
 			"what the bridge is doing. It asks the bridge at http.listen (or --bridge). If no bridge answers, it reads the slot from PostgreSQL,\n" +
 			"so it works while either is down; the forecast is then based on one second of growth. With source.kind: poll it shows the\n" +
-			"unpublished rows and the bridge.\n\n" +
-			"The level is the worst of all parts: critical while the bridge cannot publish, and at least warn with parked rows or without a bridge.\n" +
+			"unpublished rows and the bridge. Each published table has a line with its state and the progress of its copy.\n\n" +
+			"The level is the worst of all parts: critical while the bridge cannot publish or a table is suspended, and at least warn with\n" +
+			"parked rows or without a bridge.\n" +
 			"Exit code 0: the level is ok or warn. 3: it is critical or lost. 5: neither the bridge nor PostgreSQL answers.\n\n" +
 			"With --ready it only asks the bridge whether it is ready, as /readyz does, and exits with 0 or 3. Use it as the health check of a\n" +
 			"container, whose image has no shell.",
@@ -133,7 +136,22 @@ func printStatus(w io.Writer, st *status.Status, cfg *config.Config) error {
 	} else {
 		line("bridge", "not reached: %s", firstLine(st.BridgeUnknown))
 	}
+	printTableStates(line, st)
 	return t.Flush()
+}
+
+func printTableStates(line liner, st *status.Status) {
+	if st.TablesUnknown != "" {
+		line("tables", "not known: %s", firstLine(st.TablesUnknown))
+	} else if st.TablesSaved {
+		line("tables", "as of the last checkpoint")
+	}
+	for _, t := range st.Tables {
+		line("table", "%s: %s", t.Table, strings.TrimSuffix(t.State+", "+t.Copied(), ", "))
+		if t.Problem != "" {
+			line("", "%s", printable([]byte(t.Problem)))
+		}
+	}
 }
 
 func firstLine(text string) string {
@@ -232,7 +250,9 @@ func printRole(line liner, b *slotmonitor.Bridge) {
 }
 
 func printBridge(line liner, b *slotmonitor.Bridge) {
-	printRole(line, b)
+	brief := *b // tables have lines of their own
+	brief.Degraded = slices.DeleteFunc(slices.Clone(b.Degraded), func(p slotmonitor.Problem) bool { return p.What == pipeline.ProblemTables })
+	printRole(line, &brief)
 	if b.Role == "active" {
 		line("in flight", "%d rows, %s of %s; %s rows per second", b.Rows, slotmonitor.Size(slotmonitor.Number(b.Bytes)), slotmonitor.Size(slotmonitor.Number(b.Budget)), b.Rate.Count())
 		if b.HotRows > 1 {

@@ -174,6 +174,25 @@ tests:
         alertname: TidegateCheckpointStale
         exp_alerts: []
 
+  - name: one table is suspended while another is copied
+    interval: 1m
+    input_series:
+      - series: 'tidegate_table_state{instance="a",job="tidegate",table="public.piers",state="suspended"}'
+        values: '1x10'
+      - series: 'tidegate_table_state{instance="a",job="tidegate",table="public.roads",state="copying"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateTableStalled
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: TidegateTableStalled
+        exp_alerts:
+          - exp_labels: {job: tidegate, table: public.piers, severity: warning}
+            exp_annotations:
+              summary: 'Table public.piers of tidegate is not published, or its copy does not finish'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatetablestalled
+
   - name: rows are parked, then very many
     interval: 1m
     input_series:

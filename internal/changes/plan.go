@@ -82,10 +82,10 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 func (l *Ledger) admit(publication string, seen Seen, confirmed decoder.LSN) (problem string) {
 	switch {
 	case seen.Settled == 0:
-		return "it is added when the open transactions have ended: " + seen.Blocker
+		return addedWhen + "the open transactions have ended: " + seen.Blocker
 	case l.Publication == publication:
 	case l.Publication != "" || l.Renumbered != 0 || confirmed < seen.Settled:
-		return "it is added when the slot has passed the creation of publication " + publication
+		return addedWhen + "the slot has passed the creation of publication " + publication
 	default:
 		l.Publication, l.Since = publication, confirmed
 	}

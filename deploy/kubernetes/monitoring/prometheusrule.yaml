@@ -122,6 +122,14 @@ spec:
             summary: 'The active instance of {{ $labels.job }} has written no checkpoint for {{ $value | humanizeDuration }}: nothing is confirmed'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatecheckpointstale
   
+        - alert: TidegateTableStalled
+          expr: max by (namespace, job, table) (tidegate_table_state{state!~"streaming|copying"}) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: 'Table {{ $labels.table }} of {{ $labels.job }} is not published, or its copy does not finish'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatetablestalled
+  
         - alert: TidegateRowsParked
           expr: max by (namespace, job) (tidegate_parked_rows) > 0
           for: 5m

@@ -297,6 +297,7 @@ func (s *Session) clearStatus() {
 	m, h := s.Resources.Metrics, s.Resources.Health
 	s.Resources.Stats.Reset()
 	m.Active.Set(0)
+	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
 	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking, problemConsumers} {
@@ -304,7 +305,7 @@ func (s *Session) clearStatus() {
 	}
 	h.Degrade(ProblemParked, "")
 	h.Degrade(problemMapping, "")
-	h.Degrade(problemTables, "")
+	h.Degrade(ProblemTables, "")
 	h.Degrade(problemTableCheck, "")
 	m.SetParked(0, time.Time{})
 	s.Resources.Parked.Store(&ParkedStats{})

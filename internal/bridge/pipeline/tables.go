@@ -20,7 +20,8 @@ import (
 // ErrTablesChanged ends a session so that the next one adds a table, reads it with other columns, or leaves the tables' publication.
 var ErrTablesChanged = errors.New("published tables changed")
 
-const problemTables = "tables"
+// ProblemTables is the restriction of a bridge that does not publish some table.
+const ProblemTables = "tables"
 
 // TablePlan is what a start has decided about tables. It is zero if there are none.
 type TablePlan struct {
@@ -160,7 +161,8 @@ func (s *Session) showTables() {
 			s.Log.Warn("changes of a table may be missing; it is copied once it can be published", "table", name, "reason", problem)
 		}
 	}
-	s.Resources.Health.Degrade(problemTables, strings.Join(all, "; "))
+	s.Resources.Metrics.Tables.Set(s.ledger.Statuses())
+	s.Resources.Health.Degrade(ProblemTables, strings.Join(all, "; "))
 }
 
 const problemTableCheck = "table check"

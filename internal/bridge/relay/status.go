@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -22,6 +23,7 @@ type Status struct {
 	SlotUnknown string              `json:"slot_unknown,omitempty"`
 	// Backlog is set by a polling source, which has no slot.
 	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
+	Tables  []changes.Status     `json:"tables,omitempty"` // only while the bridge is active
 }
 
 // slotReport is the last report of the slot monitor.
@@ -82,7 +84,7 @@ func (b *Relay) Status() Status {
 	b.lastReport.mu.Lock()
 	report, err := b.lastReport.report, b.lastReport.err
 	b.lastReport.mu.Unlock()
-	s := Status{Bridge: b.own(), Slot: report, Backlog: b.Metrics.Slot.Polled()}
+	s := Status{Bridge: b.own(), Slot: report, Backlog: b.Metrics.Slot.Polled(), Tables: b.Metrics.Tables.Get()}
 	if err != nil {
 		s.SlotUnknown = err.Error()
 	}

@@ -31,6 +31,7 @@ func (st *Status) summarize() {
 		st.addUnreadable(st.Bridge)
 	}
 	st.addBridge(st.Bridge)
+	st.addTables()
 }
 
 func (st *Polled) summarize(cfg *config.Config) {
@@ -79,7 +80,7 @@ func (s *Summary) addBridge(b *slotmonitor.Bridge) {
 		s.raise(slotmonitor.Critical, "the bridge is not connected to NATS")
 	}
 	for _, p := range b.Degraded {
-		if p.What != pipeline.ProblemParked || b.Parked == 0 {
+		if p.What != pipeline.ProblemTables && (p.What != pipeline.ProblemParked || b.Parked == 0) {
 			s.raise(slotmonitor.Warn, "the bridge works with a restriction: "+p.What)
 		}
 	}

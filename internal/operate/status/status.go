@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -23,6 +24,10 @@ type Status struct {
 	Slot          *slotmonitor.Report `json:"slot"` // null if the server cannot be inspected
 	SlotUnknown   string              `json:"slot_unknown,omitempty"`
 	Err           error               `json:"-"` // the error behind SlotUnknown
+
+	Tables        []changes.Status `json:"tables,omitempty"`
+	TablesSaved   bool             `json:"tables_from_checkpoint,omitempty"` // and not from a running bridge
+	TablesUnknown string           `json:"tables_unknown,omitempty"`
 }
 
 // BetweenLooks is the time between the two measurements that a single report needs to compute growth.
@@ -32,12 +37,13 @@ const BetweenLooks = time.Second
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
 	defer st.summarize()
+	defer st.readTables(ctx, cfg)
 	st.addCaptures(ctx, cfg)
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
 	} else {
-		st.Bridge = &answer.Bridge
+		st.Bridge, st.Tables = &answer.Bridge, answer.Tables
 		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
 			st.Slot = r
 			return st

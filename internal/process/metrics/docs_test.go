@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
@@ -61,7 +62,7 @@ func TestSlotMetricsNameTheSlot(t *testing.T) {
 
 // TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type, which is capped.
 func TestEveryLabelHasFewValues(t *testing.T) {
-	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table"}
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state"}
 	for _, f := range families(t) {
 		for _, l := range labels(f) {
 			if !slices.Contains(bounded, l) {
@@ -95,6 +96,7 @@ func sampled() *Metrics {
 	for _, v := range []*prometheus.CounterVec{m.relayed, m.retries, m.LookupRows, m.DirectChanges} {
 		v.WithLabelValues("x")
 	}
+	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
 	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)

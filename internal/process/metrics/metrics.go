@@ -47,6 +47,8 @@ type Metrics struct {
 	parkedRows   prometheus.Gauge
 	parkedOldest atomic.Int64 // when the oldest row was parked, in Unix nanoseconds; 0 if none is
 
+	Tables Tables
+
 	Slot              *slotmonitor.Metrics
 	Heartbeat         *slotmonitor.Heartbeat
 	HeartbeatFailures prometheus.Counter
@@ -60,7 +62,7 @@ func New(slot string) *Metrics {
 	m := &Metrics{Registry: health.NewRegistry(), eventTypes: map[string]prometheus.Counter{}, retryCounts: map[string]*Follower{}}
 	f := factory{m.Registry, prometheus.Labels{"slot": slot}}
 
-	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
+	m.relayed = f.counterVec("outbox_rows_relayed_total", "Outbox rows and changes of tables stored in JetStream, by event type (200 types at most, then \"other\").", "event_type")
 	m.Confirmed = f.slotGauge("tidegate_confirmed_lsn", "LSN confirmed to PostgreSQL, in bytes of WAL.")
 	m.Received = f.slotGauge("tidegate_received_lsn", "LSN received from PostgreSQL, in bytes of WAL.")
 	m.Active = f.gauge("tidegate_active", "1 while this instance holds the slot or polls, 0 while it is a standby.")
@@ -86,6 +88,7 @@ func New(slot string) *Metrics {
 	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
+	m.Registry.MustRegister(&m.Tables)
 	m.Slot = slotmonitor.NewMetrics(m.Registry, true)
 	m.Heartbeat = slotmonitor.NewHeartbeat()
 	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

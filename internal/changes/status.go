@@ -1,0 +1,90 @@
+package changes
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// The states of a table, as operators see them.
+const (
+	Streaming  = "streaming"
+	Copying    = "copying"    // changes are published too
+	Postponed  = "postponed"  // changes are published, and the copy waits
+	Incomplete = "incomplete" // changes are published, and the last copy has left rows out
+	Adding     = "adding"     // not published yet
+	Suspended  = "suspended"  // not published
+)
+
+// addedWhen begins the Problem of a table that needs no fix.
+const addedWhen = "it is added when "
+
+// Status is the report on one table. It holds no keys or other values of rows.
+type Status struct {
+	Table    string    `json:"table"`
+	State    string    `json:"state"`
+	Problem  string    `json:"problem,omitempty"` // set unless it is Streaming or Copying
+	Copy     *Progress `json:"copy,omitempty"`    // due or under way
+	LastCopy *Progress `json:"last_copy,omitempty"`
+}
+
+// Progress is the report on a copy.
+type Progress struct {
+	Why      string `json:"why"` // after a gap in the table's changes, its cause
+	Rows     int64  `json:"rows"`
+	Estimate int64  `json:"estimate,omitempty"`
+}
+
+// Statuses returns the report on each table, in the order of their names.
+func (l *Ledger) Statuses() (all []Status) {
+	for _, name := range slices.Sorted(maps.Keys(l.Tables)) {
+		all = append(all, l.Status(name))
+	}
+	return all
+}
+
+// Status returns the report on a table, also if the ledger does not have it.
+func (l *Ledger) Status(table string) Status {
+	s, known := l.Tables[table]
+	out := Status{Table: table, State: Streaming, Copy: s.Copy.Run.progress(), LastCopy: s.Copy.Last.progress()}
+	if s.Wanted != "" {
+		out.Copy = &Progress{Why: s.Wanted}
+	}
+	switch waits := cmp.Or(s.Copy.Run.Problem, s.Copy.KeyRun.Problem); {
+	case !known:
+		out.State, out.Problem = Adding, addedWhen+"a bridge starts with this configuration"
+	case strings.HasPrefix(s.Problem, addedWhen):
+		out.State, out.Problem = Adding, s.Problem
+	case s.Problem != "":
+		out.State, out.Problem = Suspended, s.Problem
+	case waits != "":
+		out.State, out.Problem = Postponed, waits
+	case out.Copy != nil:
+		out.State = Copying
+	case s.Copy.Last.Incomplete != "":
+		out.State, out.Problem = Incomplete, s.Copy.Last.Incomplete+"; run tidegate snapshot "+table
+	}
+	return out
+}
+
+func (r *Run) progress() *Progress {
+	if r.ID == "" {
+		return nil
+	}
+	return &Progress{r.Why, r.Rows, r.Estimate}
+}
+
+// Copied describes the present or the last copy, "" if there was none.
+func (s *Status) Copied() string {
+	switch p := s.Copy; {
+	case p != nil && p.Estimate > p.Rows:
+		return fmt.Sprintf("%d of about %d rows read (%s)", p.Rows, p.Estimate, p.Why)
+	case p != nil:
+		return fmt.Sprintf("%d rows read (%s)", p.Rows, p.Why)
+	case s.LastCopy != nil:
+		return fmt.Sprintf("the last copy read %d rows (%s)", s.LastCopy.Rows, s.LastCopy.Why)
+	}
+	return ""
+}

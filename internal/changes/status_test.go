@@ -1,0 +1,25 @@
+package changes
+
+import "testing"
+
+func TestStatusNamesTheWorstStateOfATable(t *testing.T) {
+	run, waiting, cut := Run{ID: "a", Why: "asked", Rows: 5, Estimate: 9}, Run{ID: "a", Why: "asked", Problem: "parked"}, Run{ID: "b", Why: "gap", Incomplete: "discarded"}
+	for _, c := range []struct {
+		of            State
+		state, copied string
+	}{
+		{State{}, Streaming, ""},
+		{State{Copy: CopyState{Run: run, Last: cut}}, Copying, "5 of about 9 rows read (asked)"},
+		{State{Wanted: "gap", Copy: CopyState{Run: run}}, Copying, "0 rows read (gap)"},
+		{State{Copy: CopyState{Run: waiting}}, Postponed, "0 rows read (asked)"},
+		{State{Copy: CopyState{KeyRun: waiting}}, Postponed, ""},
+		{State{Copy: CopyState{Last: cut}}, Incomplete, "the last copy read 0 rows (gap)"},
+		{State{Problem: new(Ledger).admit("p", Seen{}, 0)}, Adding, ""},
+		{State{Problem: "dropped", Copy: CopyState{KeyRun: waiting}}, Suspended, ""},
+	} {
+		l := Ledger{Tables: map[string]State{"t": c.of}}
+		if got := l.Status("t"); got.State != c.state || got.Copied() != c.copied {
+			t.Errorf("%+v is %s, %q; want %s, %q", c.of, got.State, got.Copied(), c.state, c.copied)
+		}
+	}
+}
