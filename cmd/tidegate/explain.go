@@ -23,6 +23,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 			"sequence), parked, waiting behind a parked row, not published yet, or removed from the stream.\n" +
 			"\n" +
 			"ID is the id of the outbox row, not of its aggregate or feature. If several outboxes have the id, write schema.table:id.\n" +
+			"For a row of a published table write schema.table:key: it lists the last ten messages about that key, and a parked change.\n" +
 			"\n" +
 			"It changes nothing, and works with or without a running bridge. The role needs SELECT on the outbox. It searches the messages under the\n" +
 			"row's subject first, and then all messages of the outbox. Exit code 3: the row is neither in its table, nor in the stream, nor parked.",
@@ -66,7 +67,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		if err == nil && x.State == explain.StateNowhere {
 			err = &exitcode.Error{
 				Code: exitcode.Found, Err: fmt.Errorf("explain %s:%s: %s", x.Table, x.ID, x.Detail),
-				Hint: "its transaction may have been rolled back; otherwise check the id (of the outbox row, not its feature), and the configured database and stream",
+				Hint: "its transaction may have been rolled back; otherwise check the id (of the outbox row, not its feature; of a published table, schema.table:key), and the configured database and stream",
 			}
 		}
 		return err

@@ -32,6 +32,8 @@ func printExplained(w io.Writer, x *explain.Explanation, shown int) error {
 		fmt.Fprintf(t, "note\t%s\n", printable([]byte(note)))
 	}
 	switch {
+	case x.IsKey:
+		fmt.Fprintf(t, "in table\t%t\n", x.InTable)
 	case !x.InTable:
 		fmt.Fprintf(t, "message\tunknown: the row is not in its table\n")
 	case x.Message == nil:

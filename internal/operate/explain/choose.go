@@ -13,10 +13,13 @@ import (
 
 // candidates returns the id that a reference names, and the outboxes that may have it.
 func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
-	for _, o := range src.Outboxes {
+	for _, o := range src.All() {
 		if id, ok := strings.CutPrefix(ref, o.Table.Name+":"); ok && id != "" {
 			return []*source.Outbox{o}, id
 		}
+	}
+	if len(src.Outboxes) == 0 {
+		return src.Tables, ref
 	}
 	return src.Outboxes, ref
 }
@@ -25,6 +28,12 @@ func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
 func choose(ctx context.Context, all []*explaining) (*Explanation, error) {
 	if all[0].out.ID == "" {
 		return nil, nameTable(all, "the id is empty")
+	}
+	if x := all[0]; x.outbox.Changes != nil {
+		if len(all) > 1 {
+			return nil, nameTable(all, "several tables may have this key")
+		}
+		return x.out, x.explainKey(ctx)
 	}
 	var read []*explaining
 	var failed error
@@ -73,8 +82,12 @@ func nameTable(of []*explaining, why string) error {
 	for i, x := range of {
 		tables[i] = x.out.Table
 	}
+	hint := "write schema.table:id; the outboxes are "
+	if of[0].outbox.Changes != nil {
+		hint = "write schema.table:key; the tables are "
+	}
 	return &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: %s", of[0].out.ID, why),
-		Hint: "write schema.table:id; the outboxes are " + strings.Join(tables, ", "),
+		Hint: hint + strings.Join(tables, ", "),
 	}
 }

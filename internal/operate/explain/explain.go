@@ -1,4 +1,4 @@
-// Package explain finds out what happened to one row of an outbox.
+// Package explain finds out what happened to one row of an outbox or of a published table.
 package explain
 
 import (
@@ -36,6 +36,7 @@ type Explanation struct {
 	// Refused is why the row cannot be published as it is, or "".
 	Refused string
 
+	IsKey   bool // ID is a key of a published table. Copies are then its last messages, and there is no Message.
 	InTable bool
 	State   string // one of the constants below, or a parking.State
 	Detail  string // explains State to the operator
@@ -71,8 +72,9 @@ type explaining struct {
 }
 
 // Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if
-// several outboxes have the id. It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error. A row that
-// is found nowhere is not an error.
+// several outboxes have the id, or "schema.table:key" for a published table.
+// It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error.
+// A row that is found nowhere is not an error.
 func Row(ctx context.Context, src *source.Source, ref string) (*Explanation, error) {
 	sql, err := connect(ctx, src)
 	if err != nil {

@@ -1,0 +1,132 @@
+package explain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// shownChanges is how many of a key's messages are listed.
+const shownChanges = 10
+
+// explainKey explains a row of a published table. Unlike an outbox row it has many messages, so a parked change takes precedence.
+func (x *explaining) explainKey(ctx context.Context) error {
+	out := x.out
+	out.IsKey = true
+	if err := x.readKey(ctx); err != nil {
+		return err
+	}
+	newest, err := x.findChanges(ctx)
+	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
+		out.Notes = append(out.Notes, "there is no stream "+out.Stream)
+	} else if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if err := x.findObstacles(ctx); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	switch {
+	case out.Parked != nil:
+		out.State, out.Detail = string(out.Parked.State), strings.TrimSuffix("a change of this key is "+string(out.Parked.State)+": "+out.Parked.Reason, ": ")
+	case newest != nil:
+		out.State, out.MsgID = StatePublished, newest.MsgID()
+		out.Detail = fmt.Sprintf("the newest message about this key is %q, at sequence %d of stream %s; later changes may still be on their way",
+			newest.Header.Get(event.HeaderEventType), newest.Seq, out.Stream)
+	case out.InTable:
+		out.State = StateUnknown
+		out.Detail = "stream " + out.Stream + " has no message about this key: it is not published yet, was never copied (slot.snapshot: skip), " +
+			"or its messages were removed; tidegate snapshot " + out.Table + " publishes every row"
+	default:
+		x.conclude(nil, false)
+	}
+	return nil
+}
+
+// readKey looks for the row in its table, and spells its key as messages do.
+func (x *explaining) readKey(ctx context.Context) error {
+	shape, err := x.ReadShape(ctx, x.sql, x.outbox.Changes)
+	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
+		x.out.Notes = append(x.out.Notes, "the table was not searched: "+err.Error())
+		return nil
+	} else if err != nil {
+		return err
+	}
+	invalid := &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid key for %s", x.out.ID, x.out.Table),
+		Hint: "write it as the header Tidegate-Aggregate-Id does: 42, or {7,north} for several columns",
+	}
+	key := []string{x.out.ID}
+	if len(shape.Key) > 1 && (x.sql.QueryRow(ctx, "SELECT $1::text::text[]", x.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
+		return invalid
+	}
+	chunk, err := table.ReadChunk(ctx, x.sql, table.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1})
+	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && strings.HasPrefix(pg.Code, "22") {
+		return invalid
+	}
+	if err == nil && len(chunk.Rows) > 0 {
+		x.out.InTable, x.out.ID = true, string(shape.AppendKey(nil, chunk.Rows[0]))
+	}
+	return err
+}
+
+// findChanges lists the last messages about the key, and returns the newest. The TRUNCATE that has removed the row is one of them.
+func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, err error) {
+	stream, err := x.conn.OpenStream(ctx, x.out.Stream, x.outbox.Filters())
+	if err != nil {
+		return nil, err
+	}
+	state, err := stream.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	exists := false
+	for m, err := range stream.Read(ctx, max(state.First, 1)-1, state.Last) {
+		if err != nil {
+			return nil, err
+		}
+		if id, ok := m.ID(x.Config.Source.Name); !ok || id.Table != x.out.Table || id.Left {
+			continue
+		}
+		action := changes.Action(m.Header.Get(event.HeaderEventType))
+		if _, key, _ := m.Aggregate(); key == x.out.ID && !action.IsMarker() || exists && action == changes.Truncated {
+			newest, exists = m, action != changes.Removed && action != changes.Truncated
+			x.out.Copies = append(x.out.Copies[max(0, len(x.out.Copies)+1-shownChanges):], m)
+		}
+	}
+	return newest, nil
+}
+
+// findObstacles looks for a parked change of the key, and notes the state of a table that is not simply streaming.
+func (x *explaining) findObstacles(ctx context.Context) error {
+	rows, err := parking.List(ctx, x.conn, x.Config.Source.Name)
+	if err != nil {
+		return err
+	}
+	for _, r := range slices.Backward(rows) {
+		switch {
+		case r.Table != x.out.Table || r.AggregateID != x.out.ID:
+		case r.State.Unresolved():
+			x.out.Parked = r
+		case r.State == parking.Discarded:
+			x.out.Notes = append(x.out.Notes, fmt.Sprintf("a change of this key was discarded: tidegate parked show %d", r.Queue))
+		}
+	}
+	ledger, err := x.ReadLedger(ctx, x.conn)
+	if s := ledger.Status(x.out.Table); s.State != changes.Streaming {
+		x.out.Notes = append(x.out.Notes, strings.TrimSuffix("the table's state is "+s.State+": "+s.Problem, ": "))
+	}
+	return err
+}
