@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"mime"
 	"net/http"
@@ -15,7 +16,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/area"
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
@@ -87,11 +87,12 @@ func readJSON(r *http.Request, to any) error {
 }
 
 type eventJSON struct {
-	Event     *Event          `json:"event"`
-	Headers   [][2]string     `json:"headers"`
-	Body      *string         `json:"body"`
-	Truncated bool            `json:"truncated"`
-	Geometry  json.RawMessage `json:"geometry"`
+	Event      *Event          `json:"event"`
+	Headers    [][2]string     `json:"headers"`
+	Body       *string         `json:"body"`
+	Truncated  bool            `json:"truncated"`
+	Geometry   json.RawMessage `json:"geometry"`
+	Properties [][2]string     `json:"properties,omitempty"`
 }
 
 // maxBody is how many bytes of a body are shown.
@@ -122,14 +123,30 @@ func (s *Server) event(r *http.Request) (any, error) {
 	if s.NoPayloads {
 		return out, nil
 	}
-	var body struct{ Geometry json.RawMessage }
-	if o := s.src.Outbox(out.Event.ID[:strings.IndexByte(out.Event.ID, ':')]); o != nil && o.Table.Kind == event.KindFeature && json.Unmarshal(m.Data, &body) == nil {
-		out.Geometry = body.Geometry
+	var body struct {
+		Geometry   json.RawMessage
+		Properties map[string]json.RawMessage
+	}
+	if o := s.src.Outbox(out.Event.ID[:strings.IndexByte(out.Event.ID, ':')]); hasFeatures(o) && json.Unmarshal(m.Data, &body) == nil {
+		out.Geometry, out.Properties = body.Geometry, properties(body.Properties)
 	}
 	out.Truncated = len(m.Data) > maxBody
 	text := strings.ToValidUTF8(string(m.Data[:min(len(m.Data), maxBody)]), "\uFFFD")
 	out.Body = &text
 	return out, nil
+}
+
+// properties returns names and values as text, because a browser would round long numbers. Long values are cut.
+func properties(values map[string]json.RawMessage) (all [][2]string) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		text := string(values[name])
+		_ = json.Unmarshal(values[name], &text) // only a string is decoded
+		if short := fmt.Sprintf("%.500s", text); len(short) < len(text) {
+			text = short + "…"
+		}
+		all = append(all, [2]string{name, text})
+	}
+	return all
 }
 
 // headers returns the headers of a message by name. A stored message does not keep their order.
@@ -283,8 +300,7 @@ func (s *Server) area(r *http.Request) (any, error) {
 	if err := readJSON(r, &q); err != nil {
 		return nil, err
 	}
-	for i := range s.config.Outboxes {
-		o := &s.config.Outboxes[i]
+	for _, o := range s.config.Routed() {
 		if o.Kind != "feature" || q.Outbox != "" && q.Outbox != o.Table {
 			continue
 		}
@@ -292,7 +308,7 @@ func (s *Server) area(r *http.Request) (any, error) {
 		if err != nil {
 			return nil, refuse(http.StatusBadRequest, "%v", err)
 		}
-		cover, err := a.Cover(source.AreaOptions(o))
+		cover, err := a.Cover(source.AreaOptions(&o))
 		if err != nil {
 			return nil, refuse(http.StatusBadRequest, "%v", err)
 		}

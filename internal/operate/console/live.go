@@ -97,7 +97,7 @@ type hello struct {
 	Polls    bool          `json:"polls"`
 	ReadOnly bool          `json:"read_only"`
 	Payloads bool          `json:"payloads"`
-	Outboxes []helloOutbox `json:"outboxes"`
+	Outboxes []helloOutbox `json:"outboxes"` // and published tables; their kind is feature if they may have a geometry
 }
 
 type helloOutbox struct {
@@ -110,6 +110,9 @@ func (s *Server) hello() hello {
 	h := hello{Version: s.Version, Source: c.Source.Name, Polls: c.Polls(), ReadOnly: s.ReadOnly, Payloads: !s.NoPayloads}
 	for _, o := range c.Outboxes {
 		h.Outboxes = append(h.Outboxes, helloOutbox{o.Table, o.Kind})
+	}
+	for _, t := range c.Tables {
+		h.Outboxes = append(h.Outboxes, helloOutbox{t.Table, t.Outboxes()[0].Kind})
 	}
 	return h
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -28,6 +29,13 @@ type statusJSON struct {
 	Latency  *latencyJSON `json:"latency_ms"`
 	WAL      *walJSON     `json:"wal"`
 	Backlog  *backlogJSON `json:"backlog"`
+	Tables   []tableJSON  `json:"tables,omitempty"`
+}
+
+type tableJSON struct {
+	changes.Status
+	Copied string `json:"copied"`
+	Saved  bool   `json:"from_checkpoint"`
 }
 
 type partJSON struct {
@@ -81,6 +89,7 @@ type facts struct {
 	bridgeErr   string
 	slot        *slotmonitor.Report // nil with a polling source, and if PostgreSQL cannot be read
 	backlog     *slotmonitor.Backlog
+	tables      []tableJSON
 	postgresErr error
 	natsErr     error
 	streamErrs  []error
@@ -112,7 +121,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 			out.WAL.Cause = r.Causes[0].Text
 		}
 	}
-	out.Verdict = s.judge(&f)
+	out.Verdict, out.Tables = s.judge(&f), f.tables
 	return &out
 }
 
@@ -125,6 +134,9 @@ func (s *Server) readSource(ctx context.Context, f *facts) {
 	}
 	st := status.Read(ctx, s.config, s.Options.Bridge)
 	f.bridge, f.bridgeErr, f.slot, f.postgresErr = st.Bridge, st.BridgeUnknown, st.Slot, st.Err
+	for _, t := range st.Tables {
+		f.tables = append(f.tables, tableJSON{t, t.Copied(), st.TablesSaved})
+	}
 	if st.Slot != nil {
 		f.backlog = st.Slot.Backlog
 	}

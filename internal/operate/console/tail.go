@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -22,7 +23,9 @@ type Event struct {
 	Stream        string     `json:"stream"`
 	Seq           uint64     `json:"seq"`
 	Subject       string     `json:"subject"`
-	ID            string     `json:"id"` // schema.table:id of the outbox row
+	ID            string     `json:"id"`              // schema.table:id of the outbox row, or schema.table:key
+	Table         string     `json:"table,omitempty"` // set if it is a published table
+	Marker        string     `json:"marker,omitempty"`
 	Type          string     `json:"type"`
 	AggregateType string     `json:"aggregate_type"`
 	AggregateID   string     `json:"aggregate_id"`
@@ -170,7 +173,11 @@ func (s *Server) eventOf(m *publish.Message) *Event {
 	if late := m.Header.Get(event.HeaderLate); late != "" {
 		e.Late = &late
 	}
-	if o := s.src.Outbox(id.Table); o != nil && o.Table.Kind == event.KindFeature && !s.NoPayloads {
+	o := s.src.Outbox(id.Table)
+	if o != nil && o.Changes != nil {
+		e.ID, e.Table, e.Marker = id.Table+":"+e.AggregateID, id.Table, m.Header.Get(event.HeaderMarker)
+	}
+	if hasFeatures(o) && !s.NoPayloads {
 		var body struct {
 			BBox     box                `json:"bbox"`
 			Previous struct{ BBox box } `json:"previous"`
@@ -180,6 +187,11 @@ func (s *Server) eventOf(m *publish.Message) *Event {
 		}
 	}
 	return e
+}
+
+// hasFeatures reports whether the bridge, and not an application, makes the bodies of an outbox or table. o may be nil.
+func hasFeatures(o *source.Outbox) bool {
+	return o != nil && (o.Table.Kind == event.KindFeature || o.Changes != nil)
 }
 
 // box is west, south, east and north. West is greater than east across the antimeridian.

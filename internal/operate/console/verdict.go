@@ -76,6 +76,7 @@ func (s *Server) judge(f *facts) verdict {
 	} else {
 		all = append(all, s.bridgeFindings(f)...)
 	}
+	all = append(all, tableFindings(f)...)
 	slices.SortStableFunc(all, func(a, b finding) int { return cmp.Compare(a.Level, b.Level) }) // bad is before warn
 	switch {
 	case len(all) > 0:
@@ -118,6 +119,19 @@ func slotFindings(f *facts) (all []finding) {
 	return all
 }
 
+// tableFindings reports tables that are not published, or whose copy does not go on.
+func tableFindings(f *facts) (all []finding) {
+	for _, t := range f.tables {
+		switch is, title := status.TableLevel(t.Status); {
+		case is.Bad():
+			all = append(all, finding{bad, sentence(title), t.Problem, hints("", runDoctor)})
+		case is != slotmonitor.OK:
+			all = append(all, finding{warn, sentence(title), t.Problem, []fix{}})
+		}
+	}
+	return all
+}
+
 // sentence returns a text that begins with a capital letter.
 func sentence(text string) string {
 	first, n := utf8.DecodeRuneInString(text)
@@ -149,7 +163,7 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 			all = append(all, finding{bad, "The bridge cannot publish: " + p.What, p.Why, hints("", runDoctor)})
 		}
 		for _, p := range b.Degraded {
-			if p.What == pipeline.ProblemParked { // reported below
+			if p.What == pipeline.ProblemParked || p.What == pipeline.ProblemTables { // they have findings of their own
 				continue
 			}
 			all = append(all, finding{warn, "The bridge works with a restriction: " + p.What, p.Why, hints("", runDoctor)})

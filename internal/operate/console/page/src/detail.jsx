@@ -5,6 +5,12 @@ import { live } from "./live.js";
 import { Copy, Failure, Fields, Level, Time, useLoad } from "./parts.jsx";
 import { link } from "./route.js";
 
+const markers = {
+  truncated: "all rows of the table were removed",
+  snapshot_begin: "a copy of all rows begins",
+  snapshot_end: "the copy is complete: rows without a message since it began no longer exist",
+};
+
 // EventDetail shows the message that is stored at a sequence of a stream, named as STREAM/SEQUENCE.
 export function EventDetail({ name, onGeometry }) {
   const cut = name.lastIndexOf("/");
@@ -25,9 +31,10 @@ export function EventDetail({ name, onGeometry }) {
     <>
       <Fields
         rows={[
-          ["Row", <code>{e.id}</code>, e.id],
+          e.marker ? ["Table", <code>{e.table}</code>] : ["Row", <code>{e.id}</code>, e.id],
           ["Subject", <code>{e.subject}</code>, e.subject],
           ["Type", e.type],
+          ["Marker", markers[e.marker]],
           ["Aggregate", <a href={link("events", { aggregate: aggregate(e) })}>{aggregate(e)}</a>],
           ["Committed", e.committed_at && <Time at={e.committed_at} both />],
           [
@@ -42,7 +49,13 @@ export function EventDetail({ name, onGeometry }) {
           ["Left", e.left && "the feature has left the place of this subject"],
         ]}
       />
-      <Explain id={e.id} brief />
+      {data.properties && (
+        <section>
+          <h3>Properties</h3>
+          <Headers headers={data.properties} />
+        </section>
+      )}
+      {!e.table && <Explain id={e.id} brief />}
       <section>
         <header>
           <h3>Body</h3>

@@ -200,13 +200,13 @@ function WentOut() {
         <span>Did my event go out?</span>
         <span class="joined">
           {tables.length > 1 && (
-            <select name="table" aria-label="Outbox">
+            <select name="table" aria-label="Outbox or table">
               {tables.map((t) => (
                 <option key={t}>{t}</option>
               ))}
             </select>
           )}
-          <input name="id" placeholder="Id of the outbox row" spellcheck={false} autocomplete="off" />
+          <input name="id" placeholder="Id or key of the row" spellcheck={false} autocomplete="off" />
           <button>Look</button>
         </span>
       </label>

@@ -68,6 +68,9 @@ function addEvents(batch) {
   const here = performance.now();
   const placed = fresh.filter((e) => e.point || e.previous).map((event) => ({ event, here }));
   if (placed.length) live.features = [...placed, ...live.features].slice(0, maxEvents);
+  for (const { marker, table, seq } of fresh) {
+    if (marker === "truncated") live.features = live.features.filter(({ event }) => event.table !== table || event.seq > seq);
+  }
 }
 
 function addStatus(status) {

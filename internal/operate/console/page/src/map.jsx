@@ -123,7 +123,7 @@ export function MapView({ params }) {
           <div class="map" ref={box} aria-label="Map of events" />
         </div>
         {hello && !outboxes.length && !features.length && (
-          <p class="over">No outbox of kind feature is configured, so events have no place.</p>
+          <p class="over">No layer and no outbox of kind feature is configured, so events have no place.</p>
         )}
       </div>
       {params.e ? (
@@ -163,7 +163,7 @@ function Filters({ geometry, outboxes }) {
     <>
       {outboxes.length > 1 && (
         <label>
-          <span>Outbox</span>{" "}
+          <span>Layer</span>{" "}
           <select value={outbox} onChange={(e) => setOutbox(e.target.value)}>
             {outboxes.map((o) => (
               <option key={o.table}>{o.table}</option>

@@ -17,7 +17,31 @@ export function Overview() {
         {hello?.polls ? <Backlog backlog={status.backlog} /> : <Retained wal={status.wal ?? {}} />}
         <Rate status={status} />
       </div>
+      {status.tables && <Tables tables={status.tables} />}
     </div>
+  );
+}
+
+function Tables({ tables }) {
+  return (
+    <section class="card">
+      <header>
+        <h2>Tables</h2>
+        {tables[0].from_checkpoint && <span class="muted">as of the last checkpoint</span>}
+      </header>
+      <table class="headers">
+        <tbody>
+          {tables.map((t) => (
+            <tr key={t.table}>
+              <th scope="row">{t.table}</th>
+              <td>
+                <b>{t.state}</b> {[t.problem, t.copied].filter(Boolean).join("; ")}
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
   );
 }
 
