@@ -21,6 +21,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 			"application edits features and takes orders, the bridge publishes its outboxes, and a consumer prints the events. The\n" +
 			"console shows them on a page, whose address is printed first. At the end the outboxes are compared with the stream: exit\n" +
 			"code 3 if a message is missing, duplicated or out of order. Some transactions are rolled back on purpose, some in part.\n" +
+			"With a slot, a layer without an outbox is edited too, and compared with the copy that the consumer builds.\n" +
 			"Nothing is left running, and without --keep nothing on disk.",
 		Args: noArgs,
 	}

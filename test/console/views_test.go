@@ -35,7 +35,7 @@ func TestDemoShowsEveryView(t *testing.T) {
 		"Events":   "document.querySelectorAll('main tbody tr').length > 30",
 		"Map":      "/The last \\d{2,} events/.test(document.querySelector('main').innerText)",
 		"Checks":   shows("checked at"),
-		"Overview": shows("events"),
+		"Overview": shows("public.bikes"),
 		"Parked":   shows("order/unpublishable"),
 	}
 	for _, scheme := range []string{"light", "dark"} {

@@ -32,13 +32,15 @@ source: {name: %s, kind: %s}
 postgres: {url: %q}
 slot: {name: tidegate_demo, publication: tidegate_demo}
 streams:
-  - name: %s
-outboxes:
+  - name: OUTBOX
+%soutboxes:
   - table: public.outbox
+    stream: OUTBOX
     subject: "outbox.{aggregate_type}.{aggregate_id}"
   - table: public.feature_outbox
     kind: feature
-    subject: "geo.{collection}.{event_type}.{h3}"
+    stream: OUTBOX
+    subject: "geo.features.{event_type}.{h3}"
     feature: {table: public.features}
     tiles: {zooms: [12, 14]}
 nats: {url: %q}
@@ -53,7 +55,11 @@ func (e *environment) configure(kind string) (*config.Config, error) {
 		return nil, err
 	}
 	file := filepath.Join(e.dir, "tidegate.yaml")
-	text := fmt.Sprintf(settings, source, cmp.Or(kind, "wal"), e.postgres.URL(database), stream, e.natsURL, port)
+	layer := layerSettings
+	if kind == "poll" {
+		layer = ""
+	}
+	text := fmt.Sprintf(settings, source, cmp.Or(kind, "wal"), e.postgres.URL(database), layer, e.natsURL, port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("write the bridge's configuration: %w", err)
 	}

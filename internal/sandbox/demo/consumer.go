@@ -3,14 +3,10 @@ package demo
 import (
 	"context"
 	"fmt"
-	"io"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // consumer is an ordinary JetStream consumer, as a service that follows the stream would have.
@@ -20,8 +16,8 @@ type consumer struct {
 	reading jetstream.ConsumeContext
 }
 
-// consume prints each message to out, unless that is nil, and records its arrival.
-func consume(ctx context.Context, s *server.Server, l *ledger, out io.Writer) (*consumer, error) {
+// consume calls handle for each message of a stream.
+func consume(ctx context.Context, s *server.Server, stream string, handle func(jetstream.Msg)) (*consumer, error) {
 	conn, err := nats.Connect("", nats.InProcessServer(s), nats.Name("tidegate demo"))
 	if err != nil {
 		return nil, fmt.Errorf("connect consumer: %w", err)
@@ -37,13 +33,7 @@ func consume(ctx context.Context, s *server.Server, l *ledger, out io.Writer) (*
 		return nil, fmt.Errorf("create consumer: %w", err)
 	}
 	c.reading, err = from.Consume(func(m jetstream.Msg) {
-		at := time.Now()
-		if id, ok := event.ParseMsgID(m.Headers().Get(event.HeaderMsgID)); ok {
-			l.arrive(id.Table+"/"+event.KeyID(id.Key), at)
-		}
-		if out != nil {
-			fmt.Fprint(out, line(at, m.Subject(), m.Headers(), m.Data()))
-		}
+		handle(m)
 		_ = m.Ack() // after a lost acknowledgement the message comes again; only its first arrival counts
 	})
 	if err != nil {

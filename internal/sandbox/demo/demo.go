@@ -8,8 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
@@ -74,7 +78,7 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	defer o.startConsole(ctx, bridge.cfg)()
 	l := newLedger()
 	o.say("to connect:\nexport DATABASE_URL='%s' NATS_URL='%s'", e.appURL, e.natsURL)
-	err = o.follow(ctx, e, bridge, l)
+	layer, err := o.follow(ctx, e, bridge, l)
 	if stopErr := bridge.stop(); stopErr != nil {
 		err = stopErr // it caused the other error
 	}
@@ -85,6 +89,7 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	summary.Layer = layer
 	latency := l.latency(0.50, 0.99)
 	summary.P50, summary.P99 = Milliseconds(latency[0]), Milliseconds(latency[1])
 	_, _, summary.RolledBack = l.counts()
@@ -104,30 +109,46 @@ func (o Options) migrate(ctx context.Context, e *environment) error {
 		return fmt.Errorf("connect to the new cluster: %w", err)
 	}
 	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, ordersSQL); err != nil {
-		return fmt.Errorf("create the table orders: %w", err)
+	if _, err := conn.Exec(ctx, ordersSQL+";"+layerSQL); err != nil {
+		return fmt.Errorf("create the tables orders and bikes: %w", err)
 	}
 	return e.makeAppRole(ctx, conn)
 }
 
-// follow writes rows and reads messages until every committed row has arrived, or no more messages come.
-func (o Options) follow(ctx context.Context, e *environment, bridge *running, l *ledger) error {
-	var events io.Writer
-	if !o.JSON {
-		events = o.Out
+// follow writes rows and reads messages until every committed row has arrived, or no more messages come. With polling there is no Layer.
+func (o Options) follow(ctx context.Context, e *environment, bridge *running, l *ledger) (*Layer, error) {
+	var printing sync.Mutex
+	bikes := &layerCopy{bikes: map[int64]bike{}}
+	for _, s := range bridge.cfg.Streams {
+		c, err := consume(ctx, e.nats, s.Name, func(m jetstream.Msg) {
+			at := time.Now()
+			if s.Name == layerStream {
+				bikes.apply(m.Data())
+			} else if id, ok := event.ParseMsgID(m.Headers().Get(event.HeaderMsgID)); ok {
+				l.arrive(id.Table+"/"+event.KeyID(id.Key), at)
+			}
+			if !o.JSON {
+				printing.Lock()
+				defer printing.Unlock()
+				fmt.Fprint(o.Out, line(at, m.Subject(), m.Headers(), m.Data()))
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		defer c.close()
 	}
-	c, err := consume(ctx, e.nats, l, events)
-	if err != nil {
-		return err
-	}
-	defer c.close()
 	o.say("writing %g transactions per second%s; Ctrl-C stops early", o.Rate, o.span())
 	if err := o.write(ctx, e, bridge, l); err != nil {
-		return err
+		return nil, err
 	}
 	committed, arrived, _ := l.counts()
 	o.say("finished writing; %d of %d rows have arrived", arrived, committed)
-	return drain(context.WithoutCancel(ctx), bridge, l)
+	ctx = context.WithoutCancel(ctx)
+	if err := drain(ctx, bridge, l); err != nil || bridge.cfg.Polls() {
+		return nil, err
+	}
+	return bikes.await(ctx, e)
 }
 
 func (o Options) span() string {

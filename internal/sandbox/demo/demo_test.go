@@ -91,6 +91,9 @@ func TestDemoPublishesEveryCommittedRowOnce(t *testing.T) {
 			if s.Committed < 200 || s.Published != s.Committed || s.RolledBack == 0 {
 				t.Errorf("%+v", s)
 			}
+			if (s.Layer != nil && s.Layer.Messages > 0) != (source == "wal") {
+				t.Errorf("layer: %+v", s.Layer)
+			}
 			wantPostgresStopped(t, &progress)
 		})
 	}

@@ -116,10 +116,10 @@ func (e *environment) makeDatabase(ctx context.Context) error {
 	return nil
 }
 
-// makeAppRole creates the role for other applications, such as those in examples. It may create schemas of its own.
+// makeAppRole creates the role for other applications, such as those in examples. It may create schemas and databases of its own.
 func (e *environment) makeAppRole(ctx context.Context, conn *pgx.Conn) error {
 	password := rand.Text()
-	_, err := conn.Exec(ctx, fmt.Sprintf(`CREATE ROLE app LOGIN PASSWORD '%s'; GRANT CREATE ON DATABASE %s TO app; GRANT CREATE ON SCHEMA tidegate TO app;
+	_, err := conn.Exec(ctx, fmt.Sprintf(`CREATE ROLE app LOGIN CREATEDB PASSWORD '%s'; GRANT CREATE ON DATABASE %s TO app; GRANT CREATE ON SCHEMA tidegate TO app;
 		GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app`, password, database))
 	if err != nil {
 		return fmt.Errorf("create the role app: %w", err)

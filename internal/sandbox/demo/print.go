@@ -35,7 +35,8 @@ func featureGist(body []byte) (string, bool) {
 		Version json.RawMessage `json:"event_version"`
 		Status  string          `json:"geometry_status"`
 
-		Geometry *struct {
+		Properties json.RawMessage `json:"properties"`
+		Geometry   *struct {
 			Type        string          `json:"type"`
 			Coordinates json.RawMessage `json:"coordinates"`
 		} `json:"geometry"`
@@ -44,6 +45,9 @@ func featureGist(body []byte) (string, bool) {
 		return "", false
 	}
 	gist := fmt.Sprintf("%s feature %s v%s", f.Action, f.ID, f.Version)
+	if f.Properties != nil { // a row of the layer has no version
+		gist = strings.TrimSuffix(fmt.Sprintf("%s row %s %s", f.Action, f.ID, f.Properties), " null")
+	}
 	if f.Geometry != nil {
 		gist += fmt.Sprintf(" %s %s", f.Geometry.Type, f.Geometry.Coordinates)
 	}

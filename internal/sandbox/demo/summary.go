@@ -22,6 +22,8 @@ type Summary struct {
 	OutOfOrder int `json:"out_of_order"`
 	Misplaced  int `json:"misplaced"` // messages published under another aggregate than their row's
 
+	Layer *Layer `json:"layer,omitempty"` // nil with polling
+
 	P50    Milliseconds `json:"commit_to_stream_p50_ms"`
 	P99    Milliseconds `json:"commit_to_stream_p99_ms"`
 	Folder string       `json:"folder,omitempty"` // of the kept data
@@ -57,6 +59,9 @@ func (s *Summary) print(w io.Writer) error {
 	fmt.Fprintf(&b, "%-17s %d rows, on purpose\n", "rolled back", s.RolledBack)
 	for _, c := range s.faults() {
 		fmt.Fprintf(&b, "%-17s %d\n", c.name, c.count)
+	}
+	if l := s.Layer; l != nil {
+		fmt.Fprintf(&b, "%-17s %d rows rebuilt from %d messages, without an outbox; %d differ\n", "layer", l.Rows, l.Messages, l.Different)
 	}
 	fmt.Fprintf(&b, "%-17s p50 %v, p99 %v\n", "commit to stream", s.P50, s.P99)
 	for _, example := range s.Examples {
@@ -94,6 +99,9 @@ func (s *Summary) verdict() error {
 		if f.count != 0 {
 			wrong = append(wrong, fmt.Sprintf("%s %d", f.name, f.count))
 		}
+	}
+	if s.Layer != nil && s.Layer.Different > 0 {
+		wrong = append(wrong, fmt.Sprintf("%d rows of the layer differ", s.Layer.Different))
 	}
 	if s.Committed == 0 {
 		wrong = append(wrong, "nothing was committed")

@@ -16,6 +16,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
+func TestDifferentLayerFailsTheDemo(t *testing.T) {
+	s := Summary{Committed: 1, Published: 1, Layer: &Layer{Rows: 3, Different: 2}}
+	if err := s.verdict(); exitcode.Code(err) != exitcode.Found || !strings.Contains(err.Error(), "2 rows of the layer differ") {
+		t.Errorf("verdict %v", err)
+	}
+}
+
 func TestEveryFaultFailsTheDemo(t *testing.T) {
 	good := Summary{Committed: 10, Published: 10, RolledBack: 3}
 	if err := good.verdict(); err != nil {

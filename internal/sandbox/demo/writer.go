@@ -86,6 +86,11 @@ func (w *writer) transaction(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if w.rand.IntN(3) == 0 {
+		if err := w.editLayer(ctx, tx); err != nil {
+			return fmt.Errorf("edit the layer: %w", err)
+		}
+	}
 	chance := w.rand.IntN(10)
 	if chance == 1 || chance == 2 {
 		kept, err := w.savepoint(ctx, tx, chance == 1)
