@@ -112,7 +112,7 @@ func TestHeadersAreAsDocumented(t *testing.T) {
 	}
 	for _, p := range pages(t) {
 		for _, name := range headerPattern.FindAllString(p.text, -1) {
-			if !slices.Contains(names, name) && p.path != "docs/deprecated.md" {
+			if !slices.Contains(names, name) && name != event.HeaderMarker && p.path != "docs/deprecated.md" {
 				t.Errorf("%s: there is no header %s", p.path, name)
 			}
 		}
