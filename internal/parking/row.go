@@ -256,6 +256,9 @@ func short(s string) string {
 	return s[:maxShown] + "…"
 }
 
+// HasAggregateID reports whether a row from Read has an aggregate id. Of a long id, only the beginning is compared.
+func (r *Row) HasAggregateID(id string) bool { return r.AggregateID == short(id) }
+
 // Read returns the row in an entry, without its content. It needs only the headers. ok is false if the entry is not a row.
 func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	get := func(name string) string {

@@ -117,7 +117,7 @@ func (x *explaining) findObstacles(ctx context.Context) error {
 	}
 	for _, r := range slices.Backward(rows) {
 		switch {
-		case r.Table != x.out.Table || r.AggregateID != x.out.ID:
+		case r.Table != x.out.Table || !r.HasAggregateID(x.out.ID):
 		case r.State.Unresolved():
 			x.out.Parked = r
 		case r.State == parking.Discarded:
