@@ -5,7 +5,7 @@ PROMTOOL := bin/tools/promtool
 PAGE := internal/operate/console/page
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release test test-long test-chart test-console test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth clean
+.PHONY: help setup demo examples build page release test test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -58,6 +58,10 @@ test-console: build ## test the console in Chromium (SOAK=1h RATE=50 SCREENSHOTS
 	go -C test/console mod tidy -diff
 	go -C test/console test -count=1 -timeout 3h $(FLAGS) .
 
+test-gis: ## load, append to and overwrite published layers with ogr2ogr
+	@scripts/setup.sh gis
+	go test -count=1 -vet=off -timeout 15m -tags gis $(FLAGS) ./test/gis
+
 test-release: setup ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
@@ -86,7 +90,7 @@ faults: setup ## inject faults with a slot and with polling, and count lost even
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1 ONLY=own|hosted|mapped); logs of failures go to bin/chaos
+chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|tables); logs of failures go to bin/chaos
 	SEEDS=$(or $(SEEDS),20) SEED=$(SEED) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
@@ -112,6 +116,9 @@ bench-cluster: setup build ## measure with 3 replicas, on servers a millisecond 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
 		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
+
+bench-tables: setup build ## measure published tables: their changes, the cost to a writer, and a copy
+	bench/run -changes -rows 100000
 
 clean: ## remove what was built
 	rm -rf bin dist coverage.out $(PAGE)/node_modules

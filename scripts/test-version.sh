@@ -60,6 +60,7 @@ test_postgres() {
 		run internal/lookup
 	fi
 	run test/versions
+	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults
 }
 

@@ -1,5 +1,6 @@
 // Package chaos_test lets seeded faults overlap, while two bridges, an operator, maintain and an inbox work. Then it compares a
-// ledger of all committed rows with the stream and with the consumer's table. `make chaos` runs it.
+// ledger of all committed rows with the stream and with the consumer's table, and published tables with their consumers' copies.
+// `make chaos` runs it.
 package chaos_test
 
 import (
@@ -38,6 +39,7 @@ type variant struct {
 	kind   string // source.kind
 	hosted bool
 	mapped bool
+	tables bool
 	seed   uint64
 }
 
@@ -47,6 +49,8 @@ func (v variant) name() string {
 		profile = "hosted"
 	} else if v.mapped {
 		profile = "mapped"
+	} else if v.tables {
+		profile = "tables"
 	}
 	return fmt.Sprintf("%s-%s-%d", profile, v.kind, v.seed)
 }

@@ -86,6 +86,9 @@ func (s *system) storm(random *rand.Rand) int {
 	})
 	var last time.Duration
 	for _, step := range s.plan(random) {
+		if s.tables {
+			step.at /= 7 // a run has three short storms
+		}
 		s.pass(step.at - last)
 		last, done = step.at, append(done, time.Now().UTC().Format("15:04:05.000 ")+step.text)
 		step.do()

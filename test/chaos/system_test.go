@@ -1,6 +1,7 @@
 package chaos_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -43,6 +47,8 @@ type system struct {
 	entries      []*testkit.NATSServer // those that clients connect to
 	bridges      [2]*bridge
 	maintain     *testkit.Process // nil if polling deletes the rows
+	inbox        inbox.Config
+	handler      func(context.Context, pgx.Tx, *inbox.Event) error
 	stopConsumer func()
 	// editing keeps a kill from interrupting a change of the stream's settings. nats-server writes them and their checksum to two
 	// files, and does not load a stream if they disagree.
@@ -61,7 +67,7 @@ type bridge struct {
 }
 
 func newSystem(t *testing.T, v variant) *system {
-	s := &system{t: t, variant: v}
+	s := &system{t: t, variant: v, inbox: inbox.Config{Stream: env.Stream}, handler: record}
 	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas(), "{table: public.outbox}"), Setup: setup, Table: audit.Outbox(env.Source)}
 	if v.mapped {
 		o = v.mappedOptions()

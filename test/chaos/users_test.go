@@ -53,8 +53,8 @@ func (s *system) pool() *pgxpool.Pool {
 	return pool
 }
 
-func (s *system) limitMessages(ctx context.Context, size int32) error {
-	stream, err := s.JS.Stream(ctx, env.Stream)
+func (s *system) limitMessages(ctx context.Context, name string, size int32) error {
+	stream, err := s.JS.Stream(ctx, name)
 	if err == nil {
 		c := stream.CachedInfo().Config
 		c.MaxMsgSize = size
@@ -67,7 +67,7 @@ func (s *system) limitMessages(ctx context.Context, size int32) error {
 
 // writePoison writes the events of a few aggregates, some of which cannot be published.
 func (s *system) writePoison() (end func()) {
-	testkit.Eventually(s.t, patience, func() bool { return s.limitMessages(s.t.Context(), lowLimit) == nil }, "the stream is limited")
+	testkit.Eventually(s.t, patience, func() bool { return s.limitMessages(s.t.Context(), env.Stream, lowLimit) == nil }, "the stream is limited")
 	pool, random, n := s.pool(), rand.New(rand.NewPCG(s.seed, 1)), 0
 	return s.every(50*time.Millisecond, func(ctx context.Context) {
 		kind, size, headers := "changed", 1, "{}"
@@ -88,15 +88,19 @@ func (s *system) writePoison() (end func()) {
 // operator counts the rows whose retry or discard was requested.
 type operator struct{ retries, discards atomic.Int64 }
 
-// operate retries every parked row, and discards a hopeless one after that.
-func (s *system) operate() *operator {
+func (s *system) connectOperator() *publish.Conn {
 	conn, err := publish.Connect(s.t.Context(), publish.Config{Name: "operator", URL: s.Admin, Domain: s.domain}, slog.New(slog.DiscardHandler), publish.Hooks{})
 	s.check(err)
 	s.t.Cleanup(conn.Close)
-	o, retried, round := &operator{}, map[string]bool{}, 0
+	return conn
+}
+
+// operate retries every parked row, and discards a hopeless one after that.
+func (s *system) operate() *operator {
+	conn, o, retried, round := s.connectOperator(), &operator{}, map[string]bool{}, 0
 	s.every(700*time.Millisecond, func(ctx context.Context) {
 		if round++; round%3 == 0 {
-			s.limitMessages(ctx, []int32{lowLimit, noLimit}[round%2])
+			s.limitMessages(ctx, env.Stream, []int32{lowLimit, noLimit}[round%2])
 		}
 		rows, _ := parking.List(ctx, conn, env.Source)
 		var retry, discard []parking.Ref
@@ -119,16 +123,19 @@ func (s *system) operate() *operator {
 	return o
 }
 
-// consume starts an inbox that records each event in the table applied. A stopped one may still be ending when the next begins.
+func record(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
+	_, err := tx.Exec(ctx, "INSERT INTO applied (id, aggregate_type, aggregate_id, subject) VALUES ($1, $2, $3, $4)",
+		e.ID, e.AggregateType, e.AggregateID, e.Subject)
+	return err
+}
+
+// consume starts the inbox. A stopped one may still be ending when the next begins.
 func (s *system) consume() {
 	if s.stopConsumer == nil {
 		testkit.Exec(s.t, s.URL, inbox.Schema)
 	}
-	consumer, err := inbox.New(s.JS, inbox.Pgx(s.pool(), func(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
-		_, err := tx.Exec(ctx, "INSERT INTO applied (id, aggregate_type, aggregate_id, subject) VALUES ($1, $2, $3, $4)",
-			e.ID, e.AggregateType, e.AggregateID, e.Subject)
-		return err
-	}), inbox.Config{Name: "chaos", Stream: env.Stream, Logger: slog.New(slog.DiscardHandler)})
+	s.inbox.Name, s.inbox.Logger = "chaos", slog.New(slog.DiscardHandler)
+	consumer, err := inbox.New(s.JS, inbox.Pgx(s.pool(), s.handler), s.inbox)
 	s.check(err)
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup

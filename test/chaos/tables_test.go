@@ -1,0 +1,176 @@
+package chaos_test
+
+import (
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
+)
+
+const (
+	tablesStream = "TABLES"
+	tablesConfig = `
+source: {name: app}
+postgres: {url: "{{.PG}}"}
+nats: {url: "{{.NATS}}"}
+slot: {snapshot: publish, on_lost: replay}
+publish: {max_row: 256KiB}
+streams: [{name: OUTBOX, duplicate_window: 1s}, {name: TABLES, duplicate_window: 1s}]
+outboxes: [{table: public.outbox, stream: OUTBOX}]
+tables:
+  - {table: public.plain, columns: [version, name, note], stream: TABLES, geometry: none}
+  - {table: public.layer, columns: [version, name, note], stream: TABLES, h3_resolution: 6}
+`
+)
+
+// tables is a system that also publishes a plain table and a layer.
+type tables struct {
+	*system
+	random  *rand.Rand
+	spatial bool // the server has PostGIS
+	stream  *mirror.Stream
+	copied  atomic.Int64 // messages of copies that were sent
+}
+
+func TestTheCopyEqualsTheTable(t *testing.T) {
+	testkit.Long(t)
+	for n := range setting(t, "SEEDS") {
+		v := variant{kind: "wal", tables: true, seed: setting(t, "SEED") + n}
+		t.Run(v.name(), func(t *testing.T) {
+			t.Parallel()
+			newTables(t, v).run()
+		})
+	}
+}
+
+func newTables(t *testing.T, v variant) *tables {
+	s := &tables{system: &system{t: t, variant: v}, random: rand.New(rand.NewPCG(v.seed, 0))}
+	s.System = env.New(t, env.Options{
+		Config: tablesConfig, Setup: tablesSetup + fill("plain", 0) + fill("layer", 0),
+		Postgres: []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")},
+	})
+	testkit.Exec(t, s.URL, "ALTER TABLE plain REPLICA IDENTITY DEFAULT; ALTER TABLE layer REPLICA IDENTITY FULL")
+	s.spatial = testkit.Value[bool](t, s.URL, "SELECT to_regtype('geometry') IS NOT NULL")
+	s.servers, s.entries, s.stream = []*testkit.NATSServer{s.NATS}, []*testkit.NATSServer{s.NATS}, mirror.NewStream(s.JS, tablesStream)
+	config := tablesConfig
+	if !s.spatial {
+		config = strings.Replace(config, ", h3_resolution: 6", "", 1)
+	}
+	s.bridges = [2]*bridge{s.newBridge("bridge 0", config), s.newBridge("bridge 1", config)}
+	_, err := s.JS.Conn().Subscribe("*.*.existing.>", func(*nats.Msg) { s.copied.Add(1) })
+	s.check(err)
+	s.handler, s.inbox = receive, s.areaConsumer()
+	return s
+}
+
+// run compares after each of three copies, because a later copy or truncation would hide a difference.
+func (s *tables) run() {
+	t, writer, operator := s.t, load.Write(s.t, s.URL, 10, s.seed), s.retryAll()
+	s.round(0, s.launchAll)
+	testkit.Exec(t, s.URL, "TRUNCATE versions") // some are older than the slot
+	s.round(1, s.requestCopies)
+	s.checkVersions()
+	s.round(2, s.loseSlot)
+	writer.End()
+	s.AwaitAll(t, patience)
+	s.AwaitConfirmed(t, patience)
+	s.compare()
+	for _, table := range tableNames {
+		s.checkMessages(table)
+	}
+	outbox := s.Compare(t)
+	t.Logf("PostGIS: %v, %d retries; outbox: %s", s.spatial, operator.retries.Load(), outbox)
+	if !outbox.Clean() || operator.retries.Load() == 0 {
+		t.Error("the outbox and its stream differ, or no row was retried")
+	}
+	for _, b := range s.bridges {
+		b.WaitReady(t, patience)
+		env.Stop(t, b.Process)
+	}
+}
+
+// round edits the tables while cause starts a copy of each. Both bridges are killed during a copy, and a storm meets the rest.
+func (s *tables) round(n uint64, cause func()) {
+	s.t.Logf("%s round %d", time.Now().UTC().Format("15:04:05.000"), n)
+	before := map[string]int{}
+	for _, table := range tableNames {
+		before[table] = len(mirror.Copies(s.of(table)))
+	}
+	endEdits, killAt := s.edit(s.random.Uint64()), s.copied.Load()+1+s.random.Int64N(keys/2)
+	cause()
+	s.await("a copy is under way", func() bool { return s.copied.Load() >= killAt })
+	s.killAll()
+	if n == 0 {
+		s.consume()
+	}
+	s.pass(1200 * time.Millisecond) // the duplicate window
+	s.launchAll()
+	endLarge, truncated := s.enlarge(s.random.Uint64()), func() {}
+	if i := (s.seed + n) % 3; i < 2 {
+		truncated = s.truncate(tableNames[i], time.Duration(s.random.Int64N(int64(time.Second))))
+	}
+	s.storm(s.random)
+	truncated()
+	endLarge()
+	for _, table := range tableNames {
+		s.await("the copy of "+table+" has ended", func() bool {
+			s.pass(200 * time.Millisecond)
+			return len(mirror.Copies(s.of(table))) > before[table]
+		})
+	}
+	endEdits()
+	s.compare()
+}
+
+func (s *tables) requestCopies() {
+	for _, table := range tableNames {
+		s.start("snapshot", testkit.Call{Args: []string{"snapshot", "public." + table}, Config: s.Config})
+	}
+}
+
+// loseSlot loses the slot while rows are parked.
+func (s *tables) loseSlot() {
+	endLarge := s.enlarge(s.random.Uint64())
+	s.pass(500 * time.Millisecond)
+	s.killAll()
+	endLarge()
+	keep := func(size string) {
+		testkit.Exec(s.t, s.URL, "ALTER SYSTEM SET max_slot_wal_keep_size = "+size)
+		testkit.Exec(s.t, s.URL, "SELECT pg_reload_conf()")
+	}
+	keep("1")
+	s.LoseSlot(s.t)
+	keep("-1")
+	s.launchAll()
+}
+
+func (s *tables) launchAll() {
+	for _, b := range s.bridges {
+		s.launch(b)
+	}
+}
+
+func (s *tables) killAll() {
+	for _, b := range s.bridges {
+		b.killed = true
+		b.Kill(s.t)
+	}
+}
+
+// await waits for a condition, while no bridge may exit.
+func (s *system) await(what string, done func() bool) {
+	s.t.Helper()
+	for end := time.Now().Add(patience); !done(); s.pass(2 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatalf("not within %v: %s", patience, what)
+		}
+	}
+}
