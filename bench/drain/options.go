@@ -28,6 +28,7 @@ type options struct {
 	json     bool
 	polling  bool // compare a polling bridge with a plain loop too
 	latency  bool // measure the time from commit to consumer instead
+	changes  bool // measure published tables instead
 }
 
 // rival is another bridge to compare with: another build, or the same one with other environment variables.
@@ -132,6 +133,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.StringVar(&o.profile, "profile", "", "`folder` for CPU and allocation profiles of the bridge, which then runs inside a child of this program")
 	flags.BoolVar(&o.polling, "polling", true, "also compare a polling bridge with a plain loop: publish a row, wait, publish the next")
 	flags.BoolVar(&o.latency, "latency", false, "measure the time from commit to consumer instead, at 200 and 2,000 commits a second")
+	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, the cost to a writer, and copies of 1 and 10 times -rows")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)

@@ -36,7 +36,7 @@ func (s *tables) areaConsumer() inbox.Config {
 }
 
 func receive(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
-	_, err := tx.Exec(ctx, "INSERT INTO received (subject, headers, body) VALUES ($1, $2, $3)", e.Subject, e.Headers, string(e.Payload))
+	_, err := tx.Exec(ctx, "INSERT INTO received (subject, headers, body) VALUES ($1, $2, $3)", e.Subject, e.Header, string(e.Data))
 	return err
 }
 
