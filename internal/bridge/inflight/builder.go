@@ -38,6 +38,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 	}
 	for _, r := range rows {
 		if r.Unpublishable == nil {
+			b.renewLimit(ctx, r)
 			r.Unpublishable = r.route()
 		}
 		if r.Unpublishable == nil && r.Pub.Stream != nil {

@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // piers is a published table with the columns secret, id, name and geom. It has no server.
@@ -143,6 +145,18 @@ func TestCopiedRowsAndTheirFrameHaveDistinctIDs(t *testing.T) {
 		if _, m := p.build(t, ChangeRecord(p.outbox, c, Origin{Run: "r"})); m[0].ID != "app/public.piers/"+want+";replay=r" {
 			t.Errorf("id %s, want that of %s", m[0].ID, want)
 		}
+	}
+}
+
+func TestRowKeepsItsGeometryOnceTheLimitIsRaised(t *testing.T) {
+	p := newPiers(t, true, true)
+	p.builder.MaxPayload = 1 << 20
+	p.builder.ReadLimits = func(_ context.Context, known Limits) Limits { return Limits{known.Stream, 2 << 20} }
+	r := p.pool.Row(ChangeRecord(p.outbox, p.reader.Read(pierChange("I", "", "1 "+strings.Repeat("a", 1<<20)+" berlin"))[0], pierOrigin))
+	r.Pub.Stream = &publish.Stream{Subjects: []string{"geo.>"}}
+	noError(t, p.builder.Build(t.Context(), []*Row{r}))
+	if body := string(r.Pub.Msg.Body); r.Unpublishable != nil || !strings.Contains(body, `"geometry_status":"ok"`) {
+		t.Errorf("%v: %.300s", r.Unpublishable, body)
 	}
 }
 

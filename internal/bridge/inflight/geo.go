@@ -12,6 +12,7 @@ import (
 type geo struct {
 	feature geometry.Feature
 	lookup  lookup.Row
+	limit   int  // replaces Features.MaxBytes unless it is 0: see Builder.renewLimit
 	before  *geo // for the previous geometry or place, whose box has another; nil until first needed
 }
 
@@ -39,6 +40,7 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 		r.geo = new(geo)
 	}
 	r.geo.feature.Reset()
+	r.geo.limit = 0
 	r.geo.lookup = lookup.Row{
 		Table: r.Outbox.Places, ID: r.Event.AggregateID, Version: r.Event.Version,
 		XID: r.Event.XID, Commit: r.Event.Position.Commit, Feature: &r.geo.feature,

@@ -1,16 +1,29 @@
 package inflight
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
 )
 
+// renewLimit reads the current limits before a geometry gives way to properties. An operator may have raised them to retry this row.
+func (b *Builder) renewLimit(ctx context.Context, r *Row) {
+	if b.ReadLimits == nil || r.Pub.Stream == nil || r.Outbox.Features == nil {
+		return
+	}
+	if most := r.Outbox.Features.MaxBytes; most > 0 && len(r.Event.Payload)+len(r.geo.lookup.Properties)+len(r.geo.feature.JSON) > most {
+		now := b.current(ctx, Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload})
+		r.geo.limit = r.Outbox.GeometryLimit(now.Stream, now.MaxPayload)
+	}
+}
+
 // makeRoom omits the geometries that do not fit beside properties of this size. The previous one goes first, and also gives way
 // to the previous properties.
 func (r *Row) makeRoom(size, previous int) {
-	most := r.Outbox.Features.MaxBytes
+	most := cmp.Or(r.geo.limit, r.Outbox.Features.MaxBytes)
 	for f := &r.geo.feature; f != nil; f = f.Previous {
 		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
 			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
