@@ -249,6 +249,10 @@ func (s *Parker) remove(kept *parkedRow) {
 func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why, own := r.Unpublishable, s.ownQueue(r)
+	if why != nil && r.Pub.First != nil && r.Pub.Begun { // the next retry must not repeat the message for the previous place
+		kept.Content.Columns, kept.Content.Values = r.Content()
+		kept.Late = r.Event.Late
+	}
 	switch q := kept.queue; {
 	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
 		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
