@@ -25,7 +25,7 @@ func (s *tables) areaConsumer() inbox.Config {
 	c := inbox.Config{Stream: tablesStream, Subjects: []string{"table.layer.>"}}
 	if s.spatial {
 		code, out := s.Program.Run(s.t, patience, testkit.Call{
-			Args: []string{"area", "--bbox", areaBox, "--subject", "geo.layer.{event_type}.{h3}", "--resolution", "6"},
+			Args: []string{"area", "--bbox", areaBox, "--table", "public.layer"}, Config: s.Config,
 		})
 		if code != 0 {
 			s.t.Fatal(out)

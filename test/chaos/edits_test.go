@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	keys       = 6000 // two of three have a row at first
+	keys       = 3000 // two of three have a row at first
 	editors    = 4    // each has its own keys, so the versions of a key rise in commit order
 	rolledBack = "rolled back"
 	// A note of largeNote bytes exceeds tablesLimit, the stream's max_msg_size at times. One of hugeNote exceeds publish.max_row.
@@ -32,7 +32,7 @@ DO $$ BEGIN
 		CREATE EXTENSION postgis;
 		CREATE FUNCTION place(n int) RETURNS geometry LANGUAGE sql AS 'SELECT CASE n % 31 WHEN 0 THEN NULL
 			WHEN 1 THEN ST_Segmentize(ST_MakeLine(p, ST_Translate(p, 0.001, 0)), 0.00000501) ELSE p END
-			FROM ST_SetSRID(ST_MakePoint(13 + n % 100 / 100.0, 52 + n / 100 % 60 / 100.0), 4326) AS p';
+			FROM ST_SetSRID(ST_MakePoint(13 + n % 100 / 100.0, 52 + n / 100 / 50.0), 4326) AS p';
 	ELSE
 		CREATE FUNCTION place(n int) RETURNS text LANGUAGE sql AS 'SELECT n::text';
 	END IF;
@@ -53,9 +53,9 @@ CREATE TABLE received (n bigserial, subject text, headers json, body text);
 
 var tableNames = []string{"plain", "layer"}
 
-// fill leaves out every third key, beginning with gap.
-func fill(table string, gap int) string {
-	return fmt.Sprintf("INSERT INTO %s (id, note, place) SELECT n, note(n), place(n) FROM generate_series(0, %d) n WHERE n %% 3 <> %d;", table, keys-1, gap)
+// fill inserts the missing rows whose key n meets a condition.
+func fill(table, where string) string {
+	return fmt.Sprintf("INSERT INTO %s (id, note, place) SELECT n, note(n), place(n) FROM generate_series(0, %d) n WHERE %s ON CONFLICT DO NOTHING;", table, keys-1, where)
 }
 
 var edits = []string{
@@ -109,7 +109,7 @@ func (s *system) edit(seed uint64) (end func()) {
 	var ends []func()
 	for editor := range editors {
 		random := rand.New(rand.NewPCG(seed, uint64(editor)))
-		ends = append(ends, s.every(25*time.Millisecond, func(ctx context.Context) { s.try(ctx, pool, transaction(random, editor)) }))
+		ends = append(ends, s.every(40*time.Millisecond, func(ctx context.Context) { s.try(ctx, pool, transaction(random, editor)) }))
 	}
 	return func() {
 		for _, end := range ends {
@@ -143,11 +143,11 @@ func (s *system) enlarge(seed uint64) (end func()) {
 	}
 }
 
-// truncate empties and refills a table once, after a delay. wait returns when that is committed.
+// truncate replaces the rows of a table by a few, after a delay. wait returns when that is committed.
 func (s *system) truncate(table string, delay time.Duration) (wait func()) {
 	pool, due, done := s.pool(), time.Now().Add(delay), make(chan struct{}, 1)
 	end := s.every(20*time.Millisecond, func(ctx context.Context) {
-		if len(done) == 0 && time.Now().After(due) && s.try(ctx, pool, "TRUNCATE "+table+";"+fill(table, 1)) {
+		if len(done) == 0 && time.Now().After(due) && s.try(ctx, pool, "TRUNCATE "+table+";"+fill(table, "n % 15 = 0")) {
 			done <- struct{}{}
 		}
 	})

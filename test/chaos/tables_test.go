@@ -54,7 +54,7 @@ func TestTheCopyEqualsTheTable(t *testing.T) {
 func newTables(t *testing.T, v variant) *tables {
 	s := &tables{system: &system{t: t, variant: v}, random: rand.New(rand.NewPCG(v.seed, 0))}
 	s.System = env.New(t, env.Options{
-		Config: tablesConfig, Setup: tablesSetup + fill("plain", 0) + fill("layer", 0),
+		Config: tablesConfig, Setup: tablesSetup,
 		Postgres: []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")},
 	})
 	testkit.Exec(t, s.URL, "ALTER TABLE plain REPLICA IDENTITY DEFAULT; ALTER TABLE layer REPLICA IDENTITY FULL")
@@ -102,9 +102,10 @@ func (s *tables) round(n uint64, cause func()) {
 	s.t.Logf("%s round %d", time.Now().UTC().Format("15:04:05.000"), n)
 	before := map[string]int{}
 	for _, table := range tableNames {
+		testkit.Exec(s.t, s.URL, fill(table, "n % 3 > 0"))
 		before[table] = len(mirror.Copies(s.of(table)))
 	}
-	endEdits, killAt := s.edit(s.random.Uint64()), s.copied.Load()+1+s.random.Int64N(keys/2)
+	endEdits, killAt := s.edit(s.random.Uint64()), s.copied.Load()+1+s.random.Int64N(keys)
 	cause()
 	s.await("a copy is under way", func() bool { return s.copied.Load() >= killAt })
 	s.killAll()

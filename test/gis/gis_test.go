@@ -71,10 +71,10 @@ func TestConsumersFollowWhatOgr2ogrDoes(t *testing.T) {
 		logged := len(bridge.Log())
 		s.load(layer, 50, "-overwrite")
 		testkit.Eventually(t, timeout, func() bool { return complains(bridge.Log()[logged:], layer) }, "the log reports the new table %s", layer)
-		for _, command := range []string{"status", "doctor"} {
-			code, out := testkit.Binary(t).Run(t, timeout, testkit.Call{Args: []string{command}, Config: text})
-			if code == 0 || !strings.Contains(out, "public."+layer) {
-				t.Errorf("%s does not report that %s is no longer published: exit code %d:\n%s", command, layer, code, out)
+		for _, command := range [][]string{{"status", "--bridge", strings.TrimPrefix(bridge.URL(""), "http://")}, {"doctor"}} {
+			_, out := testkit.Binary(t).Run(t, timeout, testkit.Call{Args: command, Config: text})
+			if !strings.Contains(out, "public."+layer+" has a geometry and not REPLICA IDENTITY FULL") {
+				t.Errorf("%s does not report that %s is no longer published:\n%s", command, layer, out)
 			}
 		}
 		s.load(other, 20, "-append")

@@ -43,7 +43,7 @@ func TestTableIsAddedAfterTheUpgrade(t *testing.T) {
 	const confirmed = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots"
 	before := testkit.Value[string](t, s.url, confirmed)
 	code, out := s.old.Run(t, timeout, testkit.Call{Args: []string{"run"}, Config: released})
-	if after := testkit.Value[string](t, s.url, confirmed); code == 0 || !strings.Contains(out, "version 3") || after != before {
+	if after := testkit.Value[string](t, s.url, confirmed); code == 0 || !strings.Contains(out, "version is 3") || after != before {
 		t.Fatalf("the release exits with code %d, and moves the slot from %s to %s:\n%s", code, before, after, out)
 	}
 

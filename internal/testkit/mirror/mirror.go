@@ -92,7 +92,8 @@ func Await(t testing.TB, timeout time.Duration, what string, want map[string]Row
 		}
 		if time.Now().After(end) {
 			for _, key := range keys[:min(3, len(keys))] {
-				t.Logf("key %s is %.20v, want %.20v, after%s", key, got[key].Properties, want[key].Properties, History(messages, key))
+				t.Logf("key %s is %.20v %.80s, want %.20v %.80s, after%s", key, got[key].Properties, fmt.Sprint(got[key].Geometry),
+					want[key].Properties, fmt.Sprint(want[key].Geometry), History(messages, key))
 			}
 			t.Fatalf("%s: %d rows differ; the consumer has %d, the table %d", what, len(keys), len(got), len(want))
 		}

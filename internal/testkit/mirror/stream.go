@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -53,7 +54,7 @@ func NewStream(js jetstream.JetStream, name string) *Stream {
 // stored twice.
 func (s *Stream) Of(t testing.TB, table string) []*Message {
 	t.Helper()
-	if err := s.read(t); err != nil {
+	if err := s.read(t); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		t.Logf("read stream %s: %v", s.name, err)
 	}
 	return s.tables[table]
