@@ -102,6 +102,30 @@ func TestRetriedMoveIsPublishedOnceDespiteAKill(t *testing.T) {
 	stop(t, p)
 }
 
+// The long event type is in the body of the event, but not in that of left. So a limit can refuse only the second message of a retry.
+func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	s := featureSystem(t)
+	p := s.start(t)
+	s.updateStream(t, func(c *jetstream.StreamConfig) { c.MaxMsgSize = 300 })
+	testkit.Exec(t, s.url, `ALTER TABLE feature_outbox ADD previous_routing_key text;
+		INSERT INTO feature_outbox (feature_id, feature_version, event_type, routing_key, previous_routing_key)
+		VALUES ('1', 2, repeat('x', 2000), '8075fffffffffff', '`+berlinCell+`')`)
+	s.awaitParked(t, 1)
+	retry := func(limit int32) {
+		s.updateStream(t, func(c *jetstream.StreamConfig) { c.MaxMsgSize = limit })
+		s.bin.Run(t, time.Minute, testkit.Call{Args: []string{"parked", "retry", "--all"}, Config: s.config})
+	}
+	retry(4000)
+	s.awaitMessages(t, 1)
+	pause(2500 * time.Millisecond) // longer than the duplicate window
+	retry(-1)
+	testkit.AllStored(t, time.Minute, s.url, s.nats, "GEO", audit.FeatureOutbox("app"))
+	s.awaitMessages(t, 2)
+	stop(t, p)
+}
+
 // The previous position is only available while the row's transaction is decoded, so it must be parked with the row.
 func TestParkedMoveKeepsThePreviousPlaceFromTheWAL(t *testing.T) {
 	testkit.Long(t)
