@@ -41,6 +41,16 @@ func drain(t *testing.T, args ...string) (r report) {
 	return r
 }
 
+// The benchmark fails unless the stream has exactly one message for each change and copied row.
+func TestTablesAreMeasured(t *testing.T) {
+	testkit.Long(t)
+	var out bytes.Buffer
+	err := run([]string{"-changes", "-rows", "1000", "-aggregates", "100", "-rounds", "1"}, nil, &out, t.Output())
+	if err != nil || !bytes.Contains(out.Bytes(), []byte("10000 rows:")) {
+		t.Fatalf("%v:\n%s", err, &out)
+	}
+}
+
 // wantContenders checks that each shape has one round of each of its contenders.
 func wantContenders(t *testing.T, r report, want ...[]string) {
 	t.Helper()

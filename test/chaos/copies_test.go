@@ -14,7 +14,10 @@ import (
 )
 
 // No place touches the edge of the area.
-const areaBox = "13.305,52.205,13.605,52.405"
+const (
+	areaBox     = "13.305,52.205,13.605,52.405"
+	whereInArea = " WHERE place && ST_MakeEnvelope(" + areaBox + ", 4326)"
+)
 
 func inArea(m *mirror.Message) bool {
 	return m.BBox != nil && m.BBox[0] > 13.305 && m.BBox[1] > 52.205 && m.BBox[2] < 13.605 && m.BBox[3] < 52.405
@@ -71,7 +74,7 @@ func (s *tables) compare() {
 		}
 	}
 	if s.spatial {
-		mirror.Await(s.t, patience, "the area", s.rows("layer", " WHERE place && ST_MakeEnvelope("+areaBox+", 4326)"), s.received, inArea)
+		mirror.Await(s.t, patience, "the area", s.rows("layer", whereInArea), s.received, inArea)
 	} else {
 		mirror.Await(s.t, patience, "the inbox", s.rows("layer", ""), s.received, nil)
 	}
@@ -119,7 +122,7 @@ func (s *tables) checkMessages(table string) {
 	}
 	for _, frame := range mirror.Copies(messages) {
 		var since []string // the last copied row
-		for _, m := range messages[frame[0]:frame[1]] {
+		for _, m := range messages[frame[0]+1 : frame[1]] {
 			if since = append(since, m.Action); m.Action == "existing" {
 				for _, action := range since[:len(since)-1] {
 					count[action+" in a copy"]++

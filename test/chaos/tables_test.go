@@ -2,6 +2,7 @@ package chaos_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,7 +38,8 @@ type tables struct {
 	random  *rand.Rand
 	spatial bool // the server has PostGIS
 	stream  *mirror.Stream
-	copied  atomic.Int64 // messages of copies that were sent
+
+	copied, released atomic.Int64 // messages that were sent of existing and of parked rows
 }
 
 func TestTheCopyEqualsTheTable(t *testing.T) {
@@ -65,10 +67,20 @@ func newTables(t *testing.T, v variant) *tables {
 		config = strings.Replace(config, ", h3_resolution: 6", "", 1)
 	}
 	s.bridges = [2]*bridge{s.newBridge("bridge 0", config), s.newBridge("bridge 1", config)}
-	_, err := s.JS.Conn().Subscribe("*.*.existing.>", func(*nats.Msg) { s.copied.Add(1) })
-	s.check(err)
+	for _, subject := range []string{"table.>", "geo.>"} {
+		_, err := s.JS.Conn().Subscribe(subject, s.count)
+		s.check(err)
+	}
 	s.handler, s.inbox = receive, s.areaConsumer()
 	return s
+}
+
+func (s *tables) count(m *nats.Msg) {
+	if late := m.Header.Get("Tidegate-Late"); late == "parked" || late == "repair" {
+		s.released.Add(1)
+	} else if m.Header.Get("Tidegate-Event-Type") == "existing" {
+		s.copied.Add(1)
+	}
 }
 
 // run compares after each of three copies, because a later copy or truncation would hide a difference.
@@ -79,6 +91,9 @@ func (s *tables) run() {
 	s.round(1, s.requestCopies)
 	s.checkVersions()
 	s.round(2, s.loseSlot)
+	if s.spatial {
+		s.copyArea()
+	}
 	writer.End()
 	s.AwaitAll(t, patience)
 	s.AwaitConfirmed(t, patience)
@@ -97,7 +112,7 @@ func (s *tables) run() {
 	}
 }
 
-// round edits the tables while cause starts a copy of each. Both bridges are killed during a copy, and a storm meets the rest.
+// round edits the tables while cause starts a copy of each. Both bridges are killed during a copy and during a release.
 func (s *tables) round(n uint64, cause func()) {
 	s.t.Logf("%s round %d", time.Now().UTC().Format("15:04:05.000"), n)
 	before := map[string]int{}
@@ -107,19 +122,17 @@ func (s *tables) round(n uint64, cause func()) {
 	}
 	endEdits, killAt := s.edit(s.random.Uint64()), s.copied.Load()+1+s.random.Int64N(keys)
 	cause()
-	s.await("a copy is under way", func() bool { return s.copied.Load() >= killAt })
-	s.killAll()
+	s.interrupt("rows are copied", &s.copied, killAt)
 	if n == 0 {
 		s.consume()
 	}
-	s.pass(1200 * time.Millisecond) // the duplicate window
-	s.launchAll()
 	endLarge, truncated := s.enlarge(s.random.Uint64()), func() {}
 	if i := (s.seed + n) % 3; i < 2 {
 		truncated = s.truncate(tableNames[i], time.Duration(s.random.Int64N(int64(time.Second))))
 	}
 	s.storm(s.random)
 	truncated()
+	s.interrupt("parked rows are released", &s.released, s.released.Load()+1+s.random.Int64N(4))
 	endLarge()
 	for _, table := range tableNames {
 		s.await("the copy of "+table+" has ended", func() bool {
@@ -131,10 +144,42 @@ func (s *tables) round(n uint64, cause func()) {
 	s.compare()
 }
 
+// interrupt kills both bridges when n messages were sent, and starts them after the duplicate window.
+func (s *tables) interrupt(what string, sent *atomic.Int64, n int64) {
+	s.await(what, func() bool { return sent.Load() >= n })
+	s.killAll()
+	s.pass(1200 * time.Millisecond)
+	s.launchAll()
+}
+
+// requestCopies returns when both copies have begun.
 func (s *tables) requestCopies() {
 	for _, table := range tableNames {
-		s.start("snapshot", testkit.Call{Args: []string{"snapshot", "public." + table}, Config: s.Config})
+		from := len(s.of(table))
+		s.snapshot(func(*testkit.Process) bool {
+			return slices.ContainsFunc(s.of(table)[from:], func(m *mirror.Message) bool { return m.Marker == "snapshot_begin" })
+		}, "public."+table)
 	}
+}
+
+// snapshot runs the command until done. It is refused while the last copy is still ending.
+func (s *tables) snapshot(done func(*testkit.Process) bool, args ...string) {
+	call := testkit.Call{Args: append([]string{"snapshot"}, args...), Config: s.Config}
+	p := s.start("snapshot", call)
+	s.await("the bridge copies "+args[0], func() bool {
+		if !p.Running() && p.Wait(s.t, patience) != 0 {
+			p = s.start("snapshot", call)
+		}
+		return done(p)
+	})
+}
+
+// copyArea gives a new consumer the rows of the area, while they are edited.
+func (s *tables) copyArea() {
+	from, endEdits := len(s.of("layer")), s.edit(s.random.Uint64())
+	s.snapshot(func(p *testkit.Process) bool { return !p.Running() && p.Wait(s.t, patience) == 0 }, "public.layer", "--bbox", areaBox)
+	endEdits()
+	mirror.Await(s.t, patience, "the area since its copy", s.rows("layer", whereInArea), func() []*mirror.Message { return s.of("layer")[from:] }, inArea)
 }
 
 // loseSlot loses the slot while rows are parked.
