@@ -66,6 +66,11 @@ type Ref struct {
 // Ref returns a reference to the row at its current revision.
 func (r *Row) Ref() Ref { return Ref{Name: r.Name, Revision: r.Revision} }
 
+// IsAsSeen reports whether the row is as an operator saw it at ref.
+func (r *Row) IsAsSeen(ref Ref) bool {
+	return r.Revision == ref.Revision || r.Remapped != 0 && r.Remapped <= ref.Revision && ref.Revision < r.Revision
+}
+
 // Requests returns the pattern of the keys of a source's requests.
 func Requests(source string) string { return requestKey + source + ".*" }
 

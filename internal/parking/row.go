@@ -47,6 +47,8 @@ type Row struct {
 	// Hash and Place are set by a polling source: a hash of the aggregate as its SQL statements compute it, and the place of the row in
 	// the order of its table.
 	Hash, Place int64
+	Remapped    uint64 // the revision since which only Hash and Place have changed; 0: none
+	HasLeft     bool   // set by a polling source: the message for the previous place is stored
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
 	Name, ID, AggregateType, AggregateID, EventType string
@@ -153,6 +155,8 @@ const (
 	headerAggregate = "Tidegate-Aggregate"
 	headerHash      = "Tidegate-Hash"
 	headerPlace     = "Tidegate-Place"
+	headerRemapped  = "Tidegate-Remapped"
+	headerHasLeft   = "Tidegate-Has-Left"
 	headerQueue     = "Tidegate-Queue"
 	headerParts     = "Tidegate-Parts"
 	headerParkedAt  = "Tidegate-Parked-At"
@@ -218,6 +222,12 @@ func (r *Row) fillHeaders(m *event.Message) {
 	if r.Hash != 0 {
 		add(headerHash, strconv.FormatInt(r.Hash, 10))
 		add(headerPlace, strconv.FormatInt(r.Place, 10))
+	}
+	if r.Remapped != 0 {
+		add(headerRemapped, strconv.FormatUint(r.Remapped, 10))
+	}
+	if r.HasLeft {
+		add(headerHasLeft, "true")
 	}
 	add(event.HeaderID, short(r.ID))
 	add(event.HeaderAggregateType, short(r.AggregateType))
@@ -286,5 +296,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	r.Parts, _ = strconv.Atoi(get(headerParts))
 	r.Hash, _ = strconv.ParseInt(get(headerHash), 10, 64)
 	r.Place, _ = strconv.ParseInt(get(headerPlace), 10, 64)
+	r.Remapped, _ = strconv.ParseUint(get(headerRemapped), 10, 64)
+	r.HasLeft = get(headerHasLeft) != ""
 	return r, true
 }

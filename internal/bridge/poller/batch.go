@@ -76,6 +76,11 @@ func (r *row) aggregateName() aggregateName {
 
 func (r *row) hasAggregate() bool { return r.Event.AggregateType != nil && r.Event.AggregateID != nil }
 
+// hasLeft reports whether the message for the row's previous place is stored.
+func (r *row) hasLeft() bool {
+	return r.Pub.Begun || r.departure != nil || r.parked != nil && r.parked.HasLeft
+}
+
 // ownerOf returns the row of the table, or of a request, that a row was made for.
 func ownerOf(in *inflight.Row) *row {
 	r, ok := in.Owner.(*row)
@@ -300,7 +305,8 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	}
 	now := time.Now()
 	for _, r := range b.rows[from:to] {
-		r.parked, r.Pub.Begun = p.parked.find(r), r.Pub.First != nil && r.departure != nil
+		r.parked = p.parked.find(r)
+		r.Pub.Begun = r.Pub.First != nil && r.hasLeft()
 		switch {
 		case r.Pub.Done:
 			r.finished = true

@@ -215,3 +215,36 @@ func TestInterruptedBatchSurvivesAnotherMapping(t *testing.T) {
 		})
 	}
 }
+
+func TestRequestsSurviveAnotherMapping(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	config := mappedConfig(byColumn+byState, "")
+	e := newMappedEnv(t, config)
+	testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("b", 1, 1, 2000)+mappedRows("b", 2, 2, 1)+mappedRows("c", 1, 1, 9000))
+	first := e.start(config)
+	e.wantStates("parked 1, parked 1, parked 1")
+	noError(t, first.stop())
+	e.setMaxMsgSize(5000)
+	answered := map[string]func() string{}
+	for _, r := range e.rows() {
+		action := parking.Retry
+		if r.AggregateID == "b" {
+			action = parking.Discard
+		}
+		asked, err := parking.Ask(t.Context(), e.conn, "app", action, []parking.Ref{r.Ref()})
+		noError(t, err)
+		answered[r.AggregateID] = func() string {
+			noError(t, asked[0].Wait(t.Context(), nil))
+			return asked[0].Refused[0]
+		}
+	}
+	e.start(mappedConfig(byPath+byState, ""))
+	for aggregate, refusal := range answered {
+		if why := refusal(); (why != "") != (aggregate == "c") {
+			t.Fatalf("the refusal for %s is %q", aggregate, why)
+		}
+	}
+	e.wantEvents("a", "1")
+	e.wantEvents("b", "2")
+}

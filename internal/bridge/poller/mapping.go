@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -150,7 +151,8 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 			continue
 		}
 		p.Health.Beat()
-		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.Place = r.aggregate, r.stamp }); err != nil {
+		since := cmp.Or(entry.Remapped, entry.Revision)
+		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.Place, e.Remapped = r.aggregate, r.stamp, since }); err != nil {
 			return err
 		}
 	}

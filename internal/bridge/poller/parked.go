@@ -177,6 +177,7 @@ func (p *Poller) park(r *row, now time.Time) {
 	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
 		entry.Late = event.LateRepair
 	}
+	entry.HasLeft = r.hasLeft()
 	if r.parked == nil {
 		log.Error("row parked: it cannot be published")
 	} else {

@@ -111,11 +111,11 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			if r.Action == parking.Retry {
 				answer.Refused[i] = "it is discarded already, or was marked or deleted in its table"
 			}
-		case entry.Revision == ref.Revision && r.Action == parking.Retry && p.tableOf(entry) == nil:
+		case entry.IsAsSeen(ref) && r.Action == parking.Retry && p.tableOf(entry) == nil:
 			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
-		case entry.Revision == ref.Revision && p.tableOf(entry) != nil && !p.tableOf(entry).agreed: // this mapping may not find the row
+		case entry.IsAsSeen(ref) && p.tableOf(entry) != nil && !p.tableOf(entry).agreed: // this mapping may not find the row
 			answer.Done = false
-		case entry.Revision == ref.Revision:
+		case entry.IsAsSeen(ref):
 			answer.Done = false
 			// A row that is being retried is not discarded.
 			discard := r.Action == parking.Discard && (entry.State == parking.Parked || p.tableOf(entry) == nil)
@@ -168,7 +168,7 @@ func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) erro
 			state = parking.Waiting
 		}
 	}
-	err := p.amend(ctx, entry, func(r *parking.Row) { r.State = state })
+	err := p.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
 	}
