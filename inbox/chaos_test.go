@@ -18,13 +18,22 @@ import (
 
 // TestEachEventTakesEffectOnceAndInOrder stores every message three times, in random order. Meanwhile three instances compete for the lease, and are
 // killed, frozen and disconnected from PostgreSQL, NATS restarts, and some handlers fail. SEED repeats a run.
-func TestEachEventTakesEffectOnceAndInOrder(t *testing.T) {
+func TestEachEventTakesEffectOnceAndInOrder(t *testing.T) { applyDespiteFaults(t, 0) }
+
+func TestEachEventTakesEffectOnceAndInOrderWithPartitions(t *testing.T) {
+	testkit.Long(t)
+	applyDespiteFaults(t, 7)
+}
+
+func applyDespiteFaults(t *testing.T, partitions int) {
+	t.Helper()
 	seed, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64)
 	if err != nil {
 		seed = rand.Uint64()
 	}
 	t.Logf("SEED=%d", seed)
 	e := newEnv(t, jetstream.StreamConfig{})
+	e.partitions = partitions
 	aggregates, versions := 40, 200
 	if testing.Short() {
 		versions = 15

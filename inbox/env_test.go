@@ -24,6 +24,8 @@ type env struct {
 	url    string
 	js     jetstream.JetStream
 	server *natstest.Server
+
+	partitions int // of the instances that startInstance starts
 }
 
 func newEnv(t testing.TB, config jetstream.StreamConfig) *env {

@@ -7,7 +7,8 @@
 //   - Effects outside the transaction, such as an e-mail, happen at least once: the transaction may have to be repeated.
 //   - An event whose handler fails is parked in the table tidegate_inbox.parked and tried again, with growing pauses. Later
 //     events of its aggregate wait behind it. Other aggregates continue.
-//   - Any number of instances may run under one name. One is active, the others stand by and take over.
+//   - Any number of instances may run under one name. One is active, the others stand by and take over. With
+//     Config.Partitions they share the work.
 //
 // The tables are created by Schema, in the database that the handler writes to.
 package inbox
@@ -40,6 +41,10 @@ type Config struct {
 	// Subjects selects messages, such as "outbox.order.>". They must not overlap. Empty: the whole stream. Several need nats-server 2.10.
 	// A subject that is added later begins at the consumer's present position. To read it from the start, use another Name.
 	Subjects []string
+	// Partitions divides the aggregates into this many parts, at most 1024, which the instances of this Name share evenly. Each
+	// instance receives all messages of Subjects and applies those of its partitions, so the bridge may have another number, or none.
+	// A token {partition:N} in Subjects sets it too, and matches like "*". Default: one instance is active.
+	Partitions int
 	// Workers is how many events are handled at the same time, each on a database connection. One more connection is needed.
 	// Default: 8, or as many as the connection pool allows: 3 with pgxpool's default on up to 4 CPUs.
 	Workers int
@@ -100,6 +105,9 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 		return nil, errors.New("inbox: a negative value in Config")
 	case cfg.StartSequence != 0 && !cfg.StartTime.IsZero():
 		return nil, errors.New("inbox: Config.StartSequence and Config.StartTime exclude each other")
+	}
+	if err := cfg.resolvePartitions(); err != nil {
+		return nil, err
 	}
 	for _, subject := range cfg.Subjects {
 		if !validSubject.MatchString(subject) {

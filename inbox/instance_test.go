@@ -21,7 +21,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// instanceEnv is the environment variable with the URLs of PostgreSQL and NATS. If it is set, the test binary runs as an instance of a consumer.
+// instanceEnv is the environment variable with the URLs of PostgreSQL and NATS, and the number of partitions.
+// If it is set, the test binary runs as an instance of a consumer.
 const instanceEnv = "INBOX_TEST_INSTANCE"
 
 func TestMain(m *testing.M) {
@@ -38,7 +39,8 @@ func TestMain(m *testing.M) {
 // runInstance applies events until the process receives SIGTERM. Its handler sometimes fails.
 func runInstance(urls string) error {
 	var postgres, server string
-	if _, err := fmt.Sscan(urls, &postgres, &server); err != nil {
+	var partitions int
+	if _, err := fmt.Sscan(urls, &postgres, &server, &partitions); err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -63,7 +65,7 @@ func runInstance(urls string) error {
 		return err
 	}
 	c, err := inbox.New(js, inbox.Pgx(pool, unreliable), inbox.Config{
-		Name: "billing", Stream: "OUTBOX", Timeout: time.Second, Logger: slog.New(slog.NewTextHandler(os.Stdout, nil)),
+		Name: "billing", Stream: "OUTBOX", Partitions: partitions, Timeout: time.Second, Logger: slog.New(slog.NewTextHandler(os.Stdout, nil)),
 	})
 	if err != nil {
 		return err
@@ -87,5 +89,5 @@ func unreliable(ctx context.Context, tx pgx.Tx, e *inbox.Event) error {
 
 func startInstance(t testing.TB, e *env) *testkit.Process {
 	t.Helper()
-	return testkit.Self(t).Start(t, testkit.Call{Env: map[string]string{instanceEnv: e.url + " " + e.server.URL()}})
+	return testkit.Self(t).Start(t, testkit.Call{Env: map[string]string{instanceEnv: fmt.Sprintln(e.url, e.server.URL(), e.partitions)}})
 }

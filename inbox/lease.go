@@ -53,11 +53,15 @@ const (
 // acquire waits until this instance is the active one.
 func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 	l := &lease{consumer: c.cfg.Name}
-	for {
+	for warned := false; ; {
 		err := query(ctx, conn, []any{&l.holder, &l.stream, &l.done.seq, &l.done.stored, &l.seen, &l.subjects},
 			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects())
 		if !errors.Is(err, sql.ErrNoRows) {
 			return l, err
+		}
+		if !warned && c.shared(ctx, conn) {
+			warned = true
+			c.log.Warn("standing by until the active instances stop: they have other partitions; give all the same Config.Partitions")
 		}
 		if !wait(ctx, c.standby) {
 			return nil, ctx.Err()

@@ -31,6 +31,13 @@ CREATE TABLE IF NOT EXISTS tidegate_inbox.active (
     server   timestamptz NOT NULL
 );
 
+-- With Config.Partitions: the instances, and the owner and position of each partition. Valid while reader has the same holder.
+CREATE TABLE IF NOT EXISTS tidegate_inbox.sharing (
+    consumer text  PRIMARY KEY,
+    holder   uuid  NOT NULL,
+    state    jsonb NOT NULL
+) WITH (fillfactor = 50);
+
 -- The ids of the events that were applied, parked or discarded.
 CREATE TABLE IF NOT EXISTS tidegate_inbox.processed (
     consumer text        NOT NULL,

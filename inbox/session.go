@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 type session struct {
 	*Consumer
 	lease    *lease
+	share    *share // nil without partitions
 	stream   jetstream.Stream
 	until    uint64 // the stream's last sequence at the start
 	queue    *queue
@@ -34,14 +36,22 @@ func (c *Consumer) session(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	if c.cfg.Partitions > 0 {
+		return c.participate(ctx, conn)
+	}
 	l, err := c.acquire(ctx, conn)
 	if err != nil {
 		return err
 	}
+	return c.serve(ctx, conn, l, nil)
+}
+
+// serve applies events under a lease, and saves the position at the end.
+func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (err error) {
 	c.stats.active.Store(true)
 	defer c.stats.active.Store(false)
 
-	s := &session{Consumer: c, lease: l, block: rand.Int64N(1 << 20)}
+	s := &session{Consumer: c, lease: l, share: sh, block: rand.Int64N(1 << 20)}
 	done, seen := l.done, l.seen
 	if err = s.open(ctx); err == nil {
 		c.log.Info("consumer active", "stream", c.cfg.Stream, "sequence", l.done.seq, "workers", c.cfg.Workers)
@@ -52,12 +62,12 @@ func (c *Consumer) session(ctx context.Context) error {
 		err = s.run(ctx, conn)
 		done, seen = s.queue.position(), s.seen.Load()
 	}
-	if errors.Is(err, errTakenOver) {
+	if errors.Is(err, errTakenOver) && sh == nil { // a member may still have its partitions
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
-	if left := l.save(ctx, conn, done, seen, true); err == nil {
+	if left := s.save(ctx, conn, done, seen, true); err == nil {
 		err = left
 	}
 	return err
@@ -123,16 +133,21 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	// A statement that is cancelled would close the connection, which is still needed to give up the lease.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.expiry)
 	defer cancel()
-	if err := s.lease.save(ctx, conn, s.queue.position(), s.seen.Load(), false); err != nil {
+	if err := s.save(ctx, conn, s.queue.position(), s.seen.Load(), false); err != nil {
 		return err
 	}
 	all, failed, due, err := s.lease.parked(ctx, conn)
 	if err != nil {
 		return err
 	}
-	s.stats.parked.Store(failed)
-	s.stats.waiting.Store(all - failed)
-	s.queue.release(due...)
+	if s.share.counts() {
+		s.stats.parked.Store(failed)
+		s.stats.waiting.Store(all - failed)
+	} else {
+		s.stats.parked.Store(0)
+		s.stats.waiting.Store(0)
+	}
+	s.queue.release(slices.DeleteFunc(due, s.share.foreign)...)
 	full := all >= int64(s.cfg.MaxParked)
 	if s.queue.pause(full) {
 		if full {
@@ -153,7 +168,7 @@ const removeSQL = `WITH old AS (DELETE FROM tidegate_inbox.processed
 // events that a former instance may have applied without saving the position have been read again.
 func (s *session) removeIDs(ctx context.Context) error {
 	finished := s.queue.position().seq >= s.until || s.seen.Load() >= s.until && s.queue.length() == 0
-	if s.keepIDs == 0 || !finished {
+	if s.keepIDs == 0 || !finished || s.share.behind(min(s.until, s.queue.position().seq)) {
 		return nil
 	}
 	const least = 1000

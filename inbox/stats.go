@@ -18,14 +18,16 @@ type Stats struct {
 	Lag        uint64        // messages in the stream that are neither applied nor parked
 	Delay      time.Duration // of the last event, from the producer's commit to the consumer's
 	Stalled    int64         // handlers, or a start, that are still running after Config.Timeout; the log names them
+	Partitions int           // how many this instance has: see Config.Partitions
 }
 
 // Stats returns the current numbers. While the instance stands by, Parked, Waiting and Lag are 0.
+// With partitions, add them up over the instances: one reports Parked and Waiting for all, and each estimates its part of Lag.
 func (c *Consumer) Stats() Stats {
 	s := Stats{
 		Active: c.stats.active.Load(), Handled: c.stats.handled.Load(), Duplicates: c.stats.duplicates.Load(), Stale: c.stats.stale.Load(),
 		Failures: c.stats.failures.Load(), Missed: c.stats.missed.Load(), Delay: time.Duration(c.stats.delay.Load()),
-		Stalled: c.stats.stalled.Load(),
+		Stalled: c.stats.stalled.Load(), Partitions: int(c.stats.partitions.Load()),
 	}
 	if s.Active {
 		s.Parked, s.Waiting, s.Lag = c.stats.parked.Load(), c.stats.waiting.Load(), c.stats.lag.Load()
@@ -36,6 +38,6 @@ func (c *Consumer) Stats() Stats {
 type stats struct {
 	active                                       atomic.Bool
 	handled, duplicates, stale, failures, missed atomic.Uint64
-	parked, waiting, delay, stalled              atomic.Int64
+	parked, waiting, delay, stalled, partitions  atomic.Int64
 	lag                                          atomic.Uint64
 }

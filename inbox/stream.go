@@ -256,12 +256,21 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg) error {
 	if len(s.cfg.Subjects) == 0 {
 		s.missed(r.last.seq, seq-1)
 	}
-	e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
-	e.mark, e.read = mark{seq, meta.Timestamp.UnixNano()}, time.Now()
-	if err := s.queue.add(ctx, e); err != nil {
+	at := mark{seq, meta.Timestamp.UnixNano()}
+	wanted, err := s.wants(ctx, m, at)
+	if err != nil {
 		return err
 	}
-	r.last = e.mark
+	if wanted {
+		e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
+		e.mark, e.read = at, time.Now()
+		if err := s.queue.add(ctx, e); err != nil {
+			return err
+		}
+	} else {
+		s.queue.pass(at)
+	}
+	r.last = at
 	r.received.Add(1)
 	return nil
 }
@@ -301,7 +310,7 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	}
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
-	s.stats.lag.Store(consumer.NumPending + onTheWay + uint64(s.queue.length()))
+	s.stats.lag.Store(s.share.part(consumer.NumPending+onTheWay) + uint64(s.queue.length()))
 	if consumer.NumPending+onTheWay == 0 {
 		s.seen.Store(stream.State.LastSeq)
 	}

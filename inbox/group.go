@@ -1,0 +1,172 @@
+package inbox
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// group is the instances that share a consumer's partitions, as the table sharing has them. Together they hold the consumer's
+// lease, at the position of the slowest partition. To an instance without partitions they look like one active instance.
+//
+// Ids and parked events belong to the consumer, so owning a partition, like the lease, only prevents double work.
+type group struct {
+	Members    []member    `json:"members"` // the oldest first
+	Partitions []partition `json:"partitions"`
+
+	holder   string // of the lease; "": it needs a new one, which stops all who work under the present one
+	subjects string // as stored
+	now      time.Time
+}
+
+type member struct {
+	ID   string    `json:"id"`
+	Beat time.Time `json:"beat"` // its last sign of life, by the database's clock
+}
+
+var errDisagree = errors.New("the active instances have other partitions or subjects")
+
+const (
+	// The timeout frees the row if an instance freezes while it has the lock.
+	lockGroupSQL = `SELECT stream, seq, stored, seen, subjects, coalesce(holder::text, ''),
+			coalesce(server = pg_postmaster_start_time(), false), beat BETWEEN now() - $2 * interval '1 ms' AND now() + interval '1 min'
+		FROM tidegate_inbox.reader WHERE consumer = $1 AND set_config('idle_in_transaction_session_timeout', $3, true) IS NOT NULL FOR UPDATE`
+
+	loadGroupSQL = `SELECT now(), coalesce((SELECT state::text FROM tidegate_inbox.sharing WHERE consumer = $1 AND holder::text = $2), '{}')`
+
+	saveGroupSQL = `WITH saved AS (UPDATE tidegate_inbox.reader
+			SET holder = coalesce(nullif($2::text, '')::uuid, gen_random_uuid()), server = pg_postmaster_start_time(), subjects = $3,
+				stream = $4, seq = $5, stored = $6, seen = $7, beat = CASE WHEN $8 THEN '-infinity' ELSE clock_timestamp() END
+			WHERE consumer = $1 RETURNING *),
+		fence AS (INSERT INTO tidegate_inbox.active SELECT consumer, holder, server FROM saved WHERE $2 = ''
+			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
+	INSERT INTO tidegate_inbox.sharing SELECT consumer, holder, $9::text::jsonb FROM saved
+		ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, state = excluded.state RETURNING holder::text`
+)
+
+// updateGroup changes the group under the lock of the consumer's row, and renews the lease.
+func (c *Consumer) updateGroup(ctx context.Context, conn Store, change func(*group)) (_ *group, err error) {
+	// A statement that is cancelled would close the connection, which is still needed to leave the group.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
+	defer cancel()
+	var g group
+	var at partition
+	var sameServer, alive bool
+	tx, err := conn.begin(ctx, []any{&at.Stream, &at.Seq, &at.Stored, &at.Seen, &g.subjects, &g.holder, &sameServer, &alive},
+		lockGroupSQL, c.cfg.Name, c.expiry.Milliseconds(), strconv.FormatInt(c.expiry.Milliseconds()/2, 10))
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_ = tx.rollback(ctx) // err is the cause
+		}
+	}()
+	var state []byte
+	if err := tx.row(ctx, []any{&g.now, &state}, loadGroupSQL, c.cfg.Name, g.holder); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(state, &g); err != nil {
+		return nil, fmt.Errorf("read tidegate_inbox.sharing: %w", err)
+	}
+	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects()
+	switch {
+	case !alive || !sameServer:
+		g.holder = ""
+		g.remove(func(member) bool { return true })
+		if !agree || earliest(g.Partitions).Seq != at.Seq { // an operator may have set the position
+			g.Partitions = slices.Repeat([]partition{at}, c.cfg.Partitions)
+		}
+	case !agree:
+		return nil, fmt.Errorf("%w: %d partitions of %q", errDisagree, len(g.Partitions), g.subjects)
+	case g.remove(func(m member) bool { return g.now.Sub(m.Beat).Abs() > c.expiry }):
+		g.holder = "" // it may only be frozen
+	}
+	change(&g)
+	if state, err = json.Marshal(g); err != nil {
+		return nil, err
+	}
+	at = earliest(g.Partitions)
+	err = tx.row(ctx, []any{&g.holder}, saveGroupSQL,
+		c.cfg.Name, g.holder, c.subjects(), at.Stream, at.Seq, at.Stored, at.Seen, len(g.Members) == 0, string(state))
+	if err != nil {
+		return nil, err
+	}
+	return &g, tx.commit(ctx)
+}
+
+// shared reports whether a group is known to hold the lease. Without partitions, the table may be missing or forbidden.
+func (c *Consumer) shared(ctx context.Context, conn Store) bool {
+	var yes bool
+	if query(ctx, conn, []any{&yes}, "SELECT has_table_privilege(to_regclass('tidegate_inbox.sharing'), 'SELECT') IS TRUE") != nil || !yes {
+		return false
+	}
+	return query(ctx, conn, []any{&yes}, "SELECT true FROM tidegate_inbox.sharing JOIN tidegate_inbox.reader USING (consumer, holder) WHERE consumer = $1", c.cfg.Name) == nil
+}
+
+// rank returns an instance's place among the members, or -1.
+func (g *group) rank(id string) int {
+	return slices.IndexFunc(g.Members, func(m member) bool { return m.ID == id })
+}
+
+// remove removes members and frees their partitions. It reports whether there were any.
+func (g *group) remove(gone func(member) bool) bool {
+	before := len(g.Members)
+	g.Members = slices.DeleteFunc(g.Members, gone)
+	for i := range g.Partitions {
+		if p := &g.Partitions[i]; g.rank(p.Owner) < 0 {
+			p.Owner, p.Marker = "", 0
+		}
+	}
+	return len(g.Members) < before
+}
+
+// beat records a sign of life. An instance that is no member becomes one.
+func (g *group) beat(id string) {
+	if g.rank(id) < 0 {
+		g.Members = append(g.Members, member{ID: id})
+	}
+	g.Members[g.rank(id)].Beat = g.now
+}
+
+// owned returns the partitions of a member, or with "" the free ones.
+func (g *group) owned(id string) []partition {
+	return slices.DeleteFunc(slices.Clone(g.Partitions), func(p partition) bool { return p.Owner != id })
+}
+
+// due returns how many free partitions a member is to take, or if negative, how many it is to give up.
+func (g *group) due(id string) int {
+	even := (len(g.Partitions) + len(g.Members) - 1 - g.rank(id)) / len(g.Members)
+	return min(even-len(g.owned(id)), len(g.owned("")))
+}
+
+// balance takes or gives up partitions for a member that handles no event at present.
+func (g *group) balance(id string) {
+	due := g.due(id)
+	for i := range g.Partitions {
+		switch p := &g.Partitions[i]; {
+		case due > 0 && p.Owner == "":
+			p.Owner, due = id, due-1
+		case due < 0 && p.Owner == id:
+			p.Owner, due = "", due+1
+		}
+	}
+}
+
+// advance stores the position of at.Owner in its partitions, unless one was further when it took it.
+func (g *group) advance(at partition) {
+	for i, p := range g.Partitions {
+		if p.Owner != at.Owner {
+			continue
+		}
+		if p.covers(at.Stream, mark{at.Seq, at.Stored}) && p.Seq > at.Seq {
+			g.Partitions[i].Marker = at.Marker
+		} else {
+			g.Partitions[i] = at
+		}
+	}
+}
