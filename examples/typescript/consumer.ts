@@ -2,47 +2,70 @@
 // order in their order. Kill it at any time, and start it again.
 //
 //	npm run consumer
+//	npm run consumer 4    in parallel, for the subject "outbox.{aggregate_type}.{partition:4}"
 
-import { AckPolicy, type JsMsg, jetstream, jetstreamManager } from "@nats-io/jetstream";
+import { AckPolicy, type ConsumerMessages, type JsMsg, jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
 import pg from "pg";
 
-const db = new pg.Client({ connectionString: process.env.DATABASE_URL });
-await db.connect();
+const prefix = "outbox.shop_order.";
+const partitions = Number(process.argv[2] ?? 0);
+if (!Number.isInteger(partitions) || partitions < 0) throw new Error("the argument is the N of {partition:N} in the subject");
+const subjects = partitions > 0 ? Array.from({ length: partitions }, (_, i) => prefix + i) : [`${prefix}*`];
+
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const nats = await connect({ servers: process.env.NATS_URL, maxReconnectAttempts: -1 });
-
-// One message at a time: the next one comes only after this one is acknowledged, so a redelivery cannot change the order.
 const manager = await jetstreamManager(nats);
-await manager.consumers.add("OUTBOX", {
-  durable_name: "shipping",
-  filter_subject: "outbox.shop_order.*",
-  ack_policy: AckPolicy.Explicit,
-  max_ack_pending: 1,
-  ack_wait: nanos(5_000),
-});
-const consumer = await jetstream(nats).consumers.get("OUTBOX", "shipping");
-const messages = await consumer.consume();
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => messages.close());
+if (partitions > 0) {
+  await checkPartitions();
+  setInterval(() => checkPartitions().catch(console.error), 60_000).unref();
+}
+const consumers = await Promise.all(subjects.map(subscribe));
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => consumers.forEach((messages) => messages.close()));
+await Promise.all(consumers.map(work));
+await nats.drain();
+await pool.end();
 
-for await (const message of messages) {
-  try {
-    await once(message);
-    message.ack(); // after the commit: if it gets lost, the message comes again, and is recognised
-  } catch (error) {
-    console.error(`${message.subject}: ${error}`);
-    message.nak(1_000); // the same message again in a second
+/** Fails if the stream has orders that no partition would receive. */
+async function checkPartitions(): Promise<void> {
+  const { state } = await manager.streams.info("OUTBOX", { subjects_filter: `${prefix}>` });
+  const unread = Object.keys(state.subjects ?? {}).find((subject) => !subjects.includes(subject));
+  if (unread) throw new Error(`${unread} is in none of ${partitions} partitions: pass the N of {partition:N} in the subject`);
+}
+
+/** One message at a time, among all processes: the next comes only after this one is acknowledged, so a redelivery cannot change the order. */
+async function subscribe(subject: string, partition: number): Promise<ConsumerMessages> {
+  const { name } = await manager.consumers.add("OUTBOX", {
+    durable_name: partitions > 0 ? `shipping-${partition}` : "shipping",
+    filter_subject: subject,
+    ack_policy: AckPolicy.Explicit,
+    max_ack_pending: 1,
+    ack_wait: nanos(5_000),
+  });
+  const consumer = await jetstream(nats).consumers.get("OUTBOX", name);
+  return consumer.consume();
+}
+
+async function work(messages: ConsumerMessages): Promise<void> {
+  for await (const message of messages) {
+    try {
+      const db = await pool.connect();
+      await once(db, message).finally(() => db.release());
+      message.ack(); // after the commit: if it gets lost, the message comes again, and is recognised
+    } catch (error) {
+      console.error(`${message.subject}: ${error}`);
+      message.nak(1_000); // the same message again in a second
+    }
   }
 }
-await nats.drain();
-await db.end();
 
 /** Applies an event, unless it was applied before. Its id and its effect are committed together. */
-async function once(message: JsMsg): Promise<void> {
+async function once(db: pg.PoolClient, message: JsMsg): Promise<void> {
   await db.query("BEGIN");
   try {
     const id = message.headers?.get("Nats-Msg-Id");
     const { rowCount } = await db.query("INSERT INTO shop.processed (msg_id) VALUES ($1) ON CONFLICT DO NOTHING", [id]);
-    if (rowCount === 1) await apply(message);
+    if (rowCount === 1) await apply(db, message);
     await db.query("COMMIT");
   } catch (error) {
     await db.query("ROLLBACK");
@@ -50,7 +73,7 @@ async function once(message: JsMsg): Promise<void> {
   }
 }
 
-async function apply(message: JsMsg): Promise<void> {
+async function apply(db: pg.PoolClient, message: JsMsg): Promise<void> {
   const order = message.headers?.get("Tidegate-Aggregate-Id");
   switch (message.headers?.get("Tidegate-Event-Type")) {
     case "OrderPlaced":

@@ -1,0 +1,49 @@
+package examples_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+const partitionsConfig = `
+source: {name: app}
+postgres: {url: "{{.PG}}"}
+nats: {url: "{{.NATS}}"}
+streams: [{name: OUTBOX}]
+outboxes: [{table: public.outbox, subject: "outbox.{aggregate_type}.{partition:4}"}]
+`
+
+func TestTypeScriptConsumersSharePartitions(t *testing.T) {
+	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
+	build(t, "typescript", "npm", "run", "build")
+	url, server, tidegate := testkit.Postgres(t).Database(t), testkit.NATS(t), testkit.PlainBinary(t)
+	tables, err := os.ReadFile("tables.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Exec(t, url, string(tables))
+	config := testkit.ConfigText(t, partitionsConfig, map[string]string{"PG": url, "NATS": server.URL()})
+	tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config}).WaitLog(t, startTimeout, `"msg":"streaming"`)
+	node := func(program, arg string) *testkit.Process {
+		return testkit.Command(t, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}, "node", absolute(t, "typescript/dist/"+program), arg)
+	}
+	processed := func(n int) {
+		t.Helper()
+		testkit.Eventually(t, workTimeout, func() bool { return testkit.Value[int](t, url, "SELECT count(*) FROM shop.processed") >= n }, "%d events are applied", n)
+	}
+	first, second := node("consumer.js", "4"), node("consumer.js", "4")
+	node("producer.js", "70")
+	processed(10)
+	first.Kill(t)
+	processed(126)
+	const right = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS p ON p.order_id = o.id AND p.sent = (o.state = 'paid')::int"
+	if n := testkit.Value[int](t, url, right); n != 70 || strings.Contains(first.Log()+second.Log(), "has no parcel") {
+		t.Errorf("%d of 70 parcels are right, or a payment came before its order", n)
+	}
+	if p := node("consumer.js", "2"); p.Wait(t, startTimeout) == 0 || !strings.Contains(p.Log(), "none of 2 partitions") {
+		t.Errorf("too few partitions are not refused: %s", p.Log())
+	}
+}
