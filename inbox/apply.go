@@ -25,8 +25,13 @@ const (
 			AND set_config('idle_in_transaction_session_timeout', $5, true) IS NOT NULL
 		ON CONFLICT DO NOTHING RETURNING 1`
 
-	versionSQL = `INSERT INTO tidegate_inbox.version AS v (consumer, aggregate, version) VALUES ($1, $2, $3)
-		ON CONFLICT (consumer, aggregate) DO UPDATE SET version = excluded.version WHERE v.version <= excluded.version RETURNING version`
+	// versionSQL raises the versions of aggregates, and returns those that they had. It has not seen a version that another
+	// transaction was writing; that one counts if it is the higher.
+	versionSQL = `WITH raised AS (INSERT INTO tidegate_inbox.version AS v (consumer, aggregate, version)
+			SELECT $1, key, value::bigint FROM jsonb_each_text($2::text::jsonb)
+			ON CONFLICT (consumer, aggregate) DO UPDATE SET version = greatest(v.version, excluded.version) RETURNING aggregate, version)
+		SELECT json_strip_nulls(json_object_agg(aggregate, CASE WHEN version > ((SELECT $2::text::jsonb) ->> aggregate)::bigint THEN version
+			ELSE (SELECT version FROM tidegate_inbox.version WHERE consumer = $1 AND aggregate = raised.aggregate) END))::text FROM raised`
 
 	// parkSQL claims an event too, so it does nothing if the event was applied after all.
 	parkSQL = `WITH active AS (SELECT consumer FROM tidegate_inbox.active
@@ -67,12 +72,8 @@ func (s *session) work(starting, handling context.Context) error {
 			if ended(starting) {
 				return nil
 			}
-			if l.stored {
-				s.queue.released(l, s.release(handling, l.aggregate))
-			} else if err := s.settle(handling, s.queue.first(l)); err != nil {
+			if err := s.turn(starting, handling, l); err != nil {
 				return err
-			} else {
-				s.queue.finish(l)
 			}
 		case <-starting.Done():
 			return nil
@@ -80,11 +81,30 @@ func (s *session) work(starting, handling context.Context) error {
 	}
 }
 
-// settle returns nil once an event is applied or parked. A transaction whose outcome is unknown is simply repeated: the claim
-// fails if it was committed.
-func (s *session) settle(ctx context.Context, e *Event) error {
-	for attempt := 1; ; attempt++ {
-		err := s.apply(ctx, e)
+// turn works on a lane, and on others that are ready, up to the first stored one.
+func (s *session) turn(starting, handling context.Context, l *lane) (err error) {
+	switch {
+	case l.stored:
+	case s.store.batches():
+		l, err = s.batch(starting, handling, l)
+	default:
+		l, err = s.series(starting, handling, l)
+	}
+	if l != nil && err == nil && !ended(starting) {
+		s.queue.released(l, s.release(handling, l))
+	}
+	return err
+}
+
+// settle returns nil once an event is applied or parked. err is the result of the first attempt. A transaction whose outcome is
+// unknown is simply repeated: the claim fails if it was committed.
+func (s *session) settle(ctx context.Context, e *Event, err error) error {
+	return s.repeat(ctx, e, err, func() error { return s.apply(ctx, e) })
+}
+
+// repeat calls again for as long as that may help against err. A failure that lasts parks e.
+func (s *session) repeat(ctx context.Context, e *Event, err error, again func() error) error {
+	for attempt := 1; ; attempt, err = attempt+1, again() {
 		var failed *failure
 		if errors.As(err, &failed) && (!failed.transient || attempt >= 3) {
 			failed, err = nil, s.park(ctx, e, failed)
@@ -103,67 +123,96 @@ func (s *session) settle(ctx context.Context, e *Event) error {
 
 // apply handles an event, or stores it behind the parked ones of its aggregate.
 func (s *session) apply(ctx context.Context, e *Event) error {
-	if s.queue.blocks(e, s.cfg.Workers, s.patience) {
-		return s.park(ctx, e, nil)
-	}
 	limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	var claimed int
-	tx, err := s.store.begin(limited, []any{&claimed}, claimSQL, s.cfg.Name, s.lease.holder, e.key, e.aggregate, s.idleTimeout(), e.markers)
-	if errors.Is(err, sql.ErrNoRows) {
-		return s.park(ctx, e, nil)
-	}
-	if err != nil {
+	tx, err := s.claim(limited, e)
+	if tx == nil {
 		return err
 	}
-	return s.handle(limited, tx, e)
+	return s.handle(limited, tx, []*Event{e}, tx.commit)
 }
+
+// claim begins the transaction of an event. It returns none if the event was applied before, or is now stored to wait.
+func (s *session) claim(ctx context.Context, e *Event) (transaction, error) {
+	if s.inTheWay(e) {
+		return nil, s.park(ctx, e, nil)
+	}
+	tx, err := s.store.begin(ctx, []any{new(int)}, claimSQL, s.claimArgs(e)...)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil, s.park(ctx, e, nil)
+	}
+	return tx, err
+}
+
+func (s *session) claimArgs(e *Event) []any {
+	return []any{s.cfg.Name, s.lease.holder, e.key, e.aggregate, s.idleTimeout(), e.markers}
+}
+
+// inTheWay reports whether e has to leave memory, so that other aggregates can be read.
+func (s *session) inTheWay(e *Event) bool { return s.queue.blocks(e, s.cfg.Workers, s.patience) }
 
 // idleTimeout returns the timeout for an open transaction from which the server hears nothing.
 func (s *session) idleTimeout() string { return strconv.FormatInt(s.cfg.Timeout.Milliseconds(), 10) }
 
-// handle lets the handler apply an event in tx, and commits. An error is a failure.
-func (s *session) handle(ctx context.Context, tx transaction, e *Event) error {
-	stale, err := s.isStale(ctx, tx, e)
-	if err == nil && !stale {
-		err = s.call(ctx, tx, e)
+// handle lets the handler apply events in tx, and commits. An error is a failure.
+func (s *session) handle(ctx context.Context, tx transaction, events []*Event, commit func(context.Context) error) error {
+	fresh, err := s.fresh(ctx, tx, events)
+	if err == nil && len(fresh) > 0 {
+		err = s.call(ctx, tx, fresh)
 	}
-	if err == nil {
-		err = tx.commit(ctx)
+	committing := err == nil
+	if committing {
+		err = commit(ctx)
 	}
 	if err != nil {
 		lost := tx.rollback(ctx) != nil
-		return &failure{err, ctx.Err() == nil && (lost || strings.HasPrefix(sqlState(err), "40"))}
+		return &failure{err, ctx.Err() == nil && (lost || committing || strings.HasPrefix(sqlState(err), "40"))}
 	}
-	if stale {
-		s.stats.stale.Add(1)
-		return nil
-	}
-	s.stats.handled.Add(1)
-	if !e.CommittedAt.IsZero() {
-		s.stats.delay.Store(int64(time.Since(e.CommittedAt)))
+	s.stats.stale.Add(uint64(len(events) - len(fresh)))
+	s.stats.handled.Add(uint64(len(fresh)))
+	if n := len(fresh); n > 0 && !fresh[n-1].CommittedAt.IsZero() {
+		s.stats.delay.Store(int64(time.Since(fresh[n-1].CommittedAt)))
 	}
 	return nil
 }
 
-// isStale reports whether a later version of the event's aggregate was applied. Otherwise it remembers the event's version.
-func (s *session) isStale(ctx context.Context, tx transaction, e *Event) (bool, error) {
-	if !s.cfg.DiscardStale || e.Version == 0 {
-		return false, nil
+// fresh returns the events without those that follow a later version of their aggregate, and remembers the versions.
+func (s *session) fresh(ctx context.Context, tx transaction, events []*Event) ([]*Event, error) {
+	if !s.cfg.DiscardStale {
+		return events, nil
 	}
-	var version int64
-	err := tx.row(ctx, []any{&version}, versionSQL, s.cfg.Name, e.aggregate, e.Version)
-	if errors.Is(err, sql.ErrNoRows) {
-		return true, nil
+	var fresh []*Event
+	highest := map[string]int64{}
+	for _, e := range events {
+		if version, known := highest[e.aggregate]; e.Version != 0 && (!known || e.Version > version) {
+			highest[e.aggregate] = e.Version
+		}
 	}
-	return false, err
+	if len(highest) == 0 {
+		return events, nil
+	}
+	var applied map[string]int64
+	if err := tx.row(ctx, []any{fromJSON{&applied}}, versionSQL, s.cfg.Name, toJSON(highest)); err != nil {
+		return nil, err
+	}
+	for _, e := range events {
+		if e.Version != 0 {
+			if version, known := applied[e.aggregate]; known && e.Version < version {
+				continue
+			}
+			applied[e.aggregate] = e.Version
+		}
+		fresh = append(fresh, e)
+	}
+	return fresh, nil
 }
 
 // call calls the handler. A panic is a failure like any other: it must not end the application, again after each restart.
-func (s *session) call(ctx context.Context, tx transaction, e *Event) (err error) {
+func (s *session) call(ctx context.Context, tx transaction, events []*Event) (err error) {
+	e := events[0]
 	defer func() {
 		if reason := recover(); reason != nil {
-			s.log.Error("handler panicked", "event", e.ID, "panic", reason, "stack", string(debug.Stack()))
+			s.log.Error("handler panicked", "event", e.ID, "events", len(events), "panic", reason, "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", reason)
 		}
 	}()
@@ -172,7 +221,7 @@ func (s *session) call(ctx context.Context, tx transaction, e *Event) (err error
 		s.log.Error("handler ignores its context and runs beyond Config.Timeout: its worker and later events wait until it returns or the process is restarted",
 			"event", e.ID, "aggregate", e.aggregate, "timeout", s.cfg.Timeout.String())
 	})()
-	return tx.handle(ctx, e)
+	return tx.handle(ctx, events)
 }
 
 // park stores an event that has failed. Without a failure it is applied as soon as nothing of its aggregate is before it. If the
@@ -235,7 +284,9 @@ func errorText(err error) string {
 }
 
 // release applies the first parked event of an aggregate, if it is due. It reports whether the next one may follow.
-func (s *session) release(ctx context.Context, aggregate string) (more bool) {
+// A batch handler gets more events with it after each success, and fewer after a failure.
+func (s *session) release(ctx context.Context, l *lane) (more bool) {
+	aggregate := l.aggregate
 	limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
 	var id int64
@@ -252,7 +303,20 @@ func (s *session) release(ctx context.Context, aggregate string) (more bool) {
 		var header nats.Header
 		_ = json.Unmarshal([]byte(headers), &header) // park has written it
 		e := newEvent(subject, header, body, key)
-		if err = s.handle(limited, tx, e); errors.As(err, &failed) {
+		events := []*Event{e}
+		if l.extra > 0 && attempts == 0 && e.Marker == "" {
+			events, err = s.takeMore(limited, tx, l, e)
+		}
+		if err == nil {
+			err = s.handle(limited, tx, events, tx.commit)
+		}
+		switch {
+		case err == nil && s.store.batches():
+			l.extra = min(2*l.extra+1, s.cfg.BatchSize-1)
+		case len(events) > 1:
+			l.extra = len(events)/2 - 1
+			return true
+		case errors.As(err, &failed):
 			attempts++
 			pause := s.next(attempts)
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)

@@ -66,6 +66,9 @@ type Config struct {
 	// default is to keep them without limit.
 	KeepIDs time.Duration
 	Logger  *slog.Logger // default: slog.Default()
+	// BatchSize is the most events that a handler of PgxBatch or SQLBatch gets at once. A batch also ends with the event that
+	// brings it to 4 MiB, and never waits for more events. Default: 500; at most 10,000.
+	BatchSize int
 }
 
 // Consumer applies the events of one stream.
@@ -103,6 +106,8 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 		return nil, errors.New("inbox: Config.Name and Config.Stream are required")
 	case cfg.Workers < 0 || cfg.Timeout < 0 || cfg.Attempts < 0 || cfg.MaxParked < 0 || cfg.KeepIDs < 0:
 		return nil, errors.New("inbox: a negative value in Config")
+	case cfg.BatchSize < 0 || cfg.BatchSize > 10_000:
+		return nil, fmt.Errorf("inbox: Config.BatchSize is %d: use 1 to 10000, or 0 for the default", cfg.BatchSize)
 	case cfg.StartSequence != 0 && !cfg.StartTime.IsZero():
 		return nil, errors.New("inbox: Config.StartSequence and Config.StartTime exclude each other")
 	}
@@ -117,6 +122,11 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, time.Minute)
 	cfg.Attempts = cmp.Or(cfg.Attempts, 16)
 	cfg.MaxParked = cmp.Or(cfg.MaxParked, 10_000)
+	cfg.BatchSize = cmp.Or(cfg.BatchSize, 500)
+	events := 1000
+	if store.batches() {
+		events = max(events, 4*cfg.BatchSize)
+	}
 	log := cfg.Logger
 	if log == nil {
 		log = slog.Default()
@@ -137,7 +147,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 		js: js, store: store, cfg: cfg, log: log,
 		tuning: tuning{
 			beat: time.Second, expiry: 5 * time.Second, standby: 500 * time.Millisecond,
-			watch: 5 * time.Second, clean: time.Minute, pause: time.Second, silence: 2 * time.Second, patience: 5 * time.Second, events: 1000,
+			watch: 5 * time.Second, clean: time.Minute, pause: time.Second, silence: 2 * time.Second, patience: 5 * time.Second, events: events,
 		},
 	}, nil
 }

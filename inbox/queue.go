@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 )
@@ -23,6 +24,7 @@ type lane struct {
 	aggregate string
 	events    []*Event
 	stored    bool // the events are in the table parked
+	extra     int  // if stored: how many events to release together with the first
 }
 
 // queue holds the events that were read and are not finished. It hands out lanes, and each aggregate keeps its order.
@@ -36,9 +38,10 @@ type queue struct {
 	lanes    map[string]*lane
 	barriers map[string]*barrier // by Event.markers
 	stored   map[string]bool
-	due      []string // aggregates with parked events that wait for a place in stored
-	unsaved  []*Event // in stream order; the first one is not finished
-	done     mark     // the last event before unsaved
+	held     map[string]*lane // lanes that wait while parked events of their aggregate are released
+	due      []string         // aggregates with parked events that wait for a place in stored
+	unsaved  []*Event         // in stream order; the first one is not finished
+	done     mark             // the last event before unsaved
 	count    int
 	bytes    int
 	paused   bool
@@ -47,7 +50,7 @@ type queue struct {
 func newQueue(done mark, limit int) *queue {
 	return &queue{
 		max: limit, ready: make(chan *lane, limit+maxStored), freed: make(chan struct{}, 1),
-		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, stored: map[string]bool{}, done: done,
+		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, stored: map[string]bool{}, held: map[string]*lane{}, done: done,
 	}
 }
 
@@ -109,9 +112,59 @@ func (q *queue) signal() {
 }
 
 // finish removes the first event of a lane, which is applied or parked, and lets the next one follow.
-func (q *queue) finish(l *lane) {
+func (q *queue) finish(l *lane) { q.finishFirst(l, 1) }
+
+// finishFirst is finish for n events.
+func (q *queue) finishFirst(l *lane, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	for range n {
+		q.remove(l)
+	}
+	if len(l.events) == 0 {
+		delete(q.lanes, l.aggregate)
+	} else {
+		q.ready <- l
+	}
+}
+
+// advance is finish for a worker that keeps the lane.
+func (q *queue) advance(l *lane) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.remove(l)
+}
+
+// peek returns up to n events of a lane.
+func (q *queue) peek(l *lane, n int) []*Event {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.Clone(l.events[:min(n, len(l.events))])
+}
+
+// another hands out the next lane, or nil if none is ready.
+func (q *queue) another() *lane {
+	select {
+	case l := <-q.ready:
+		return l
+	default:
+		return nil
+	}
+}
+
+// hold takes a lane back if parked events of its aggregate are being released. Were its events stored behind those, a busy
+// aggregate would never leave the table.
+func (q *queue) hold(l *lane) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stored[l.aggregate] {
+		q.held[l.aggregate] = l
+	}
+	return q.stored[l.aggregate]
+}
+
+// remove removes the first event of a lane. The caller holds q.mu.
+func (q *queue) remove(l *lane) {
 	e := l.events[0]
 	l.events[0] = nil
 	l.events = l.events[1:]
@@ -122,11 +175,6 @@ func (q *queue) finish(l *lane) {
 		q.done = q.unsaved[0].mark
 		q.unsaved[0] = nil
 		q.unsaved = q.unsaved[1:]
-	}
-	if len(l.events) == 0 {
-		delete(q.lanes, l.aggregate)
-	} else {
-		q.ready <- l
 	}
 	b := q.barriers[e.markers]
 	b.open--
@@ -178,6 +226,10 @@ func (q *queue) releaseDue() {
 func (q *queue) released(l *lane, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if held := q.held[l.aggregate]; held != nil {
+		delete(q.held, l.aggregate)
+		q.ready <- held
+	}
 	if more {
 		q.ready <- l
 	} else {

@@ -3,6 +3,7 @@ package inbox
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,17 +18,40 @@ type Store interface {
 	reserve(ctx context.Context) (s Store, release func(), err error)
 	// connections returns how many connections there may be, or 0 if there is no limit.
 	connections() int
+	// batches reports whether the handler takes more than one event.
+	batches() bool
 }
 
 // transaction is an open transaction. commit and rollback free its connection.
 type transaction interface {
 	row(ctx context.Context, dest []any, query string, args ...any) error
-	handle(ctx context.Context, e *Event) error
+	handle(ctx context.Context, events []*Event) error
+	// chain commits, and continues as a new transaction with a statement that returns one row. After an error other than
+	// sql.ErrNoRows, the outcome of the commit is unknown. It never frees the connection.
+	chain(ctx context.Context, dest []any, query string, args ...any) error
 	commit(ctx context.Context) error
 	rollback(ctx context.Context) error
 }
 
-const rollbackTimeout = 5 * time.Second
+const (
+	rollbackTimeout = 5 * time.Second
+	beginSQL        = "begin isolation level read committed"
+)
+
+// handler is the application's handler, for transactions of type T. One of the fields is set.
+type handler[T any] struct {
+	one  func(context.Context, T, *Event) error
+	many func(context.Context, T, []*Event) error
+}
+
+func (h handler[T]) batches() bool { return h.many != nil }
+
+func (h handler[T]) call(ctx context.Context, tx T, events []*Event) error {
+	if h.batches() {
+		return h.many(ctx, tx, slices.Clone(events)) // it may sort or filter them
+	}
+	return h.one(events[0].Context(ctx), tx, events[0])
+}
 
 // query runs one statement in a transaction of its own. The statement returns one row, or the error is sql.ErrNoRows.
 func query(ctx context.Context, s Store, dest []any, text string, args ...any) error {
@@ -43,15 +67,22 @@ type PgxHandler = func(ctx context.Context, tx pgx.Tx, e *Event) error
 
 // Pgx returns the Store for an application that uses pgx. The pool needs a connection for each worker, and one more.
 func Pgx(pool *pgxpool.Pool, handle PgxHandler) Store {
-	return &pgxStore{db: pool, pool: pool, handler: handle}
+	return &pgxStore{db: pool, pool: pool, handler: handler[pgx.Tx]{one: handle}}
+}
+
+// PgxBatch is like Pgx, with a handler that applies up to Config.BatchSize events in one transaction. They are in the order of the
+// stream, and none was applied before. A marker comes alone. If the handler fails, the transaction is rolled back and it is called
+// with parts of the batch, until the event that fails is alone and can be parked.
+func PgxBatch(pool *pgxpool.Pool, handle func(ctx context.Context, tx pgx.Tx, events []*Event) error) Store {
+	return &pgxStore{db: pool, pool: pool, handler: handler[pgx.Tx]{many: handle}}
 }
 
 type pgxStore struct {
 	db interface { // the pool, or one connection
 		SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults
 	}
-	pool    *pgxpool.Pool
-	handler PgxHandler
+	pool *pgxpool.Pool
+	handler[pgx.Tx]
 }
 
 // begin needs one round trip for both BEGIN and the statement.
@@ -86,15 +117,32 @@ func (s *pgxStore) reserve(ctx context.Context) (Store, func(), error) {
 }
 
 type pgxTx struct {
-	tx      pgx.Tx
-	handler PgxHandler
+	tx pgx.Tx
+	handler[pgx.Tx]
 }
 
 func (t pgxTx) row(ctx context.Context, dest []any, query string, args ...any) error {
 	return t.tx.QueryRow(ctx, query, args...).Scan(dest...)
 }
-func (t pgxTx) handle(ctx context.Context, e *Event) error { return t.handler(ctx, t.tx, e) }
-func (t pgxTx) commit(ctx context.Context) error           { return t.tx.Commit(ctx) }
+func (t pgxTx) handle(ctx context.Context, events []*Event) error { return t.call(ctx, t.tx, events) }
+func (t pgxTx) commit(ctx context.Context) error                  { return t.tx.Commit(ctx) }
+
+// chain needs one round trip.
+func (t pgxTx) chain(ctx context.Context, dest []any, query string, args ...any) error {
+	var scanned error
+	batch := &pgx.Batch{}
+	batch.Queue("select") // fails in an aborted transaction, which COMMIT would roll back without an error
+	batch.Queue("commit")
+	batch.Queue(beginSQL)
+	batch.Queue(query, args...).QueryRow(func(row pgx.Row) error {
+		scanned = row.Scan(dest...)
+		return nil // after an error, even ErrNoRows, pgx would prepare the statements again
+	})
+	if err := t.tx.SendBatch(ctx, batch).Close(); err != nil {
+		return err
+	}
+	return scanned
+}
 
 // rollback also works after ctx has ended.
 func (t pgxTx) rollback(ctx context.Context) error {
@@ -109,15 +157,20 @@ type SQLHandler = func(ctx context.Context, tx *sql.Tx, e *Event) error
 // SQL returns the Store for an application that uses database/sql with a PostgreSQL driver. The pool needs a
 // connection for each worker, and one more.
 func SQL(db *sql.DB, handle SQLHandler) Store {
-	return &sqlStore{db: db, pool: db, handler: handle}
+	return &sqlStore{db: db, pool: db, handler: handler[*sql.Tx]{one: handle}}
+}
+
+// SQLBatch is [PgxBatch] for database/sql.
+func SQLBatch(db *sql.DB, handle func(ctx context.Context, tx *sql.Tx, events []*Event) error) Store {
+	return &sqlStore{db: db, pool: db, handler: handler[*sql.Tx]{many: handle}}
 }
 
 type sqlStore struct {
 	db interface { // the pool, or one connection
 		BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, error)
 	}
-	pool    *sql.DB
-	handler SQLHandler
+	pool *sql.DB
+	handler[*sql.Tx]
 }
 
 func (s *sqlStore) begin(ctx context.Context, dest []any, query string, args ...any) (transaction, error) {
@@ -143,13 +196,21 @@ func (s *sqlStore) reserve(ctx context.Context) (Store, func(), error) {
 }
 
 type sqlTx struct {
-	tx      *sql.Tx
-	handler SQLHandler
+	tx *sql.Tx
+	handler[*sql.Tx]
 }
 
 func (t sqlTx) row(ctx context.Context, dest []any, query string, args ...any) error {
 	return t.tx.QueryRowContext(ctx, query, args...).Scan(dest...)
 }
-func (t sqlTx) handle(ctx context.Context, e *Event) error { return t.handler(ctx, t.tx, e) }
-func (t sqlTx) commit(context.Context) error               { return t.tx.Commit() }
-func (t sqlTx) rollback(context.Context) error             { return t.tx.Rollback() }
+func (t sqlTx) handle(ctx context.Context, events []*Event) error { return t.call(ctx, t.tx, events) }
+func (t sqlTx) commit(context.Context) error                      { return t.tx.Commit() }
+func (t sqlTx) rollback(context.Context) error                    { return t.tx.Rollback() }
+
+// chain needs two round trips: only statements without parameters can be sent together. They are those of pgxTx.chain.
+func (t sqlTx) chain(ctx context.Context, dest []any, query string, args ...any) error {
+	if _, err := t.tx.ExecContext(ctx, "select; commit; "+beginSQL); err != nil {
+		return err
+	}
+	return t.row(ctx, dest, query, args...)
+}

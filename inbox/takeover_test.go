@@ -80,7 +80,7 @@ func TestEventIsAppliedOnceIfACommitOrItsReplyIsLost(t *testing.T) {
 		proxy.CutCommit(testkit.CommitReplyLost, "outbox/a-1"), proxy.CutCommit(testkit.CommitLost, "outbox/a-2"),
 		proxy.CutCommit(testkit.CommitReplyLost, "outbox/b-2"),
 	}
-	start(t, e.consumerOn(t, inbox.Pgx(e.pool(t, proxied), record), inbox.Config{}))
+	start(t, e.consumerOn(t, inbox.Pgx(e.pool(t, proxied+unprepared), record), inbox.Config{}))
 	for v := 1; v <= 3; v++ {
 		e.publish(t, message("a", v), message("b", v))
 	}

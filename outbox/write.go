@@ -59,7 +59,7 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 	rows := make([]row, len(events))
 	for i := range events {
 		e := &events[i]
-		if rows[i], err = e.row(cmp.Or(o.MaxPayload, 1<<20)); err != nil {
+		if rows[i], err = e.tracedRow(ctx, cmp.Or(o.MaxPayload, 1<<20)); err != nil {
 			return fmt.Errorf("write event %d of %d (%.100q of %.100s %.100q): %w", i+1, len(events), e.Type, cmp.Or(e.AggregateType, "aggregate"), e.AggregateID, err)
 		}
 	}
@@ -109,6 +109,26 @@ func (e *Event) row(limit int) (row, error) {
 		r.Payload = &text
 	}
 	return r, e.check(payload, limit)
+}
+
+// tracedRow is row with the tracestate of ctx as a header, unless the event has a trace context of its own or no room for it.
+func (e *Event) tracedRow(ctx context.Context, limit int) (row, error) {
+	span := trace.SpanContextFromContext(ctx)
+	if !span.IsValid() || span.TraceState().Len() == 0 {
+		return e.row(limit)
+	}
+	traced := *e
+	traced.Headers = map[string]string{"tracestate": span.TraceState().String()}
+	for name, value := range e.Headers {
+		if strings.EqualFold(name, "traceparent") || strings.EqualFold(name, "tracestate") {
+			return e.row(limit)
+		}
+		traced.Headers[name] = value
+	}
+	if r, err := traced.row(limit); err == nil {
+		return r, nil
+	}
+	return e.row(limit)
 }
 
 // payload returns the payload as JSON, or nil if there is none.

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestInboxImportsOnlyPgxAndNATS keeps the dependencies of applications that import inbox to those that they have anyway.
-func TestInboxImportsOnlyPgxAndNATS(t *testing.T) {
-	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go"}
+// TestInboxImportsFewModules keeps the dependencies of applications that import inbox to its drivers and the trace API.
+func TestInboxImportsFewModules(t *testing.T) {
+	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}
 	files := 0
 	for _, f := range source(t) {
 		if f.pkg != "inbox" {
@@ -18,7 +18,7 @@ func TestInboxImportsOnlyPgxAndNATS(t *testing.T) {
 		for _, name := range f.imports {
 			first, _, _ := strings.Cut(name, "/")
 			if strings.Contains(first, ".") && !slices.ContainsFunc(allowed, func(module string) bool { return under(name, module) }) {
-				t.Errorf("%s imports %s: only the standard library, pgx and nats.go are allowed", f.path, name)
+				t.Errorf("%s imports %s: only the standard library, pgx, nats.go and OpenTelemetry's propagation are allowed", f.path, name)
 			}
 		}
 	}

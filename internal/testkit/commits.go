@@ -66,6 +66,11 @@ func query(sql string) []byte {
 	return append([]byte{'Q', 0, 0, 0, byte(4 + len(sql) + 1)}, sql+"\x00"...)
 }
 
+// commits reports whether data has a COMMIT: alone, in a pipeline, or among other statements.
+func commits(data []byte) bool {
+	return bytes.Equal(data, query("commit")) || bytes.Contains(data, []byte("\x00commit\x00")) || bytes.Contains(data, []byte("; commit;"))
+}
+
 // sent inspects what a client sends, and reports whether the server should receive it.
 func (c *CommitCut) sent(l *link, data []byte) bool {
 	switch {
@@ -96,7 +101,7 @@ func (c *CommitCut) follow(l *link, data []byte) bool {
 	case bytes.Equal(data, query("rollback")):
 		delete(c.open, l)
 		return false
-	case bytes.Equal(data, query("commit")) && c.open[l]:
+	case c.open[l] && commits(data):
 		c.over = true
 		if c.fault == CommitReplyLost {
 			c.awaiting = l

@@ -1,0 +1,75 @@
+package inbox
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"time"
+)
+
+// series applies the first event of a lane and then others that are ready, each in a transaction of its own. It saves a round trip
+// by sending each commit together with the next claim. That keeps the connection from others, also in a pooler, so a series is
+// short. It also ends at a stored lane, which it returns.
+func (s *session) series(starting, handling context.Context, l *lane) (stored *lane, err error) {
+	end := time.Now().Add(s.beat / 10)
+	ctx, cancel := context.WithDeadline(handling, end.Add(s.cfg.Timeout)) // database/sql ends the transaction with it
+	defer cancel()
+	e := s.queue.first(l)
+	tx, err := s.claim(ctx, e)
+	for tx != nil {
+		var next *lane
+		var following *Event
+		var claimed int
+		limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+		err = s.handle(limited, tx, []*Event{e}, func(ctx context.Context) error {
+			if !ended(starting) && time.Now().Before(end) && !s.inTheWay(e) {
+				next, following = s.following(l)
+			}
+			if following == nil {
+				return tx.commit(ctx)
+			}
+			if err := tx.chain(ctx, []any{&claimed}, claimSQL, s.claimArgs(following)...); !errors.Is(err, sql.ErrNoRows) {
+				return err
+			}
+			return nil
+		})
+		cancel()
+		if following == nil {
+			stored = next
+			break
+		}
+		if err != nil {
+			if next != l {
+				s.queue.ready <- next
+			}
+			break
+		}
+		if next == l {
+			s.queue.advance(l)
+		} else {
+			s.queue.finish(l)
+		}
+		if l, e = next, following; claimed == 0 {
+			_ = tx.rollback(ctx) // it has written nothing
+			tx, err = nil, s.park(handling, e, nil)
+		}
+	}
+	if err = s.settle(handling, e, err); err == nil {
+		s.queue.finish(l)
+	}
+	return stored, err
+}
+
+// following returns what to apply after the first event of l: a lane that is ready, or else l again. A stored lane has no event.
+func (s *session) following(l *lane) (*lane, *Event) {
+	if next := s.queue.another(); next != nil {
+		if next.stored {
+			return next, nil
+		}
+		return next, s.queue.first(next)
+	}
+	if events := s.queue.peek(l, 2); len(events) == 2 {
+		return l, events[1]
+	}
+	return nil, nil
+}
