@@ -53,7 +53,8 @@ type Config struct {
 	// Attempts is how often a failing event is tried before it waits for an operator. The pause before the next attempt grows
 	// from a second to an hour, so the default of 16 spans about ten hours.
 	Attempts int
-	// MaxParked is how many events may be parked or wait behind parked ones before the consumer stops reading. Default: 10,000.
+	// MaxParked is how many events may be parked or wait behind parked ones before the consumer stops reading. They are counted once a
+	// second, so a backlog can exceed it. Default: 10,000.
 	MaxParked int
 	// DiscardStale skips events whose Version is lower than that of an event of the same aggregate that was applied. It is for
 	// handlers that store an aggregate's latest state, and must not go back when an old event is published again.

@@ -64,7 +64,18 @@ func runInstance(urls string) error {
 	if err != nil {
 		return err
 	}
-	c, err := inbox.New(js, inbox.Pgx(pool, unreliable), inbox.Config{
+	store := inbox.Pgx(pool, unreliable)
+	if rand.IntN(2) == 0 {
+		store = inbox.PgxBatch(pool, func(ctx context.Context, tx pgx.Tx, events []*inbox.Event) error {
+			for _, e := range events {
+				if err := unreliable(ctx, tx, e); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	c, err := inbox.New(js, store, inbox.Config{
 		Name: "billing", Stream: "OUTBOX", Partitions: partitions, Timeout: time.Second, Logger: slog.New(slog.NewTextHandler(os.Stdout, nil)),
 	})
 	if err != nil {
