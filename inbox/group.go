@@ -125,6 +125,8 @@ func (g *group) remove(gone func(member) bool) bool {
 	return len(g.Members) < before
 }
 
+func (g *group) leave(id string) { g.remove(func(m member) bool { return m.ID == id }) }
+
 // beat records a sign of life. An instance that is no member becomes one.
 func (g *group) beat(id string) {
 	if g.rank(id) < 0 {

@@ -19,6 +19,7 @@ type share struct {
 	latest atomic.Pointer[group]
 	marker atomic.Uint64 // the next partition.Marker
 	end    context.CancelFunc
+	ending bool // save has called end
 }
 
 // participate makes this instance a member of the group, and applies the events of its partitions until ctx ends or an error occurs.
@@ -27,7 +28,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 	defer func() {
 		c.stats.partitions.Store(0)
 		// If this fails, the others take over as from a killed instance.
-		_, _ = c.updateGroup(ctx, conn, func(g *group) { g.remove(func(m member) bool { return m.ID == id }) })
+		_, _ = c.updateGroup(ctx, conn, func(g *group) { g.leave(id) })
 	}()
 	var reported time.Time
 	for !ended(ctx) {
@@ -77,7 +78,14 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 	if !last {
 		at.Marker = sh.marker.Load()
 	}
-	g, err := s.updateGroup(ctx, conn, func(g *group) { g.beat(sh.member); g.advance(at) })
+	g, err := s.updateGroup(ctx, conn, func(g *group) {
+		g.beat(sh.member)
+		g.advance(at)
+		if sh.ending && s.stats.stalled.Load() > 0 { // the session may never end, and it begins no further event
+			g.leave(sh.member)
+			s.stats.partitions.Store(0)
+		}
+	})
 	if errors.Is(err, errDisagree) || err == nil && len(g.owned(sh.member)) == 0 {
 		return errTakenOver
 	}
@@ -86,6 +94,7 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 	}
 	sh.latest.Store(g)
 	if g.holder != s.lease.holder || g.due(sh.member) != 0 {
+		sh.ending = true
 		sh.end()
 	}
 	return nil

@@ -209,3 +209,34 @@ func TestWrongPartitionsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledHandlerDoesNotKeepPartitionsFromANewInstance(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	e, hang := newEnv(t, jetstream.StreamConfig{}), make(chan struct{})
+	defer close(hang)
+	first := e.member(t, inbox.Config{Partitions: 4, Timeout: time.Second}, func(ctx context.Context, _ pgx.Tx, _ *inbox.Event) error {
+		<-hang
+		return ctx.Err()
+	})
+	start(t, first)
+	e.publishVersion(t, 1)
+	testkit.Eventually(t, time.Minute, func() bool { return first.Stats().Stalled > 0 }, "the handler is stalled")
+	start(t, e.member(t, inbox.Config{Partitions: 4}, record))
+	e.wantVersions(t, 1)
+}
+
+func TestOldIDsAreRemovedWithPartitions(t *testing.T) {
+	t.Parallel()
+	e, cfg := newEnv(t, jetstream.StreamConfig{}), inbox.Config{Partitions: 4, KeepIDs: time.Hour}
+	e.publishVersion(t, 1)
+	first, second := e.member(t, cfg, record), e.member(t, cfg, record)
+	start(t, first)
+	start(t, second)
+	waitShares(t, []int{2, 2}, first, second)
+	e.wantVersions(t, 1)
+	testkit.Exec(t, e.url, "UPDATE tidegate_inbox.processed SET at = at - interval '2 h'")
+	testkit.Eventually(t, time.Minute, func() bool {
+		return testkit.Value[int](t, e.url, "SELECT count(*) FROM tidegate_inbox.processed") == 0
+	}, "the ids are removed")
+}
