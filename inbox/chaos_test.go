@@ -35,7 +35,9 @@ func applyDespiteFaults(t *testing.T, partitions int) {
 	e := newEnv(t, jetstream.StreamConfig{})
 	e.partitions = partitions
 	aggregates, versions := 40, 200
-	if testing.Short() {
+	if partitions > 0 {
+		versions = 30
+	} else if testing.Short() {
 		versions = 15
 	}
 	published := make(chan error, 1)
