@@ -18,7 +18,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
+func TestMain(m *testing.M) {
+	if len(os.Args) != 4 || os.Args[1] != instanceArg {
+		testkit.Main(m)
+	} else if err := runInstance(os.Args[2], os.Args[3]); err != nil {
+		fmt.Println(err)
+		os.Exit(1)
+	}
+}
 
 const (
 	stormLength = 25 * time.Second
@@ -39,6 +46,7 @@ type variant struct {
 	kind   string // source.kind
 	hosted bool
 	mapped bool
+	shared bool
 	tables bool
 	seed   uint64
 }
@@ -49,6 +57,8 @@ func (v variant) name() string {
 		profile = "hosted"
 	} else if v.mapped {
 		profile = "mapped"
+	} else if v.shared {
+		profile = "shared"
 	} else if v.tables {
 		profile = "tables"
 	}
@@ -72,9 +82,11 @@ func TestOverlappingFaultsLoseNothing(t *testing.T) {
 			{kind: "wal"},
 			{kind: "wal", hosted: true},
 			{kind: "wal", mapped: true},
+			{kind: "wal", shared: true},
 			{kind: "poll"},
 			{kind: "poll", hosted: true},
 			{kind: "poll", mapped: true},
+			{kind: "poll", shared: true},
 		} {
 			v.seed = setting(t, "SEED") + n
 			t.Run(v.name(), func(t *testing.T) {
@@ -90,9 +102,15 @@ func run(t *testing.T, v variant) {
 	writer, endPoison := load.Write(t, s.URL, 30, v.seed), s.writePoison()
 	operator := s.operate()
 	faults := s.storm(rand.New(rand.NewPCG(v.seed, 0)))
+	if v.shared {
+		s.loseInstance()
+	}
 	writer.End()
 	endPoison()
 	s.settle()
+	if v.shared {
+		s.checkSharing()
+	}
 	if v.mapped {
 		s.checkMapping()
 		s.allowTies()

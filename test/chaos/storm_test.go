@@ -24,7 +24,9 @@ func (s *system) faults(random *rand.Rand) []fault {
 	all := []fault{
 		{"PostgreSQL", "killed", func() { s.PG.Stop(t, pgcluster.Immediate) }, func() { s.PG.Start(t) }},
 		{"NATS", fmt.Sprintf("server %d killed", n), func() { s.killNATS(n) }, func() { s.servers[n].Start(t) }},
-		{"inbox", "stopped", func() { s.stopConsumer() }, s.consume},
+	}
+	if !s.shared {
+		all = append(all, fault{"inbox", "stopped", func() { s.stopConsumer() }, s.consume})
 	}
 	b := s.bridges[random.IntN(len(s.bridges))]
 	all = append(all,
@@ -62,17 +64,25 @@ type step struct {
 }
 
 // plan returns the steps of a storm, which depend only on the seed. Most faults outlast the duplicate window.
-func (s *system) plan(random *rand.Rand) (steps []step) {
+func (s *system) plan(random *rand.Rand) []step {
+	steps := schedule(random, s.faults, 7*time.Second)
+	if s.shared { // half of these outlast the 5 s after which other instances take over
+		steps = append(steps, schedule(random, s.instanceFaults, 10*time.Second)...)
+	}
+	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+	return steps
+}
+
+func schedule(random *rand.Rand, faults func(*rand.Rand) []fault, longest time.Duration) (steps []step) {
 	upTo := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
 	brokenUntil := map[string]time.Duration{}
 	for at := 2 * time.Second; at < stormLength; at += upTo(3500 * time.Millisecond) {
-		all := s.faults(random)
+		all := faults(random)
 		if f := all[random.IntN(len(all))]; brokenUntil[f.target] < at {
-			brokenUntil[f.target] = at + upTo(7*time.Second)
+			brokenUntil[f.target] = at + upTo(longest)
 			steps = append(steps, step{at, f.target + ": " + f.what, f.begin}, step{brokenUntil[f.target], f.target + ": back", f.end})
 		}
 	}
-	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	return steps
 }
 

@@ -50,6 +50,7 @@ type system struct {
 	inbox        inbox.Config
 	handler      func(context.Context, pgx.Tx, *inbox.Event) error
 	stopConsumer func()
+	instances    []*instance // of the shared profile, in place of that inbox
 	// editing keeps a kill from interrupting a change of the stream's settings. nats-server writes them and their checksum to two
 	// files, and does not load a stream if they disagree.
 	editing sync.Mutex
@@ -68,7 +69,11 @@ type bridge struct {
 
 func newSystem(t *testing.T, v variant) *system {
 	s := &system{t: t, variant: v, inbox: inbox.Config{Stream: env.Stream}, handler: record}
-	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas(), "{table: public.outbox}"), Setup: setup, Table: audit.Outbox(env.Source)}
+	outbox := "{table: public.outbox}"
+	if v.shared {
+		outbox = fmt.Sprintf("{table: public.outbox, subject: %q}", sharedSubject)
+	}
+	o := env.Options{Config: fmt.Sprintf(config, v.kind, v.replicas(), outbox), Setup: setup, Table: audit.Outbox(env.Source)}
 	if v.mapped {
 		o = v.mappedOptions()
 	}
@@ -98,7 +103,11 @@ func newSystem(t *testing.T, v variant) *system {
 			Args: []string{"maintain", "--every", "2s"}, Config: s.Config + "retention: {keep: 48h}\n", Env: map[string]string{"TIDEGATE_POSTGRES_URL": s.Owner},
 		})
 	}
-	s.consume()
+	if v.shared {
+		s.share()
+	} else {
+		s.consume()
+	}
 	return s
 }
 
@@ -126,9 +135,13 @@ func (s *system) launch(b *bridge) {
 	b.Process, b.killed = s.start(b.name, b.call), false
 }
 
-// start starts tidegate. If the run fails, its whole output is saved in the folder that LOGS names.
+// start starts tidegate.
 func (s *system) start(name string, call testkit.Call) *testkit.Process {
-	p := s.Program.Start(s.t, call)
+	return s.keepLog(name, s.Program.Start(s.t, call))
+}
+
+// keepLog saves the whole output of a process in the folder that LOGS names, if the run fails.
+func (s *system) keepLog(name string, p *testkit.Process) *testkit.Process {
 	s.t.Cleanup(func() {
 		if dir := os.Getenv("LOGS"); dir != "" && s.t.Failed() {
 			file := fmt.Sprintf("%s-%s-%d.log", s.variant.name(), strings.ReplaceAll(name, " ", ""), p.PID())
@@ -145,6 +158,11 @@ func (s *system) pass(d time.Duration) {
 	for _, b := range s.bridges {
 		if !b.killed && !b.Running() {
 			s.t.Fatalf("%s has exited", b.name)
+		}
+	}
+	for _, i := range s.instances {
+		if !i.away && !i.Running() {
+			s.t.Fatalf("%s has exited", i.name)
 		}
 	}
 	if s.maintain != nil && !s.maintain.Running() {
