@@ -5,7 +5,7 @@ PROMTOOL := bin/tools/promtool
 PAGE := internal/operate/console/page
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release test test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables clean
+.PHONY: help setup demo examples build page release test test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -90,7 +90,7 @@ faults: setup ## inject faults with a slot and with polling, and count lost even
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|tables); logs of failures go to bin/chaos
+chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|tables); logs of failures go to bin/chaos
 	SEEDS=$(or $(SEEDS),20) SEED=$(SEED) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
@@ -119,6 +119,14 @@ bench-growth: setup build ## measure speed, CPU time and memory as aggregates, p
 
 bench-tables: setup build ## measure published tables: their changes, the cost to a writer, and a copy
 	bench/run -changes -rows 100000
+
+bench-stages: setup build bin/released/dedcfe5/tidegate bin/released/dedcfe5/bench-consumer ## measure slot, polling and inbox beside the last release (ONLY='inbox effect')
+	go build -o bin/drain ./bench/drain
+	go build -o bin/bench-consumer ./bench/consumer
+	bench/stages bin/released/dedcfe5 $(ONLY)
+
+bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
+	test/upgrade/build.sh $* ./bench/consumer $@
 
 clean: ## remove what was built
 	rm -rf bin dist coverage.out $(PAGE)/node_modules

@@ -88,6 +88,9 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	}
 	file := filepath.Join(p.held.Dir(), "tidegate.yaml")
 	outbox := `subject: "outbox.{aggregate_type}.{aggregate_id}"`
+	if p.options.inbox || p.options.effect {
+		outbox = fmt.Sprintf("subject: %q", partitioned)
+	}
 	if r.paths {
 		outbox += ", columns: {aggregate_id: {column: payload, path: order_id}, event_type: {column: payload, path: event_type}}"
 	}

@@ -10,9 +10,9 @@ import (
 // distance is how long a round trip to a server of the cluster takes longer than over loopback.
 const distance = time.Millisecond
 
-// delay starts a proxy for the server at target, and returns its address. Data from the client arrives after distance, and data from
+// delay starts a proxy for the server at target, and returns its address. Data from the client arrives late, and data from
 // the server at once: a timer is too coarse for half a millisecond each way.
-func (e *environment) delay(target string) (address string, err error) {
+func (e *environment) delay(target string, by time.Duration) (address string, err error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -24,14 +24,14 @@ func (e *environment) delay(target string) (address string, err error) {
 			if err != nil {
 				return // closed
 			}
-			go forward(client, target)
+			go forward(client, target, by)
 		}
 	}()
 	return listener.Addr().String(), nil
 }
 
 // forward connects a client to the server until either side closes its connection.
-func forward(client net.Conn, target string) {
+func forward(client net.Conn, target string, by time.Duration) {
 	defer client.Close()
 	server, err := net.Dial("tcp", target)
 	if err != nil {
@@ -39,7 +39,7 @@ func forward(client net.Conn, target string) {
 	}
 	defer server.Close()
 	underway := make(chan chunk, 1024)
-	go receive(client, underway)
+	go receive(client, underway, by)
 	go deliver(server, underway)
 	_, _ = io.Copy(client, server)
 }
@@ -50,7 +50,7 @@ type chunk struct {
 	due  time.Time
 }
 
-func receive(from net.Conn, underway chan<- chunk) {
+func receive(from net.Conn, underway chan<- chunk, by time.Duration) {
 	defer close(underway)
 	buffer := make([]byte, 64<<10)
 	for {
@@ -58,7 +58,7 @@ func receive(from net.Conn, underway chan<- chunk) {
 		if err != nil {
 			return
 		}
-		underway <- chunk{bytes.Clone(buffer[:n]), time.Now().Add(distance)}
+		underway <- chunk{bytes.Clone(buffer[:n]), time.Now().Add(by)}
 	}
 }
 

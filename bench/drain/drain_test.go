@@ -51,6 +51,28 @@ func TestTablesAreMeasured(t *testing.T) {
 	}
 }
 
+// The benchmarks fail unless every effect is there once and in order.
+func TestConsumersAreMeasured(t *testing.T) {
+	testkit.Long(t)
+	var out bytes.Buffer
+	err := run([]string{"-inbox", "-effect", "-rows", "100000", "-rounds", "1", "-duration", "1s"}, nil, &out, t.Output())
+	if err != nil || !bytes.Contains(out.Bytes(), []byte("3 instances")) || !bytes.Contains(out.Bytes(), []byte("p99")) {
+		t.Fatalf("%v:\n%s", err, &out)
+	}
+}
+
+func TestLostRepeatedAndReorderedEffectsAreFound(t *testing.T) {
+	stream := histories{"a": {"1", "2", "3"}}
+	if err := stream.beginWith(histories{"a": {"1", "2"}}); err != nil {
+		t.Error(err)
+	}
+	for _, applied := range []histories{{"a": {"1", "3"}}, {"a": {"2", "1"}}, {"a": {"1", "2", "3", "3"}}, {"b": {"1"}}} {
+		if stream.beginWith(applied) == nil {
+			t.Errorf("%v was accepted", applied)
+		}
+	}
+}
+
 // wantContenders checks that each shape has one round of each of its contenders.
 func wantContenders(t *testing.T, r report, want ...[]string) {
 	t.Helper()
@@ -70,12 +92,12 @@ func TestEveryContenderDrainsTheWholeBacklog(t *testing.T) {
 	testkit.Long(t)
 	contenders := []string{nameBridge, namePaths, nameRecvlogical, nameRaw}
 	r := drain(t, "-shapes", "S,B,G")
-	wantContenders(t, r, contenders, contenders, []string{nameBridge, nameRaw, nameLookups}, []string{namePolling, nameLoop})
+	wantContenders(t, r, contenders, contenders, []string{nameBridge, nameRaw, nameLookups}, []string{nameBridge + pollingSuffix, nameLoop})
 	for _, s := range r.Shapes {
 		for _, c := range s.Contenders {
 			want := r.Rows
 			if c.Name == nameLoop {
-				want /= loopShare
+				want = loopRows
 			}
 			if got := c.Rounds[0].Rows; got != want {
 				t.Errorf("shape %s: %s drained %d rows, want %d", s.Shape, c.Name, got, want)
@@ -130,6 +152,10 @@ func TestInvalidOptionsAreRefused(t *testing.T) {
 		{"-payload", "10"},
 		{"-also", "name"},
 		{"surplus"},
+		{"-only", "tidegate,unknown"},
+		{"-only", nameRaw},
+		{"-rates", "0"},
+		{"-duration", "0"},
 		{"-tables", "0"},
 		{"-vary", "colour=1"},
 		{"-vary", "aggregates"},

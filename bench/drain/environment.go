@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -55,7 +56,7 @@ func prepare(ctx context.Context, o *options) (_ *environment, err error) {
 	if err = e.makeFolder(); err != nil {
 		return nil, err
 	}
-	if err = e.startPostgres(ctx); err != nil {
+	if err = e.startPostgres(ctx, o); err != nil {
 		return nil, err
 	}
 	return e, e.startNATS(ctx, o.servers())
@@ -74,13 +75,13 @@ func (e *environment) makeFolder() error {
 }
 
 // startPostgres starts a cluster that does no background work while a contender runs: no checkpoint, no vacuum.
-func (e *environment) startPostgres(ctx context.Context) (err error) {
+func (e *environment) startPostgres(ctx context.Context, o *options) (err error) {
 	if e.bin, err = pgcluster.FindBinaries(); err != nil {
 		return err
 	}
 	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: map[string]string{
 		"autovacuum": "off", "checkpoint_timeout": "1d", "max_wal_size": "64GB", "shared_buffers": "256MB",
-		"synchronous_commit": "off", "track_activity_query_size": "16384",
+		"synchronous_commit": "off", "track_activity_query_size": "16384", "track_commit_timestamp": strconv.FormatBool(o.inbox || o.effect),
 	}})
 	if err != nil {
 		return err
@@ -113,7 +114,7 @@ func (e *environment) startNATS(ctx context.Context, servers int) error {
 			break
 		}
 		var err error
-		if addresses[i], err = e.delay(addresses[i]); err != nil {
+		if addresses[i], err = e.delay(addresses[i], distance); err != nil {
 			return err
 		}
 	}

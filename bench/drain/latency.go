@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	latencyTime  = 5 * time.Second // how long rows are committed at each rate
-	latencyQuiet = time.Second     // at the start, not counted
-	committers   = 4               // sessions that commit
+	warmUp     = 300 * time.Millisecond // at the start of a turn, not counted
+	committers = 4                      // sessions that commit
 )
 
-var latencyRates = []int{200, 2000} // commits a second
+// during returns how many things happen at a rate per second.
+func during(d time.Duration, rate int) int { return int(d.Seconds() * float64(rate)) }
 
 // delays are the times from commit to consumer of one bridge at one rate, a p50 and a p99 for each round.
 type delays struct {
@@ -49,7 +49,7 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 		return err
 	}
 	var results []*delays
-	for _, rate := range latencyRates {
+	for _, rate := range o.rates {
 		for _, r := range o.bridges() {
 			results = append(results, &delays{rate: rate, bridge: r.name})
 		}
@@ -58,7 +58,11 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 		for i, d := range results {
 			r := o.bridges()[i%(1+len(o.rivals))]
 			p := &pass{environment: e, backlog: b, options: o, round: round + 1, slot: fmt.Sprintf("latency_%d_%d", round, i)}
-			took, err := p.latency(ctx, r, d.rate)
+			var took []time.Duration
+			err := p.whileStreaming(ctx, r, func() (err error) {
+				took, err = p.commitAndReceive(ctx, d.rate)
+				return err
+			})
 			if err != nil {
 				return fmt.Errorf("%s at %d commits a second: %w", r.name, d.rate, err)
 			}
@@ -71,46 +75,43 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "commits/s\tbridge\tp50 ms (min to max)\tp99 ms (min to max)\t")
 	for _, d := range results {
-		low50, mid50, high50 := spread(d.p50)
-		low99, mid99, high99 := spread(d.p99)
-		fmt.Fprintf(w, "%d\t%s\t%.2f (%.2f to %.2f)\t%.2f (%.2f to %.2f)\t\n", d.rate, d.bridge, mid50, low50, high50, mid99, low99, high99)
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t\n", d.rate, d.bridge, ranged(2, d.p50), ranged(2, d.p99))
 	}
 	return w.Flush()
 }
 
-// latency returns how long each event took.
-func (p *pass) latency(ctx context.Context, r rival, rate int) ([]time.Duration, error) {
+// whileStreaming runs a bridge, with a new slot and an empty stream, while do runs.
+func (p *pass) whileStreaming(ctx context.Context, r rival, do func() error) error {
 	if err := p.emptyStream(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if _, err := p.sql.Exec(ctx, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", p.slot); err != nil {
-		return nil, fmt.Errorf("make slot: %w", err)
+		return fmt.Errorf("make slot: %w", err)
 	}
 	cmd, err := p.bridgeCommand(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	proc, err := startProcess(p.held, r.name, cmd)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer proc.kill()
 	if _, _, err := p.awaitWalsender(ctx, p.slot, proc); err != nil {
-		return nil, err
+		return err
 	}
-	took, err := p.commitAndReceive(ctx, rate)
-	if err != nil {
-		return nil, err
+	if err := do(); err != nil {
+		return err
 	}
 	if err := proc.stop(); err != nil {
-		return nil, err
+		return err
 	}
-	return took, p.dropSlot(ctx, p.slot)
+	return p.dropSlot(ctx, p.slot)
 }
 
 // commitAndReceive commits rows at a rate, and receives their events.
 func (p *pass) commitAndReceive(ctx context.Context, rate int) ([]time.Duration, error) {
-	rows := rate * int((latencyTime+latencyQuiet)/time.Second)
+	rows := during(warmUp+p.options.duration, rate)
 	committed, received := make([]time.Time, rows), make([]time.Time, rows)
 	consumer, err := p.js.OrderedConsumer(ctx, streamName, jetstream.OrderedConsumerConfig{})
 	if err != nil {
@@ -165,7 +166,7 @@ func (p *pass) commitAndReceive(ctx context.Context, rate int) ([]time.Duration,
 		return nil, fmt.Errorf("%d of %d events did not arrive within %v", left, rows, stuck)
 	}
 	var took []time.Duration
-	for n := rate * int(latencyQuiet/time.Second); n < rows; n++ {
+	for n := during(warmUp, rate); n < rows; n++ {
 		took = append(took, max(0, received[n].Sub(committed[n]))) // the event can be faster than the answer to the commit
 	}
 	return took, nil

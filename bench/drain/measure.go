@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +38,9 @@ func contenders(s shape, o *options) []contender {
 	for _, r := range o.bridgesFor(s) {
 		list = append(list, contender{r.name, func(ctx context.Context, p *pass) (figures, error) { return p.bridge(ctx, r) }})
 	}
+	if len(list) == 0 {
+		return nil
+	}
 	if !o.varied && !s.spatial {
 		list = append(list, contender{nameRecvlogical, func(ctx context.Context, p *pass) (figures, error) { return p.recvlogical(ctx) }})
 	}
@@ -47,7 +51,7 @@ func contenders(s shape, o *options) []contender {
 	if s.spatial {
 		list = append(list, contender{nameLookups, func(ctx context.Context, p *pass) (figures, error) { return p.lookUp(ctx) }})
 	}
-	return list
+	return slices.DeleteFunc(list, func(c contender) bool { return o.omits(c.name) })
 }
 
 // measure runs the benchmark, and reports its progress with say.
@@ -64,7 +68,7 @@ func measure(ctx context.Context, o *options, say func(string, ...any)) (_ *repo
 	if err := e.sql.QueryRow(ctx, "SELECT current_setting('server_version')").Scan(&r.Postgres); err != nil {
 		return nil, err
 	}
-	var polling []shapeReport
+	var polling []result
 	for i, s := range o.shapes {
 		began := time.Now()
 		b, err := e.fill(ctx, s)
@@ -72,40 +76,47 @@ func measure(ctx context.Context, o *options, say func(string, ...any)) (_ *repo
 			return nil, err
 		}
 		say("%s: wrote %d rows, %s, in %.1f s", s.name, s.rows, s.describe, time.Since(began).Seconds())
-		results, err := b.race(ctx, o, say)
+		results, err := b.race(ctx, o, contenders(s, o), say)
 		if err != nil {
 			return nil, err
 		}
 		r.add(s, results, len(o.bridgesFor(s)))
-		if o.polling && !o.varied && o.tables == 1 && i == 0 && !s.spatial {
-			if polling, err = b.racePolling(ctx, o, say); err != nil {
-				return nil, err
-			}
+		if results, err = b.race(ctx, o, pollers(i, o), say); err != nil {
+			return nil, err
 		}
+		polling = append(polling, results...)
 		if err := e.dropSlot(ctx, backlogSlot); err != nil {
 			return nil, err
 		}
 	}
-	r.Shapes = append(r.Shapes, polling...)
+	bridges := len(polling)
+	if !o.omits(nameLoop) {
+		bridges--
+	}
+	r.add(shape{name: "polling", describe: "the table is read, and no slot", size: o.size}, polling, bridges)
 	return r, nil
 }
 
 // buildBridge builds tidegate, unless the options name a program.
 func (e *environment) buildBridge(ctx context.Context, o *options) error {
-	if o.tidegate != "" {
+	return e.build(ctx, &o.tidegate, "cmd/tidegate")
+}
+
+// build builds a package of this module and sets program to its path, unless program is set.
+func (e *environment) build(ctx context.Context, program *string, pkg string) error {
+	if *program != "" {
 		return nil
 	}
-	o.tidegate = filepath.Join(e.held.Dir(), "tidegate")
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", o.tidegate, "github.com/tidegate-cdc/tidegate/cmd/tidegate")
+	*program = filepath.Join(e.held.Dir(), filepath.Base(pkg))
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", *program, "github.com/tidegate-cdc/tidegate/"+pkg)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build tidegate: %w: %s", err, strings.TrimSpace(string(out)))
+		return fmt.Errorf("build %s: %w: %s", pkg, err, strings.TrimSpace(string(out)))
 	}
 	return nil
 }
 
 // race runs every contender once in every round.
-func (b *backlog) race(ctx context.Context, o *options, say func(string, ...any)) ([]result, error) {
-	list := contenders(b.shape, o)
+func (b *backlog) race(ctx context.Context, o *options, list []contender, say func(string, ...any)) ([]result, error) {
 	results := make([]result, len(list))
 	for round := range o.rounds {
 		for i, c := range list {
@@ -116,7 +127,7 @@ func (b *backlog) race(ctx context.Context, o *options, say func(string, ...any)
 			if err != nil {
 				return nil, fmt.Errorf("%s, shape %s, round %d: %w", c.name, b.shape.name, round+1, err)
 			}
-			say("%s round %d: %-14s %8.0f rows/s", b.shape.name, round+1, c.name, f.RowsPerSec)
+			say("%s round %d: %-16s %8.0f rows/s", b.shape.name, round+1, c.name, f.RowsPerSec)
 			results[i].Name = c.name
 			results[i].Rounds = append(results[i].Rounds, f)
 		}

@@ -29,6 +29,14 @@ type options struct {
 	polling  bool // compare a polling bridge with a plain loop too
 	latency  bool // measure the time from commit to consumer instead
 	changes  bool // measure published tables instead
+	inbox    bool // measure consumers instead
+	effect   bool // measure the time from commit to the consumer's effect instead
+
+	only     []string      // names of the contenders that drain a backlog; empty: all
+	rates    []int         // commits a second, of latency
+	duration time.Duration // of a turn of latency, inbox and effect
+	consumer string        // path of bench/consumer; if empty, it is built
+	released string        // directory with tidegate and bench-consumer of a release
 }
 
 // rival is another bridge to compare with: another build, or the same one with other environment variables.
@@ -85,10 +93,42 @@ func (o *options) bridges() []rival { return append([]rival{{name: nameBridge}},
 
 // bridgesFor returns the bridges that drain a backlog: for events, also one with JSON paths.
 func (o *options) bridgesFor(s shape) []rival {
-	if o.varied || s.spatial {
-		return o.bridges()
+	list := o.bridges()
+	if !o.varied && !s.spatial {
+		list = append(list, rival{name: namePaths, program: o.tidegate, paths: true})
 	}
-	return append(o.bridges(), rival{name: namePaths, program: o.tidegate, paths: true})
+	return slices.DeleteFunc(list, func(r rival) bool { return o.omits(r.name) })
+}
+
+// omits reports whether -only leaves a contender out.
+func (o *options) omits(name string) bool { return len(o.only) > 0 && !slices.Contains(o.only, name) }
+
+// checkOnly returns an error if -only names a contender that cannot take part.
+func (o *options) checkOnly() error {
+	var names []string
+	for i, s := range o.shapes {
+		for _, c := range slices.Concat(contenders(s, o), pollers(i, o)) {
+			names = append(names, c.name)
+		}
+	}
+	for _, name := range o.only {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("only %q: use the names of a run without -only, and include a bridge", name)
+		}
+	}
+	return nil
+}
+
+func (o *options) parseRates(text string) error {
+	o.rates = nil
+	for value := range strings.SplitSeq(text, ",") {
+		rate, err := strconv.Atoi(value)
+		if err != nil || rate <= 0 {
+			return fmt.Errorf("want numbers above 0")
+		}
+		o.rates = append(o.rates, rate)
+	}
+	return nil
 }
 
 // servers returns the number of NATS servers, which is also the number of the stream's replicas.
@@ -111,7 +151,7 @@ func (s size) check() error {
 }
 
 func parse(args []string, log io.Writer) (*options, error) {
-	o := &options{}
+	o := &options{rates: []int{200, 2000}}
 	flags := flag.NewFlagSet("drain", flag.ContinueOnError)
 	flags.SetOutput(log)
 	flags.IntVar(&o.rows, "rows", 500_000, "rows in the backlog")
@@ -132,7 +172,17 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.StringVar(&o.tidegate, "tidegate", "", "the program to measure (default: built from this module)")
 	flags.StringVar(&o.profile, "profile", "", "`folder` for CPU and allocation profiles of the bridge, which then runs inside a child of this program")
 	flags.BoolVar(&o.polling, "polling", true, "also compare a polling bridge with a plain loop: publish a row, wait, publish the next")
-	flags.BoolVar(&o.latency, "latency", false, "measure the time from commit to consumer instead, at 200 and 2,000 commits a second")
+	flags.BoolVar(&o.latency, "latency", false, "measure the time from commit to consumer instead")
+	flags.Func("rates", "`n,n...`: commits a second of -latency (default 200,2000)", o.parseRates)
+	flags.BoolVar(&o.inbox, "inbox", false, "measure instead how fast consumers apply a backlog to a distant database")
+	flags.BoolVar(&o.effect, "effect", false, "measure instead the rate and the time from commit to the consumer's effect")
+	flags.DurationVar(&o.duration, "duration", 5*time.Second, "the measured time of a turn of -latency, -inbox and -effect")
+	flags.StringVar(&o.consumer, "consumer", "", "the program bench/consumer (default: built from this module)")
+	flags.StringVar(&o.released, "released", "", "`folder` with tidegate and bench-consumer of a release, which take turns under the folder's name")
+	flags.Func("only", "`name,name...`: the contenders that drain the backlog (default: all)", func(s string) error {
+		o.only = strings.Split(s, ",")
+		return nil
+	})
 	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, the cost to a writer, and copies of 1 and 10 times -rows")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
@@ -187,7 +237,16 @@ func (o *options) complete(names, vary []string) (err error) {
 	if min(o.rounds, o.window) <= 0 {
 		return fmt.Errorf("rounds and window must be above 0")
 	}
-	paths := []*string{&o.tidegate, &o.profile}
+	if o.duration < time.Second {
+		return fmt.Errorf("duration must be at least 1s")
+	}
+	if o.released != "" {
+		o.rivals = append(o.rivals, rival{name: filepath.Base(o.released), program: filepath.Join(o.released, "tidegate")})
+	}
+	if err := o.checkOnly(); err != nil {
+		return err
+	}
+	paths := []*string{&o.tidegate, &o.profile, &o.consumer, &o.released}
 	for i := range o.rivals {
 		paths = append(paths, &o.rivals[i].program)
 	}

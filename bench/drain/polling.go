@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	namePolling = "tidegate polling"
-	nameLoop    = "plain loop"
-	// loopShare is the part of the backlog that the plain loop publishes. It would take minutes for all of it.
-	loopShare = 20
+	pollingSuffix = " polling"
+	nameLoop      = "plain loop"
+	// loopRows is the part of the backlog that the plain loop publishes. It would take minutes for all of it.
+	loopRows = 5000
 )
 
 // polledTable is a copy of the outbox whose rows are all unpublished, with an index of them.
@@ -46,26 +46,21 @@ publish: {max_in_flight: %[5]d}
 http: {listen: "127.0.0.1:%[6]d"}
 `
 
-// racePolling compares a polling bridge with the loop that most documents show: read some rows, publish each and wait, mark them.
-func (b *backlog) racePolling(ctx context.Context, o *options, say func(string, ...any)) ([]shapeReport, error) {
-	bridge, loop := result{Name: namePolling}, result{Name: nameLoop}
-	for round := range o.rounds {
-		p := &pass{environment: b.env, backlog: b, options: o, round: round + 1, slot: "polling"}
-		f, err := p.polling(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("%s, round %d: %w", namePolling, round+1, err)
-		}
-		bridge.Rounds = append(bridge.Rounds, f)
-		say("polling round %d: %-16s %8.0f rows/s", round+1, namePolling, f.RowsPerSec)
-		if f, err = p.plainLoop(ctx); err != nil {
-			return nil, fmt.Errorf("%s, round %d: %w", nameLoop, round+1, err)
-		}
-		loop.Rounds = append(loop.Rounds, f)
-		say("polling round %d: %-16s %8.0f rows/s", round+1, nameLoop, f.RowsPerSec)
+// pollers returns the contenders that poll the backlog number i: the bridges, and the loop that most documents show: read some rows,
+// publish each and wait, mark them.
+func pollers(i int, o *options) (list []contender) {
+	if !o.polling || o.varied || o.tables > 1 || i > 0 || o.shapes[i].spatial {
+		return nil
 	}
-	return []shapeReport{{
-		Shape: "polling", Describe: "the table is read, and no slot", Contenders: []result{bridge, loop}, Ratios: []ratio{compare(bridge, loop)},
-	}}, nil
+	for _, r := range o.bridges() {
+		if name := r.name + pollingSuffix; !o.omits(name) {
+			list = append(list, contender{name, func(ctx context.Context, p *pass) (figures, error) { return p.polling(ctx, r) }})
+		}
+	}
+	if len(list) > 0 && !o.omits(nameLoop) {
+		list = append(list, contender{nameLoop, func(ctx context.Context, p *pass) (figures, error) { return p.plainLoop(ctx) }})
+	}
+	return list
 }
 
 func (p *pass) fillPolled(ctx context.Context, rows int, index string) error {
@@ -78,7 +73,7 @@ func (p *pass) fillPolled(ctx context.Context, rows int, index string) error {
 }
 
 // polling publishes the backlog with a polling bridge. The time runs from its first stored message to its last.
-func (p *pass) polling(ctx context.Context) (f figures, err error) {
+func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}
@@ -90,17 +85,17 @@ func (p *pass) polling(ctx context.Context) (f figures, err error) {
 		return f, err
 	}
 	file := filepath.Join(p.held.Dir(), "tidegate.yaml")
-	text := fmt.Sprintf(pollConfig, p.slot+strconv.Itoa(p.round), p.postgres.URL("postgres"), streamName, p.natsURL, p.options.window, port)
+	text := fmt.Sprintf(pollConfig, p.slot, p.postgres.URL("postgres"), streamName, p.natsURL, p.options.window, port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return f, err
 	}
-	cmd := exec.Command(p.options.tidegate, "run", "--config", file)
-	if p.options.profile != "" {
+	cmd := exec.Command(cmp.Or(r.program, p.options.tidegate), "run", "--config", file)
+	if p.options.profile != "" && r.program == "" {
 		if cmd, err = self("bridge", file, profilePath(p.options.profile, p)+"-polling"); err != nil {
 			return f, err
 		}
 	}
-	cmd.Env = cleanEnv()
+	cmd.Env = cleanEnv(r.env...)
 	proc, err := startProcess(p.held, "polling", cmd)
 	if err != nil {
 		return f, err
@@ -137,7 +132,7 @@ func (p *pass) betweenMessages(ctx context.Context, rows int) (f figures, err er
 
 // plainLoop publishes a part of the backlog with the plain loop, which runs in a process of its own.
 func (p *pass) plainLoop(ctx context.Context) (f figures, err error) {
-	rows := max(1, p.rows/loopShare)
+	rows := min(p.rows, loopRows)
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}

@@ -52,6 +52,9 @@ type ratio struct {
 
 // add adds the results of one shape. The first of them are bridges: each is compared with all that is no bridge, and with the first.
 func (r *report) add(s shape, results []result, n int) {
+	if len(results) == 0 {
+		return
+	}
 	sr := shapeReport{Shape: s.name, Describe: s.describe, Payload: s.payload, Contenders: results}
 	bridges, references := results[:n], results[n:]
 	for _, b := range bridges {
@@ -111,7 +114,7 @@ func (r *report) writeText(out io.Writer) error {
 	for _, s := range r.Shapes {
 		fmt.Fprintf(out, "\n%s: %s\n", s.Shape, s.Describe)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(w, "\trows/s min\tmedian\tmax\tCPU s\tpeak MiB\tnats-server CPU s\twalsender CPU s\t")
+		fmt.Fprintln(w, "\trows/s min\tmedian\tmax\tCPU s\tCPU µs/row\tpeak MiB\tnats-server CPU s\twalsender CPU s\t")
 		for _, c := range s.Contenders {
 			c.writeRow(w)
 		}
@@ -141,7 +144,7 @@ func (r *report) writeVaried(out io.Writer) error {
 			bridge.median(rowsPerSec),
 			bridge.median(rowsPerSec)*float64(s.Payload)/1e6,
 			bridge.median(func(f figures) float64 { return f.CPU }),
-			bridge.median(func(f figures) float64 { return f.CPU / float64(f.Rows) * 1e6 }),
+			bridge.median(cpuPerRow),
 			bridge.median(func(f figures) float64 { return float64(f.PeakBytes) / (1 << 20) }))
 		for _, c := range s.Contenders[1:] {
 			fmt.Fprintf(w, "%.0f\t%.2f\t", c.median(rowsPerSec), compare(bridge, c).Median)
@@ -152,6 +155,15 @@ func (r *report) writeVaried(out io.Writer) error {
 }
 
 func rowsPerSec(f figures) float64 { return f.RowsPerSec }
+
+// cpuPerRow returns microseconds.
+func cpuPerRow(f figures) float64 { return f.CPU / float64(f.Rows) * 1e6 }
+
+// ranged formats the median of values, and their range.
+func ranged(decimals int, values []float64) string {
+	least, median, most := spread(values)
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, median, decimals, least, decimals, most)
+}
 
 // median returns the median of one figure over the rounds.
 func (r result) median(of func(figures) float64) float64 {
@@ -167,6 +179,7 @@ func (r result) writeRow(w io.Writer) {
 		value  func(figures) float64
 	}{
 		{"%.2f", func(f figures) float64 { return f.CPU }},
+		{"%.1f", cpuPerRow},
 		{"%.0f", func(f figures) float64 { return float64(f.PeakBytes) / (1 << 20) }},
 		{"%.2f", func(f figures) float64 { return f.NATSCPU }},
 		{"%.2f", func(f figures) float64 { return f.WalsenderCPU }},

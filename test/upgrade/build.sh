@@ -11,7 +11,8 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 git archive "$commit" | tar -x -C "$work"
-# The consumer stands for an application: the same code is built with the packages of each release.
-mkdir -p "$work/test/upgrade"
+# The consumers stand for applications: the same code is built with the packages of each release.
+mkdir -p "$work/test/upgrade" "$work/bench"
 cp -R test/upgrade/consumer "$work/test/upgrade/"
-go -C "$work" build -buildvcs=false -o "$output" "$package"
+cp -R bench/consumer "$work/bench/"
+go -C "$work" build -tags released -buildvcs=false -o "$output" "$package"
