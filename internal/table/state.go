@@ -44,7 +44,7 @@ func (t *Table) checkMark() error {
 		return &event.SchemaError{Table: t.Name, Column: column, Reason: reason}
 	}
 	switch {
-	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged():
+	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged() && !t.inMillis():
 		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
 	case t.Marks && m.hasValues() && m.Done == "":
 		return wrong(m.Column, "no value to mark rows with: set published.done")
@@ -63,7 +63,7 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 	}
 	m := t.Published
 	if !m.hasValues() {
-		return nil
+		return t.checkMillis(ctx, q)
 	}
 	value := m.Done
 	if value == "" {
@@ -74,6 +74,28 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 		return &event.SchemaError{Table: t.Name, Column: m.Column, Reason: "published.done is also a value of published.pending"}
 	}
 	return err
+}
+
+// inMillis reports whether the configured mark is a time in epoch milliseconds.
+func (t *Table) inMillis() bool {
+	return t.Published.Column != "" && !t.Published.hasValues() && t.typeOf(t.Published.Column) == pgtype.Int8OID
+}
+
+// checkMillis refuses a bigint mark that is not NULL in new rows, which would all count as published.
+func (t *Table) checkMillis(ctx context.Context, q Querier) error {
+	if !t.inMillis() {
+		return nil
+	}
+	const query = `SELECT attnotnull OR atthasdef FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+		WHERE nspname || '.' || relname = $1 AND attname = $2`
+	var filled bool
+	if err := q.QueryRow(ctx, query, t.Name, t.Published.Column).Scan(&filled); err != nil {
+		return fmt.Errorf("check published of %s: %w", t.Name, err)
+	}
+	if filled {
+		return &event.SchemaError{Table: t.Name, Column: t.Published.Column, Reason: "not NULL in new rows: set published.pending and published.done"}
+	}
+	return nil
 }
 
 // equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema.
@@ -173,10 +195,13 @@ func (t *Table) Finish() string {
 		return "DELETE" + t.From()
 	}
 	value := t.now(t.MarkColumn())
-	if t.Published.Done != "" {
+	switch {
+	case t.Published.Done != "":
 		value = Literal(t.Published.Done)
-	} else if t.flagged() {
+	case t.flagged():
 		value = "true"
+	case t.inMillis():
+		value = "(extract(epoch FROM now()) * 1000)::bigint"
 	}
 	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
 	if t.Published.At != "" {

@@ -76,11 +76,14 @@ func (t *relation) column(name string) *column {
 	return t.columns[i]
 }
 
-// first returns the first of the names that is a column of the table; "" if none is.
+// first returns the first of the names that is a column of the table in any case style, as the table spells it; "" if none is.
 func (t *relation) first(names ...string) string {
 	for _, name := range names {
 		if t.column(name) != nil {
 			return name
+		}
+		if c := t.called(fold(name)); c != nil {
+			return c.Name
 		}
 	}
 	return ""

@@ -12,7 +12,7 @@ import (
 func (g *guess) asFeature(all []*relation) bool {
 	t := g.t
 	for _, id := range t.columns {
-		stem, ok := strings.CutSuffix(id.Name, "_id")
+		stem, ok := id.stem()
 		if !ok || id.Unique {
 			continue
 		}
@@ -29,6 +29,9 @@ func (g *guess) asFeature(all []*relation) bool {
 	}
 	return false
 }
+
+// stem returns what a column such as parcel_id or parcelId identifies, and whether it has such a name.
+func (c *column) stem() (string, bool) { return strings.CutSuffix(words(c.Name), " id") }
 
 // setFeature sets the keys of an outbox of features. It unmaps the columns that would otherwise be expected under their default name.
 func (f *Find) setFeature(c event.Columns, features config.Feature) {
@@ -112,6 +115,7 @@ func featuresFor(t *relation, id *column, stem string, all []*relation) *config.
 // isPlural reports whether a table is named after one of its rows, such as parcels after parcel.
 func isPlural(qualified, stem string) bool {
 	_, name, _ := strings.Cut(qualified, ".")
+	name, stem = fold(name), fold(stem)
 	return name == stem || name == stem+"s" || name == stem+"es" || strings.HasSuffix(stem, "y") && name == strings.TrimSuffix(stem, "y")+"ies"
 }
 

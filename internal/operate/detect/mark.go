@@ -29,6 +29,9 @@ func (g *guess) findMark() mark {
 			m = flag
 		}
 	}
+	if at == nil && (m.Column == "" || m.guessed) {
+		at = g.epochMark()
+	}
 	if at != nil && (m.Column == "" || m.guessed) {
 		if m.Column != "" {
 			g.note("The table does not show what the values of " + m.Column + " mean, so only " + at.Name + " marks published rows.")
@@ -37,6 +40,28 @@ func (g *guess) findMark() mark {
 	}
 	m.At = at.name()
 	return m
+}
+
+// epochMark returns a bigint column that is NULL until it gets the time of publication, or nil. A small value, such as 0, may mean pending.
+func (g *guess) epochMark() *column {
+	c := g.markColumn(func(c *column) bool {
+		return c.Type == "int8" && !c.NotNull && c.Default == "" && markName.MatchString(c.folded)
+	})
+	if c == nil || !every(g.sample(c, labelRows), func(v string) bool { return len(v) >= len("1000000000") && v[0] != '-' }) {
+		return nil
+	}
+	return c
+}
+
+// checkUnit rules out polling if the table counts time in another unit than polling writes.
+func (g *guess) checkUnit(c *column) {
+	times := g.sample(c, labelRows)
+	if len(times) == 0 && g.created != nil && g.created.isInteger() {
+		times = g.sample(g.created, documentRows)
+	}
+	if !most(times, inMillis) {
+		g.NotPolled = "polling would write epoch milliseconds to " + c.Name + ", but the table uses another unit"
+	}
 }
 
 // markColumn returns a column that fits, and that is named like a mark or is in the condition of a partial index.
@@ -172,6 +197,9 @@ func (g *guess) finish() {
 func (g *guess) setMark(m mark) {
 	g.Marks = true
 	g.Keys["published.column"] = m.Column
+	if c := g.t.column(m.Column); m.Done == "" && c.isInteger() {
+		g.checkUnit(c)
+	}
 	if m.Done != "" {
 		g.Keys["published.pending"], g.Keys["published.done"] = m.Pending, m.Done
 	}

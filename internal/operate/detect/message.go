@@ -95,13 +95,14 @@ func (g *guess) body() {
 
 // epoch unmaps an integer creation time that is not in milliseconds.
 func (g *guess) epoch() {
-	inMillis := func(v string) bool {
-		n, err := strconv.ParseInt(v, 10, 64)
-		return err == nil && n > 1e11 && n < 1e14
-	}
 	if g.created != nil && g.created.isInteger() && !most(g.sample(g.created, documentRows), inMillis) {
 		g.Keys["columns.created_at"] = ""
 	}
+}
+
+func inMillis(v string) bool {
+	n, err := strconv.ParseInt(v, 10, 64)
+	return err == nil && n > 1e11 && n < 1e14
 }
 
 // columns sets the keys under columns, except those with their default.

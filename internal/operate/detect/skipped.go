@@ -34,7 +34,8 @@ func (g *guess) skip(all []*relation) Skipped {
 		return column
 	}
 	if id, features := refersTo(g.t, all); id != nil && len(g.Keys) == 0 {
-		c, f := featureColumns(g.t, id.Name, strings.TrimSuffix(id.Name, "_id")), lookUp(features, id)
+		stem, _ := id.stem()
+		c, f := featureColumns(g.t, id.Name, stem), lookUp(features, id)
 		known = append(known, id.Name, c.RoutingKey, c.SchemaVersion)
 		c.ID, c.EventType = need(c.ID, "columns.id"), need(c.EventType, "columns.event_type")
 		c.FeatureVersion, f.Version = need(c.FeatureVersion, "columns.feature_version"), need(f.Version, "feature.version of "+features.Name)
@@ -67,7 +68,7 @@ func (g *guess) skip(all []*relation) Skipped {
 // refersTo returns the column that refers to a table with a geometry, by foreign key or by name, and that table.
 func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 	for _, id := range t.columns {
-		stem, ok := strings.CutSuffix(id.Name, "_id")
+		stem, ok := id.stem()
 		if !ok || id.Unique {
 			continue
 		}

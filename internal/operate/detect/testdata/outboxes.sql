@@ -74,10 +74,14 @@ CREATE INDEX ON indexed_outbox (id) WHERE status IN ('queued', 'retry');
 -- letter_outbox: published.column: processed | pending: ["N"] | done: "Y"
 CREATE TABLE letter_outbox (id serial PRIMARY KEY, message text, processed char(1) NOT NULL DEFAULT 'N');
 
--- epoch_outbox: not polled: column sent_at may mark | rows columns.created_at: ""
+-- epoch_outbox: published.column: sent_at | rows another unit | rows columns.created_at: ""
 CREATE TABLE epoch_outbox (id serial PRIMARY KEY, payload json, attempts int, created_at bigint NOT NULL, sent_at bigint);
 
+-- zero_outbox: rows not polled: column sent_at may mark
+CREATE TABLE zero_outbox (id serial PRIMARY KEY, payload json, sent_at bigint);
+
 -- Rows
+INSERT INTO zero_outbox (sent_at) VALUES (0), (1768471201000);
 INSERT INTO shop_outboxmessage SELECT gen_random_uuid(), 'shop', 'order.paid', '{}', s, now(), now() FROM unnest('{NEW,DELIVERED}'::text[]) s;
 INSERT INTO ecto_outbox (type, data, inserted_at) VALUES ('paid', '\x837400000000', now());
 INSERT INTO to_kafka (topic, value, headers) VALUES ('order.paid', '{}', '{"type":"OrderPaid"}');
