@@ -11,14 +11,9 @@ import (
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-// TestQuickStartPublishesAnEvent follows the quick start, with the configuration and the row of each page.
-func TestQuickStartPublishesAnEvent(t *testing.T) {
-	for _, name := range []string{"../README.md", "maps.md"} {
-		t.Run(name, func(t *testing.T) { followQuickStart(t, name) })
-	}
-}
-
-func followQuickStart(t *testing.T, name string) {
+// TestMapsPagePublishesAnEvent uses the configuration and the row of the page.
+func TestMapsPagePublishesAnEvent(t *testing.T) {
+	const name = "maps.md"
 	page := read(t, name)
 	url, nats, program := testkit.SharedPostgres(t).Database(t), testkit.NATS(t), testkit.Binary(t)
 	run := func(call testkit.Call) string {
@@ -41,7 +36,7 @@ func followQuickStart(t *testing.T, name string) {
 	config := part("(?s)```yaml\n(.*?)```")
 	config = regexp.MustCompile(`postgres://[^"]+`).ReplaceAllLiteralString(config, regexp.MustCompile(`//[^@]*@`).ReplaceAllString(url, "//tidegate@"))
 	config = regexp.MustCompile(`nats://[^"]+`).ReplaceAllLiteralString(config, nats.URL())
-	checked := run(testkit.Call{Args: []string{"config", "check"}, Config: config})
+	run(testkit.Call{Args: []string{"config", "check"}, Config: config})
 	testkit.Exec(t, url, run(testkit.Call{Args: []string{"init", "--sql"}, Config: config}))
 	run(testkit.Call{Args: []string{"doctor"}, Config: config})
 	bridge := program.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
@@ -51,8 +46,5 @@ func followQuickStart(t *testing.T, name string) {
 	id := part(`'([0-9a-f-]{36})'`)
 	if out := run(testkit.Call{Args: []string{"explain", id}, Config: config}); !regexp.MustCompile(`(?m)^state +published$`).MatchString(out) {
 		t.Errorf("the row is not published:\n%s", out)
-	}
-	if name == "../README.md" && (!strings.Contains(page, checked) || !strings.Contains(page, "tidegate explain "+id)) {
-		t.Errorf("the page shows another row, or does not show %q", checked)
 	}
 }

@@ -63,7 +63,7 @@ func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
 		next = "fix what failed, then tidegate doctor"
 	}
 	if file := cmd.Flag("config"); file.Changed {
-		next += " --config '" + strings.ReplaceAll(file.Value.String(), "'", `'\''`) + "'"
+		next += " --config " + shellWord(file.Value.String())
 	}
 	return next
 }

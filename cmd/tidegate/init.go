@@ -20,9 +20,9 @@ import (
 
 // initFlags holds the flags of init.
 type initFlags struct {
-	url, output, provider, role, format, kind string
-	outboxes, tables                          []string
-	force, sql, nats                          bool
+	url, output, provider, role, format, kind, passwordFile string
+	outboxes, tables                                        []string
+	force, sql, nats                                        bool
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -37,7 +37,7 @@ func newInitCmd(s *settings) *cobra.Command {
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
 			"that the commands need. It connects to no server.",
 		Args: noArgs,
-		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate\n" +
+		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate --password-file tidegate.password\n" +
 			"  tidegate init --url postgres://localhost/app --nats-url nats://localhost:4222 --source-kind poll --outbox shop.changes\n" +
 			"  tidegate init --url postgres://localhost/gis --table piers --table roads\n" +
 			"  tidegate init --sql --provider rds > grants.sql\n" +
@@ -54,6 +54,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
 	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default self; with --url detected)")
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
+	flags.StringVar(&f.passwordFile, "password-file", "", "file with the password of --role; if it is missing, a random one is written, which the SQL sets")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
 	asJSON := addJSON(cmd)
@@ -79,8 +80,10 @@ func (f *initFlags) check(asJSON bool) error {
 		return usage("--sql and --nats were both given", "run the command once for each")
 	case reads && f.url != "":
 		return usage("--url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
-	case reads && (asJSON || f.kind != ""):
-		return usage("--json and --source-kind apply to a new configuration, not to --sql or --nats", "leave them out")
+	case reads && (asJSON || f.kind != "" || f.passwordFile != ""):
+		return usage("--json, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
+	case f.passwordFile != "" && f.role == "":
+		return usage("--password-file needs a role", "add --role "+grants.DefaultName)
 	case f.url == "" && len(f.outboxes) > 0:
 		return usage("--outbox needs a database", "add --url")
 	case f.url == "" && len(f.tables) > 0:
@@ -98,7 +101,7 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	if err != nil {
 		return err
 	}
-	text, err := f.access(cfg)
+	text, err := f.access(cfg, configFlag(cmd.Flag("config").Value.String()))
 	if err != nil {
 		return err
 	}
@@ -123,6 +126,9 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	maps.Copy(d.Values, given.Values)
 	d.Notes = append(d.Notes, given.Notes...)
+	if err := f.addPassword(&d, r); err != nil {
+		return err
+	}
 	r.Notes, r.SourceKind = append([]string{}, d.Notes...), cmp.Or(d.Values["source.kind"], "wal")
 	var page strings.Builder
 	if err := d.Write(&page); err != nil {
@@ -134,6 +140,11 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	if asJSON && r.File == "-" {
 		r.Config = page.String()
 	} else if err := f.write(cmd, r.File, page.String()); err != nil {
+		return err
+	}
+	delete(d.Values, "postgres.password_file") // the preview logs in with --url
+	page.Reset()
+	if err := d.Write(&page); err != nil {
 		return err
 	}
 	r.preview(cmd.Context(), page.String(), f.url)
@@ -164,9 +175,9 @@ func (f *initFlags) givenKeys(cmd *cobra.Command) (d config.Draft, err error) {
 }
 
 // access returns the SQL or the NATS permissions that the configured bridge needs.
-func (f *initFlags) access(cfg *config.Config) (string, error) {
+func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 	if f.sql {
-		return grants.SQL(cfg, grants.SQLOptions{Role: f.role, Provider: f.provider})
+		return grants.SQL(cfg, grants.SQLOptions{Role: f.role, Provider: f.provider, Flags: flags})
 	}
 	p, err := grants.NATS(cfg)
 	if err != nil {
@@ -186,16 +197,16 @@ func (f *initFlags) write(cmd *cobra.Command, name, text string) error {
 		_, err := io.WriteString(cmd.OutOrStdout(), text)
 		return err
 	}
-	return writeNew(name, text, f.force)
+	return writeNew(name, text, 0o644, f.force)
 }
 
 // writeNew writes a file. It overwrites an existing one only if force is set.
-func writeNew(name, text string, force bool) error {
+func writeNew(name, text string, perm fs.FileMode, force bool) error {
 	mode := os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	if force {
 		mode = os.O_WRONLY | os.O_CREATE | os.O_TRUNC
 	}
-	file, err := os.OpenFile(name, mode, 0o644)
+	file, err := os.OpenFile(name, mode, perm)
 	if errors.Is(err, fs.ErrExist) {
 		return &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),

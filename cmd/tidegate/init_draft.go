@@ -57,6 +57,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 		return config.Draft{}, err
 	}
 	r.add(seen)
+	r.roleExists = slices.Contains(seen.signs.Roles, f.role)
 	r.needsGrants = polls || f.role != "" || len(seen.tables) > 0
 	d := detect.Draft(seen.finds, seen.skipped, polls)
 	if err := seen.addTables(&d, polls); err != nil {
@@ -70,7 +71,11 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	if !sourceName.MatchString(seen.database) {
 		d.Values["source.name"] = suggestSource(seen.database)
 	}
-	if hadPassword {
+	switch {
+	case f.passwordFile != "":
+	case f.role != "" && !r.roleExists:
+		d.Notes = append(d.Notes, "The new role gets no password. If the server asks for one, run init again with --force --password-file FILE.")
+	case hadPassword:
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
 	return d, nil

@@ -28,6 +28,7 @@ type initReport struct {
 	Notes      []string       `json:"notes"`
 	Next       string         `json:"next,omitempty"`
 
+	roleExists  bool // that of --role
 	undecided   bool // the user has to set slot.snapshot
 	needsGrants bool // doctor would fail without the SQL of --sql
 }
@@ -160,23 +161,32 @@ func (o *foundOutbox) print(w io.Writer) {
 
 // next returns what to do after the file is written.
 func (f *initFlags) next(r *initReport) string {
-	var file string
-	if r.File != config.DefaultFile {
-		file = " --config '" + strings.ReplaceAll(r.File, "'", `'\''`) + "'"
-	}
+	file, first, who := configFlag(r.File), "", "a superuser"
+	url, _ := config.WithoutPasswords(f.url)
 	doctor := "tidegate doctor" + file
 	if r.undecided {
-		doctor = "set slot.snapshot in the file, then " + doctor
+		first = "set slot.snapshot in the file, then "
 	}
 	switch {
 	case f.url == "":
 		return "set postgres.url and nats.url in the file, then " + doctor
 	case len(r.Outboxes)+len(r.Tables) == 0:
-		return "tidegate migrate up" + file + ", or this command again with --force --outbox schema.table"
+		return "this command again with --force, and --outbox NAME or --table NAME; or first create an outbox: tidegate migrate up --url " + shellWord(url)
 	case !r.needsGrants:
-		return doctor
+		return first + doctor
 	case f.provider != "self":
 		file += " --provider " + f.provider
+		who = "the administrator"
 	}
-	return "tidegate init --sql" + file + ", run its SQL in the database, then " + doctor
+	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shellWord(url) + " # as " + who
 }
+
+// configFlag returns the flag that makes another command read a file, or "" if it needs none.
+func configFlag(file string) string {
+	if file == "" || file == config.DefaultFile {
+		return ""
+	}
+	return " --config " + shellWord(file)
+}
+
+func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

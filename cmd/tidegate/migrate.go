@@ -18,7 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-const installPostGIS = "run CREATE EXTENSION postgis in this database as a superuser, then tidegate migrate up; or run tidegate migrate up --postgis"
+const installPostGIS = "run CREATE EXTENSION postgis in this database as a superuser, then tidegate migrate up again"
 
 // migrateCmd holds what the migrate commands share.
 type migrateCmd struct {
@@ -79,7 +79,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 			"and drops old ones. Tables that exist are not converted.",
 		Args: noArgs,
 	}
-	postgis := cmd.Flags().Bool("postgis", false, "create the extension PostGIS if it is missing")
+	postgis := cmd.Flags().Bool("postgis", false, "create the extension PostGIS if it is missing, which takes a superuser")
 	partition := cmd.Flags().String("partition", "", "create partitioned outbox tables: "+migrations.Daily+" or "+migrations.Hourly)
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -115,20 +115,19 @@ func printApplied(cmd *cobra.Command, r *migrations.Result, asJSON bool) error {
 	if asJSON {
 		return printJSON(w, map[string]any{"applied": migrationNames(r.Applied), "waiting": migrationNames(r.Waiting), "kept": append([]string{}, r.Kept...)})
 	}
-	for _, m := range r.Applied {
-		fmt.Fprintf(w, "applied %d %s\n", m.Version, m.Name)
+	switch {
+	case len(r.Applied)+len(r.Waiting) == 0:
+		fmt.Fprintln(w, "nothing to do: everything is applied")
+	case len(r.Applied) == 0:
+		fmt.Fprintln(w, "nothing to do: the outbox is up to date")
+	default:
+		fmt.Fprintf(w, "applied: %s\n", strings.Join(migrationNames(r.Applied), ", "))
 	}
 	for _, text := range r.Kept {
 		fmt.Fprintf(w, "kept: %s\n", text)
 	}
-	for _, m := range r.Waiting {
-		fmt.Fprintf(w, "not applied: %d %s needs PostGIS, which is not installed in this database\n", m.Version, m.Name)
-	}
 	if len(r.Waiting) > 0 {
-		fmt.Fprintf(w, "  what to do: %s\n", installPostGIS)
-	}
-	if len(r.Applied)+len(r.Waiting) == 0 {
-		fmt.Fprintln(w, "nothing to do: everything is applied")
+		fmt.Fprintf(w, "optional, only for map features: %s\n", installPostGIS)
 	}
 	return nil
 }
@@ -230,6 +229,8 @@ func explainMigration(err error) error {
 		e.Hint = "run this command with the newer tidegate; nothing was changed"
 	case pg != nil && (pg.Code == "0A000" || pg.Code == "58P01"):
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
+	case pg != nil && pg.Code == "42501" && strings.Contains(err.Error(), "create extension postgis"):
+		e.Hint = installPostGIS
 	case pg != nil && pg.Code == "42501" && !errors.As(err, &connect):
 		e.Hint = "run it as the owner of the database, or let a DBA run what tidegate migrate sql prints"
 	case pg != nil && pg.Code == "55P03":

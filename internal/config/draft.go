@@ -152,6 +152,9 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 			value = fmt.Sprintf("%q", template) // if the user removes its prefix, YAML must not read the brace as a map
 		}
 		fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
+		if file := item.Values[k.Path+fileSuffix]; k.Secret && file != "" {
+			fmt.Fprintf(p, "%s%s: %s\n", indent, last(k.Path)+fileSuffix, InlineYAML(file))
+		}
 	}
 }
 

@@ -264,7 +264,8 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
 	b.Health.Clear("session")
-	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String())
+	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
+		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	if s.o.Unreadable != nil {
 		s.Log.Error("outbox cannot be read as configured; its rows will be parked", "error", s.o.Unreadable)
 		b.Health.Degrade(problemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())

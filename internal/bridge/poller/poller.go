@@ -114,7 +114,8 @@ func (p *Poller) loop(ctx context.Context) error {
 		p.Metrics.Active.Set(1)
 		p.Began()
 		p.Health.SetRole(health.RoleActive, "")
-		p.Log.Info("polling", "outboxes", len(p.tables), "source", p.Config.Source.Name)
+		p.Log.Info("polling", "outboxes", len(p.tables), "source", p.Config.Source.Name,
+			"hint", "to see an event: tidegate explain ID, or tidegate console")
 	}
 	least, most := p.Config.Poll.MinDelay, p.Config.Poll.MaxDelay
 	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age

@@ -10,9 +10,8 @@ func (s *script) polling() {
 		lines = s.provider.mind
 	}
 	s.head(lines)
-	s.section("1. The role: LOGIN, and no REPLICATION. This sets no password: set one (in psql: \\password {role}),",
-		"and pass it to tidegate through PGPASSFILE, PGPASSWORD or postgres.url_file.")
-	s.createRole(s.role)
+	s.roleSection("1. The role: LOGIN, and no REPLICATION.")
+	s.createRole(s.role, s.password)
 
 	s.section("2. The outboxes: read their rows, and " + map[bool]string{true: "mark", false: "delete"}[marks] + " those that are published.")
 	for i := range s.cfg.Outboxes {
@@ -37,11 +36,11 @@ func (s *script) polling() {
 }
 
 // createRole creates a role that may log in and connect to the database, and nothing else.
-func (s *script) createRole(name string) {
-	create := "CREATE ROLE " + ident(name) + " LOGIN"
+func (s *script) createRole(name, password string) {
+	create := "CREATE ROLE " + ident(name) + " LOGIN" + password
 	if s.provider.role == byConsole && s.provider.noSlots {
 		create = "RAISE EXCEPTION 'create role % with the service''s own tool first', " + literal(name)
 	}
-	s.do("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", literal(name), create)
+	s.privileged("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", literal(name), create)
 	s.sql("GRANT CONNECT ON DATABASE %s TO %s", ident(s.database), ident(name))
 }

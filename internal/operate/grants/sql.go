@@ -14,6 +14,7 @@ import (
 type SQLOptions struct {
 	Role     string // "": the role in postgres.url, else DefaultName
 	Provider string // one of Providers; "": self
+	Flags    string // added to the next command, which the script names at its end
 }
 
 // SQL returns the script that grants the bridge access. It runs in psql or any other client, and adds only what is missing, so
@@ -33,9 +34,13 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	if s.role == "" {
 		s.role = roleOf(c.Postgres.URL)
 	}
+	if s.password, err = passwordClause(c, s.role); err != nil {
+		return "", err
+	}
+	next := "tidegate doctor" + o.Flags
 	if c.Polls() {
 		s.polling()
-		return s.text.String(), nil
+		return s.end(next), nil
 	}
 	s.head(append(slices.Clone(p.prepare), p.mind...))
 	s.login()
@@ -46,7 +51,7 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	s.monitoring()
 	s.messages()
 	s.maintenance()
-	return s.text.String(), nil
+	return s.end(next), nil
 }
 
 // script is the SQL while it is being written.
@@ -54,6 +59,7 @@ type script struct {
 	cfg                *config.Config
 	provider           provider
 	role, database     string
+	password           string // a clause of CREATE ROLE, or ""
 	outboxes, features []string
 	text               strings.Builder
 }
@@ -95,31 +101,31 @@ func (s *script) do(format string, args ...any) {
 func (s *script) head(lines []string) {
 	s.comment(
 		"Minimum privileges for tidegate in database {database}, printed by \"tidegate init --sql\". Safe to run again: it adds only what is missing.",
-		"Run it in that database, as a role that may create roles and owns the tables, or as a superuser:",
+		"Run it in that database, as a superuser, or as a role that may create the role below and owns the tables:",
 		"  psql -d {database} -v ON_ERROR_STOP=1 -f FILE",
 		"",
 		"The server: "+s.provider.title)
 	for _, line := range lines {
 		s.comment("  " + line)
 	}
+	s.checkOwner()
 }
 
 func (s *script) login() {
-	title := "1. The role: LOGIN and REPLICATION, and nothing else. This sets no password: set one (in psql: \\password {role}),"
-	s.section(title, "and pass it to tidegate through PGPASSFILE, PGPASSWORD or postgres.url_file.")
+	s.roleSection("1. The role: LOGIN and REPLICATION, and nothing else.")
 	role, name := ident(s.role), literal(s.role)
 	missing := "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = " + name + ") THEN\n    "
 	switch s.provider.role {
 	case byAttribute:
-		s.do("BEGIN\n  %sCREATE ROLE %s LOGIN REPLICATION;\n"+
+		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN REPLICATION%s;\n"+
 			"  ELSIF NOT (SELECT rolcanlogin AND (rolreplication OR rolsuper) FROM pg_roles WHERE rolname = %s) THEN\n    ALTER ROLE %[2]s LOGIN REPLICATION;\n  END IF;\nEND",
-			missing, role, name)
+			missing, role, s.password, name)
 	case byMembership:
-		s.do("BEGIN\n  %sCREATE ROLE %s LOGIN;\n  END IF;\nEND", missing, role)
+		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN%s;\n  END IF;\nEND", missing, role, s.password)
 		s.sql("GRANT rds_replication TO %s", role)
 	case bySupport:
 		s.comment("The service's support adds REPLICATION.")
-		s.do("BEGIN\n  %sCREATE ROLE %s LOGIN;\n  END IF;\nEND", missing, role)
+		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN%s;\n  END IF;\nEND", missing, role, s.password)
 	case byConsole:
 		s.do("BEGIN\n  %sRAISE EXCEPTION 'create role %% in the console first: only roles created there may replicate', %s;\n  END IF;\nEND", missing, name)
 	}
@@ -194,14 +200,15 @@ END`, slot.UnidentifiedSQL(literal(name), "ARRAY["+quoted+"]"), literal(name))
 
 // publish creates a publication, or adds tables to an existing one.
 func (s *script) publish(name string, tables []string, create func(string, []string) string) {
-	s.do(`DECLARE
+	s.privileged(`DECLARE
   wanted regclass;
 BEGIN
   IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = %[1]s) THEN
     %[2]s;
   END IF;
   FOREACH wanted IN ARRAY ARRAY[%[3]s]::regclass[] LOOP
-    IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND format('%%I.%%I', schemaname, tablename)::regclass = wanted)
+    IF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
+         (SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = wanted))
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
       EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
     END IF;
@@ -225,7 +232,7 @@ func (s *script) maintenance() {
 	role, tables := ident(name), outboxesOf(&config.Config{Outboxes: kept})
 	s.section("The role of tidegate maintain, which deletes published rows (retention.keep). Set a password for it too, and give the command a",
 		"postgres.url of its own.")
-	s.createRole(name)
+	s.createRole(name, "")
 	s.sql("GRANT USAGE ON SCHEMA %s TO %s", each(schemasOf(tables), ident), role)
 	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, relation), role)
 	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")

@@ -266,6 +266,7 @@ func TestRecommendedRevokeKeepsTheHeartbeatWorking(t *testing.T) {
 	if !found {
 		t.Fatal("the script recommends no statements")
 	}
+	recommended, _, _ = strings.Cut(recommended, "\n\n")
 	testkit.Exec(t, url, "DO"+strings.ReplaceAll(recommended, "\n-- ", "\n"))
 	const emits = "bool_and(has_function_privilege(ROLE, oid, 'EXECUTE')) FROM pg_proc WHERE proname = 'pg_logical_emit_message'"
 	if !isTrue(t, url, "beats", emits) || isTrue(t, url, "onlooker", emits) {

@@ -1,0 +1,108 @@
+package docs_test
+
+import (
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+// ownOutbox is the application's table, with a row that its former relay has published.
+const ownOutbox = `SET LOCAL ROLE app;
+	CREATE TABLE outbox (id uuid PRIMARY KEY, no bigserial, aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL,
+		payload jsonb NOT NULL, published_at bigint);
+	INSERT INTO outbox VALUES (gen_random_uuid(), DEFAULT, 'order', '4711', 'OrderPlaced', '{}', 1768471201000)`
+
+// TestQuickStartPublishesAnEvent runs the README's commands in a shell, against a server that asks for passwords and logs every statement.
+func TestQuickStartPublishesAnEvent(t *testing.T) {
+	for name, flags := range map[string]string{"slot": "", "polling": " --source-kind poll"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			followQuickStart(t, flags)
+		})
+	}
+}
+
+func followQuickStart(t *testing.T, flags string) {
+	pg, nats := testkit.Postgres(t, testkit.Password("hunter2"), testkit.Conf("log_statement", "all")), testkit.NATS(t)
+	testkit.Exec(t, pg.URL("postgres"), "CREATE ROLE app LOGIN PASSWORD 'hunter2'; CREATE ROLE other LOGIN CREATEROLE PASSWORD 'hunter2'")
+	testkit.Exec(t, pg.URL("postgres"), "CREATE DATABASE app OWNER app")
+	testkit.Exec(t, pg.URL("app"), ownOutbox)
+	server, err := url.Parse(pg.URL("app"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := strings.NewReplacer("\\\n", "", "127.0.0.1:5432", server.Host, "127.0.0.1:4222", nats.Address()).Replace(read(t, "../README.md"))
+	commands := regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(page, -1)
+	if len(commands) != 4 {
+		t.Fatalf("want four commands: %q", commands)
+	}
+	sh := newShell(t)
+	grants := commands[1][1]
+	sh.want(commands[0][1]+flags, 0, `\nnext: tidegate init --sql \| psql .*superuser\n$`)
+	for _, role := range []string{"app", "other"} {
+		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" may not run this script.*\nHINT: +Run it as a superuser")
+	}
+	sh.want(grants, 0, `next: tidegate doctor\n$`)
+	sh.want(strings.Replace(grants, "postgres@", "app@", 1), 0, `next: tidegate doctor\n$`)
+	sh.want(commands[2][1], 0, `\nnext: tidegate run\n$`)
+	bridge := sh.start("exec " + commands[3][1])
+	bridge.WaitLog(t, time.Minute, "tidegate explain ID")
+
+	testkit.Exec(t, pg.URL("app"), regexp.MustCompile(`INSERT INTO[^;]+`).FindString(page))
+	stream, err := nats.JetStream(t).Stream(t.Context(), "OUTBOX")
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, time.Minute, func() bool {
+		m, err := stream.GetMsg(t.Context(), 1)
+		return err == nil && m.Subject == "outbox.order.4711" && string(m.Data) == `{"total": 4999}` &&
+			(flags == "" || testkit.Value[bool](t, pg.URL("app"), "SELECT count(*) = 2 FROM outbox WHERE published_at BETWEEN 1e12 AND 1e13"))
+	}, "the new row is the first message, and polling has marked it")
+	sh.want(regexp.MustCompile(`tidegate explain [0-9a-f-]+`).FindString(page), 0, `(?m)^state +published$`)
+
+	sh.want("ls -l tidegate.password; cat tidegate.yaml", 0, `^-rw-------`)
+	if password := strings.TrimSpace(read(t, filepath.Join(sh.dir, "tidegate.password"))); strings.Contains(sh.printed+bridge.Log()+pg.Log(), password) {
+		t.Error("the password is in the configuration, an output or a log")
+	}
+	if flags != "" {
+		bridge.Kill(t)
+		testkit.Exec(t, pg.URL("app"), "ALTER TABLE outbox ALTER published_at SET DEFAULT 0")
+		sh.want("tidegate doctor", 3, `not\s+NULL\s+in\s+new\s+rows`)
+	}
+}
+
+// shell runs command lines in a folder of its own.
+type shell struct {
+	t            *testing.T
+	dir, printed string
+}
+
+func newShell(t *testing.T) *shell {
+	t.Helper()
+	s := &shell{t: t, dir: t.TempDir()}
+	if err := os.Symlink(testkit.Binary(t).Path(), filepath.Join(s.dir, "tidegate")); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func (s *shell) start(line string) *testkit.Process {
+	env := []string{"HOME=" + s.dir, "PATH=" + s.dir + ":" + os.Getenv("PATH"), "LC_ALL=C", "PGPASSWORD=hunter2", "TIDEGATE_HTTP_LISTEN=127.0.0.1:0"}
+	return testkit.Command(s.t, env, "sh", "-c", "cd && "+line)
+}
+
+// want runs a line, and checks its exit code and output.
+func (s *shell) want(line string, code int, pattern string) {
+	s.t.Helper()
+	p := s.start(line)
+	if got := p.Wait(s.t, time.Minute); got != code || !regexp.MustCompile(pattern).MatchString(p.Log()) {
+		s.t.Fatalf("%s ends with %d, want %d and %q:\n%s", line, got, code, pattern, p.Log())
+	}
+	s.printed += p.Log()
+}
