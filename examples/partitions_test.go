@@ -26,6 +26,9 @@ func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 	}
 	testkit.Exec(t, url, string(tables))
 	config := testkit.ConfigText(t, partitionsConfig, map[string]string{"PG": url, "NATS": server.URL()})
+	if code, out := tidegate.Run(t, workTimeout, testkit.Call{Args: []string{"migrate", "up"}, Config: config}); code != 0 {
+		t.Fatalf("migrate up ended with %d: %s", code, out)
+	}
 	tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config}).WaitLog(t, startTimeout, `"msg":"streaming"`)
 	node := func(program, arg string) *testkit.Process {
 		return testkit.Command(t, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}, "node", absolute(t, "typescript/dist/"+program), arg)
