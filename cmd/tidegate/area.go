@@ -135,6 +135,9 @@ func (f *areaFlags) cover(a *area.Area) (*area.Cover, error) {
 func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	subject, resolution := cmd.Flags().Changed("subject"), cmd.Flags().Changed("resolution")
 	if subject && resolution && f.outbox+f.table == "" {
+		if !cmd.Flags().Changed("markers") {
+			fmt.Fprintln(cmd.ErrOrStderr(), "tidegate: no filter for markers, such as truncated, is added; use --markers for a table, or --markers=false for an outbox")
+		}
 		return nil
 	}
 	cfg, _, err := s.load(cmd)
