@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 // NoGeometry as Table.Geometry publishes a table without routing it by place.
@@ -24,6 +26,10 @@ type Table struct {
 	H3Point      string   `key:"h3_point"`
 	AssumeSRID   int      `key:"assume_srid"`
 	Tiles        Tiles    `key:"tiles"`
+
+	// token replaces the placeholders of the collection if there are several streams, whose wildcard subjects would overlap. The only stream
+	// keeps its wildcards, so that adding a table changes neither it nor the permissions.
+	token string
 }
 
 // Outbox returns the outbox whose rows are routed like the table's changes: of kind feature if the table has a geometry.
@@ -36,6 +42,9 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 		o.Kind, o.Subject, o.Geometry = "feature", cmp.Or(t.Subject, featureSubject), "wal"
 		o.H3Resolution, o.H3Point, o.Tiles = t.H3Resolution, t.H3Point, t.Tiles
 		o.Feature.Table, o.Feature.AssumeSRID = t.Table, t.AssumeSRID
+	}
+	if t.token != "" {
+		o.Subject = strings.NewReplacer("{table}", t.token, "{collection}", t.token, "{aggregate_type}", t.token).Replace(o.Subject)
 	}
 	return o
 }
@@ -70,6 +79,9 @@ func (l *loader) deriveTables(c *Config) {
 		}
 		_, name, _ := strings.Cut(t.Table, ".")
 		l.setDefault(path+"collection", &t.Collection, name, "default, the table's name")
+		if len(c.Streams) > 1 && !strings.ContainsAny(t.Collection, "{}") {
+			t.token = string(router.AppendToken(nil, []byte(t.Collection)))
+		}
 	}
 }
 
