@@ -10,6 +10,8 @@ import (
 type CopyState struct {
 	Run  Run `json:"run,omitzero"`  // the copy of the table or of a box that is under way
 	Last Run `json:"last,omitzero"` // the last one that has ended
+	// Lacking is the Incomplete of a run before Last, until a full copy has ended.
+	Lacking string `json:"lacking,omitempty"`
 
 	// Queued are the keys of rows that were published without some value (Change.NeedsCopy), and KeyRun is the copy of earlier such
 	// rows. Overflow means that there were too many, so that the whole table is copied next.

@@ -52,6 +52,7 @@ func (l *Ledger) Status(table string) Status {
 	if s.Wanted != "" {
 		out.Copy = &Progress{Why: s.Wanted}
 	}
+	lacking := cmp.Or(s.Copy.Last.Incomplete, s.Copy.Lacking)
 	switch waits := cmp.Or(s.Copy.Run.Problem, s.Copy.KeyRun.Problem); {
 	case !known:
 		out.State, out.Problem = Adding, addedWhen+"a bridge starts with this configuration"
@@ -63,8 +64,8 @@ func (l *Ledger) Status(table string) Status {
 		out.State, out.Problem = Postponed, waits
 	case out.Copy != nil:
 		out.State = Copying
-	case s.Copy.Last.Incomplete != "":
-		out.State, out.Problem = Incomplete, s.Copy.Last.Incomplete+"; run tidegate snapshot "+table
+	case lacking != "":
+		out.State, out.Problem = Incomplete, lacking+"; run tidegate snapshot "+table
 	}
 	return out
 }

@@ -145,6 +145,7 @@ func begin(s *changes.State) bool {
 	case s.Wanted != "" || c.Overflow && c.Run.ID == "":
 		c.Run = changes.Run{ID: nuid.Next(), Why: cmp.Or(s.Wanted, "many keys have changed beside large values")}
 		s.Wanted, c.Overflow = "", false
+		c.KeyRun, c.Queued = changes.Run{}, nil // it has those rows too, and the table may have another key by now
 	case c.Queued != nil && c.KeyRun.ID == "":
 		c.KeyRun, c.Queued = changes.Run{ID: nuid.Next(), Why: "keys have changed beside large values", Keys: c.Queued}, nil
 	default:

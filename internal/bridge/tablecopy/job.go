@@ -1,6 +1,7 @@
 package tablecopy
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -70,6 +71,9 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 		}
 		j.log.Info("existing rows copied", "rows", run.Rows)
 		if run.Keys == nil {
+			if state.Lacking = cmp.Or(state.Last.Incomplete, state.Lacking); run.IsFull() {
+				state.Lacking = ""
+			}
 			state.Last = changes.Run{ID: run.ID, Why: run.Why, Box: run.Box, Rows: run.Rows, Incomplete: saved.Incomplete}
 		}
 		*saved = changes.Run{}
