@@ -13,8 +13,8 @@ import (
 
 var encoders = sync.Pool{New: func() any { return new(changes.Encoder) }}
 
-// firstSchema is the schema_version in the message of a table's feature.
-var firstSchema = []byte("1")
+// featureSchema is the schema_version in the message of a table's feature: the default of the feature outbox, whose body it has.
+var featureSchema = []byte("2")
 
 // ChangeRecord returns the record of a change of a published table. It aliases c until Pool.Row has copied it. The origin has a
 // Position or, for copied rows and their frame, a Run. The row's Content needs no Shape to be published.

@@ -48,7 +48,7 @@ func (p *Pool) Row(rec Record) *Row {
 	}
 	ev.Position, ev.CommittedAt, ev.XID, ev.Late, ev.Run = from.Position, from.CommittedAt, from.XID, from.Late, from.Run
 	if ev.Table.Changes {
-		ev.CreatedAt, ev.SchemaVersion = from.CommittedAt, firstSchema
+		ev.CreatedAt, ev.SchemaVersion = from.CommittedAt, featureSchema
 	}
 	return r
 }
