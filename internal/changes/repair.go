@@ -21,9 +21,8 @@ func (s *Shape) ParseKey(id []byte) (values []string, err error) {
 }
 
 // Repair returns the change that replaces one whose values were too large. present is the row with the key, or nil if there is none.
-// placed is false if the row may have left a place that is unknown.
-func (s *Shape) Repair(lost *event.Event, key []string, present decoder.Tuple) (c Change, placed bool) {
-	c = Change{Action: Action(lost.EventType), Key: lost.AggregateID, New: present, Old: make(decoder.Tuple, len(s.Columns))}
+func (s *Shape) Repair(lost *event.Event, key []string, present decoder.Tuple) Change {
+	c := Change{Action: Action(lost.EventType), Key: lost.AggregateID, New: present, Old: make(decoder.Tuple, len(s.Columns))}
 	for n, i := range s.Key {
 		c.Old[i] = decoder.Value{Kind: decoder.ValueText, Data: []byte(key[n])}
 	}
@@ -31,10 +30,11 @@ func (s *Shape) Repair(lost *event.Event, key []string, present decoder.Tuple) (
 	if before == nil && c.Action == Changed {
 		before = lost.Column(GeometryColumn)
 	}
-	placed = string(before) != Unknown
 	if s.Geometry >= 0 {
 		c.Old[s.Geometry].Kind = decoder.ValueNull
-		if placed && before != nil && string(before) != Absent {
+		if string(before) == Unknown { // so the row leaves every area
+			c.Old[s.Geometry].Kind = decoder.ValueUnchanged
+		} else if before != nil && string(before) != Absent {
 			c.Old[s.Geometry] = decoder.Value{Kind: decoder.ValueText, Data: before}
 		}
 	}
@@ -43,5 +43,5 @@ func (s *Shape) Repair(lost *event.Event, key []string, present decoder.Tuple) (
 	} else if c.Action == Removed {
 		c.Action = Changed
 	}
-	return c, placed
+	return c
 }

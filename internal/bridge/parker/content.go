@@ -106,7 +106,7 @@ func (b resources) fromBucket(ctx context.Context, sql *lazySQL, p *parking.Row)
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})
 	r.Pub.OutOfOrder, r.Pub.Missing = true, p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
-	if p.Late != event.LateReplay && mayBeOvertaken(r, p) || o.Changes != nil && p.Content.Columns == nil {
+	if p.Late != event.LateReplay && mayBeOvertaken(r, p) {
 		r.Event.Late = event.LateRepair
 	}
 	return r, nil
@@ -122,10 +122,6 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 // contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
 // column is mapped now that was not parked.
 func (b resources) contentOf(ctx context.Context, sql *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
-	if o.Changes != nil && p.Content.Columns == nil {
-		values, err := b.presentState(ctx, sql, o, p)
-		return o.Binding, values, err
-	}
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
 		binding, err := o.Table.BindColumns(p.Content.Columns)

@@ -35,7 +35,7 @@ func (s *Parker) Load(ctx context.Context) error {
 			s.reopen(kept)
 		}
 		if r.State == parking.Discarded && r.Revision > saved.Parked.Upto {
-			s.Discarded(r.Table)
+			s.discarded(r)
 		}
 	}
 	s.room.Refresh(ctx, s.Resources, nil)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -36,6 +37,15 @@ func (s *Parker) mayLeave(r *parkedRow) bool {
 		return false
 	}
 	return r.State == parking.Waiting || r.request != nil
+}
+
+// discarded tells the table's copy of a discarded row. Without a truncation, only the end of a full copy removes the consumers' old rows.
+func (s *Parker) discarded(r *parking.Row) {
+	s.Discarded(r.Table)
+	if state, live := s.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
+		state.Wanted = "a truncation was discarded"
+		s.SetTableState(r.Table, state)
+	}
 }
 
 // endQueue removes an empty queue. A marker may have waited for that.

@@ -152,7 +152,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		s.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
 	kept, lane := &parkedRow{Row: s.describe(r, q), queue: q}, r.Pub.Aggregate
-	if q.table {
+	if q.table && !q.ofMarkers() { // a marker needs no common lane: its barrier lets it be parked alone
 		lane = r.Outbox.UnreadableAggregate
 	}
 	s.rows[name] = kept
@@ -162,7 +162,11 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		kept.Queue, kept.Revision = seq, seq
 		s.finishReserved(r)
 		q.writing--
-		q.rows = append(q.rows, kept)
+		at := len(q.rows)
+		for q.ofMarkers() && seq > 0 && at > 0 && q.rows[at-1].Queue > seq { // writes in different lanes finish in any order
+			at--
+		}
+		q.rows = slices.Insert(q.rows, at, kept)
 		s.advanceQueue(q, now)
 	})
 }

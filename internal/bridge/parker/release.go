@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -20,6 +22,8 @@ const (
 	releaseBytes = 8 << 20
 	releaseTime  = time.Second
 	fetchTimeout = 30 * time.Second
+	// loadBytes bounds the answers that are under way, well below the 64 MiB at which a server disconnects a slow client.
+	loadBytes = 24 << 20
 )
 
 // fetched is a parked row that is read to be published.
@@ -29,7 +33,8 @@ type fetched struct {
 	err  error // why it cannot be published
 
 	requested bool // a command has asked for its retry
-	needsCopy bool // see wantCopy
+	together  bool // it may be loaded at the same time as others
+	loaded    *parking.Row
 }
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
@@ -57,7 +62,9 @@ func (s *Parker) startRelease(now time.Time) {
 				break
 			}
 			s.setBusy(kept)
-			batch = append(batch, &fetched{kept: kept, requested: kept.request != nil})
+			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
+			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(s.fetchAfter) > fetchTimeout
+			batch = append(batch, &fetched{kept: kept, requested: kept.request != nil, together: together})
 			if kept.Marker {
 				break
 			}
@@ -115,20 +122,21 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 	table := lazySQL{res: b.Resources}
 	defer table.close()
 	size, began := 0, time.Now()
-	for _, f := range batch {
+	for i, f := range batch {
 		if size > releaseBytes || time.Since(began) > releaseTime {
 			return nil
 		}
-		loaded, err := parking.Load(ctx, b.Conn, f.kept.Source, f.kept.Name)
-		if err != nil {
-			return errorpolicy.FromNATS(err)
+		if f.loaded == nil {
+			if err := b.load(ctx, batch[i:]); err != nil {
+				return errorpolicy.FromNATS(err)
+			}
 		}
-		if loaded == nil {
+		if f.loaded == nil {
 			return errorpolicy.FromNATS(&publish.LostError{
 				Stream: b.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
 			})
 		}
-		f.kept.Content = loaded.Content
+		f.kept.Content = f.loaded.Content
 		f.row, f.err = b.fromBucket(ctx, &table, f.kept.Row)
 		if f.err != nil && !isUnpublishable(f.err) {
 			return f.err
@@ -141,6 +149,21 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 		}
 	}
 	return nil
+}
+
+// load reads the first row from the bucket, and at the same time some that follow it.
+func (b resources) load(ctx context.Context, batch []*fetched) error {
+	var reads errgroup.Group
+	for i, f := range batch {
+		if i > 0 && (!f.together || i*b.Conn.MaxEntry() >= loadBytes) {
+			break
+		}
+		reads.Go(func() (err error) {
+			f.loaded, err = parking.Load(ctx, b.Conn, f.kept.Source, f.kept.Name)
+			return err
+		})
+	}
+	return reads.Wait()
 }
 
 // release redrives parked rows: it publishes those that were read. Rows that cannot be published stay parked. Rows that were
@@ -170,9 +193,6 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 		if f.err != nil {
 			s.cancelRelease(f.kept, f.err, now)
 			continue
-		}
-		if f.needsCopy {
-			s.wantCopy(f.kept.Table)
 		}
 		sent++
 		r := f.row
@@ -224,7 +244,7 @@ func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 		s.remove(kept)
 		s.count--
 		if as == parking.Discarded {
-			s.Discarded(kept.Table)
+			s.discarded(kept.Row)
 		}
 		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
 			delete(s.rows, kept.Name)

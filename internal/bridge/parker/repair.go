@@ -36,9 +36,9 @@ func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
 	if lost.Unpublishable = err; err != nil {
 		return
 	}
-	c, placed := lost.Outbox.Shape.Repair(&lost.Event, key, present)
+	c := lost.Outbox.Shape.Repair(&lost.Event, key, present)
 	origin := inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: event.LateRepair, Run: p.Run}
-	f.row, f.needsCopy = b.NewRow(inflight.ChangeRecord(lost.Outbox, c, origin)), !placed
+	f.row = b.NewRow(inflight.ChangeRecord(lost.Outbox, c, origin))
 	f.row.Pub.OutOfOrder = true
 }
 
@@ -67,12 +67,4 @@ func (b resources) readPresent(ctx context.Context, sql *lazySQL, r *inflight.Ro
 		return nil, nil, fmt.Errorf("the row has %d bytes, more than publish.max_row, %d", changes.Memory(chunk.Rows[0]), most)
 	}
 	return key, chunk.Rows[0], nil
-}
-
-// wantCopy asks for a full copy, whose end removes a row from the area that it has left.
-func (s *Parker) wantCopy(name string) {
-	if state, live := s.TableState(name); live {
-		state.Wanted = "the previous place of a repaired row is unknown"
-		s.SetTableState(name, state)
-	}
 }

@@ -120,6 +120,11 @@ func TestRepairReachesTheAreaThatARowHasLeft(t *testing.T) {
 	if got, want := e.next(t, "removed 1 repair")[0].Subject, strings.Replace(first.Subject, "existing", "removed", 1); got != want {
 		t.Errorf("the removal has subject %s, want %s", got, want)
 	}
-	e.retry(t, "removed") // its place is unknown, so a copy follows
-	e.next(t, "removed 1 repair", "snapshot_begin $all", "snapshot_end $all")
+	e.retry(t, "removed")
+	if got := e.next(t, "removed 1 repair")[0].Subject; !strings.HasSuffix(got, ".$all") {
+		t.Errorf("the removal from an unknown place has subject %s", got)
+	}
+	if !strings.HasPrefix(string(first.Data), `{"schema_version":2,`) {
+		t.Errorf("body %s, want the schema version of a feature outbox", first.Data)
+	}
 }
