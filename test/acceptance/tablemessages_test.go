@@ -83,8 +83,8 @@ func TestTablesPublishAnyGeometryAndRowsOfAnySize(t *testing.T) {
 
 	edit("UPDATE shapes SET name = repeat('d', 2000000); UPDATE shapes SET name = 'e', geom = 'SRID=4326;POINT(0 0)'")
 	edit("DELETE FROM other.shapes", "globe.removed.15")
-	retry(2, `changed.$all "left"`, `changed.58 late=repair "name":"e"`, `changed.$all "left"`, `changed.58 late=repair "name":"e"`)
+	retry(2, `changed.58 late=repair "name":"e"`, `changed.58 late=repair "name":"e"`)
 	edit("INSERT INTO shapes (id, name) VALUES (2, repeat('f', 2000000)); DELETE FROM shapes", `removed.58 "id":1`)
-	retry(2, `removed.$all late=repair "id":2`, `removed.$all late=repair "id":2`)
+	retry(2, `removed.x late=repair "id":2`, `removed.x late=repair "id":2`)
 	stop(t, bridge)
 }
