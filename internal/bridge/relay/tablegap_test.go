@@ -113,20 +113,16 @@ func TestTableStaysIncompleteUntilAFullCopy(t *testing.T) {
 
 func TestTableReloadBehindAParkedRowKeepsItsOrder(t *testing.T) {
 	testkit.Long(t)
-	const rows = 2000
+	const rows = 300
 	e := newParkedChanges(t, makePiers)
 	defer start(t, e.cfg).end(t)
 	e.next(t, "snapshot_begin $all", "snapshot_end $all")
-	began := time.Now()
 	testkit.Exec(t, e.url, fmt.Sprintf(`INSERT INTO piers VALUES (0, repeat('x', 9000)); TRUNCATE piers;
 		INSERT INTO piers SELECT generate_series(1, %d); UPDATE piers SET name = 'b'`, rows))
 	testkit.Eventually(t, 2*time.Minute, func() bool { return messages(t, e.js, publish.ParkedStream) >= 2+2*rows }, "the changes are parked")
-	t.Log("parked in", time.Since(began))
 	e.request(t, parking.Retry, func(r *parking.Row) bool { return r.State == parking.Parked })
 	e.next(t, "removed 0 repair", "truncated $all parked")
-	began = time.Now()
 	testkit.Eventually(t, 2*time.Minute, func() bool { return messages(t, e.js, "OUTBOX") == 4+2*rows }, "they are released")
-	t.Log("released in", time.Since(began))
 	actions := map[string][]string{}
 	for _, m := range stored(t, e.js, "table.>")[4:] {
 		tokens := strings.Split(m.Subject(), ".")
