@@ -56,11 +56,14 @@ type row struct {
 	id        int64        // a hash of it too
 	parked    *parking.Row // its entry in the bucket, nil if there is none
 	finished  bool         // its message is stored, or it was discarded
+	begun     bool         // Pub.Begun, once Row is freed
 	requested bool         // a command has requested it, so it is not parked
 
 	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
 	removed            bool             // its message was stored, and the stream has removed it
 	reused             bool             // another event has its id
+
+	releasedAt uint64 // the revision of the retry or discard that it has waited for, or 0
 
 	digest  uint64 // see digestOf
 	version int64  // a hash that changes with the row, if the statement computes one
@@ -78,7 +81,7 @@ func (r *row) hasAggregate() bool { return r.Event.AggregateType != nil && r.Eve
 
 // hasLeft reports whether the message for the row's previous place is stored.
 func (r *row) hasLeft() bool {
-	return r.Pub.Begun || r.departure != nil || r.parked != nil && r.parked.HasLeft
+	return r.begun || r.Row != nil && r.Pub.Begun || r.departure != nil || r.parked != nil && r.parked.HasLeft
 }
 
 // ownerOf returns the row of the table, or of a request, that a row was made for.
@@ -148,7 +151,10 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 		return 0, false, failed
 	}
 	full := errors.Is(failed, errStreamFull)
-	if full {
+	refused := errors.Is(failed, errAtomicRefused)
+	if refused {
+		failed, t.refusedAt = nil, time.Now()
+	} else if full || failed == nil {
 		failed = p.narrowNotes(ctx, b)
 	}
 	// 3. Mark the rows that are stored.
@@ -159,7 +165,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
 		t.limit = min(t.limit, 2*max(n, batchPartitions))
 	}
-	return n, released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
+	return n, refused || released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
 }
 
 // outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
@@ -192,9 +198,15 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	if b.sql.ByID { // a note must have room for all ids
 		b.limit = min(b.limit, max(len(parts), p.Conn.MaxPayload()/100))
 	}
+	released := map[int64]uint64{} // by aggregate
 	take := func(r *row) bool {
-		if entry := p.parked.find(r); entry != nil && entry.Late == event.LateRepair {
-			r.Event.Late = entry.Late
+		if entry := p.parked.find(r); entry != nil {
+			if entry.Late == event.LateRepair {
+				r.Event.Late = entry.Late
+			}
+			r.releasedAt, released[entry.Hash] = entry.Revision, entry.Revision
+		} else {
+			r.releasedAt = released[r.aggregate]
 		}
 		r.digest = b.digestOf(r)
 		r.Pub.Size = r.Memory()
@@ -242,7 +254,7 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	defer func() { p.batch = nil }()
 	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
 	released := p.release(ctx, b)
-	if sent != nil && !errors.Is(sent, errStreamFull) {
+	if sent != nil && !endsEarly(sent) {
 		return sent
 	}
 	if b.tail != nil && b.tail.Count > 0 {
@@ -333,6 +345,7 @@ func (p *Poller) free(rows []*row) {
 			continue
 		}
 		p.budget.Finish(r.Pub.Size)
+		r.begun = r.Pub.Begun
 		p.pool.Put(r.Row)
 		r.Row = nil
 	}

@@ -55,7 +55,7 @@ func (p *Poller) writeNotesByID(ctx context.Context, b *batch, end uint64) (afte
 
 // followByID is follow for such a table. due holds the places of due rows, by the hash of the id. fresh is set if the session has not
 // had the partition yet: the database may have lost commits since, and with them all rows of the note.
-func (n *note) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next note, after uint64) {
+func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next note, after uint64) {
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
 			if place, is := due[id]; is { // the application may have changed the place
@@ -64,9 +64,9 @@ func (n *note) followByID(rows *unpublished, due map[int64]int64, fresh bool, en
 		}
 		return ids
 	}
-	before := *n
+	before := n.note
 	open := stillDue(n.Rows, &before.span)
-	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && rows.places[0] < n.First
+	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && rows.earliest(n.revision) < n.First
 	if n.Interrupted != nil {
 		earlier := *n.Interrupted
 		open, before.Interrupted = append(open, stillDue(n.Open, &earlier)...), &earlier

@@ -25,6 +25,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 		return err
 	}
 	p.transformer.SetTail(b.Stream, nil) // it would believe an id
+	p.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil
 	}

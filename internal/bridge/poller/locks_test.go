@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,12 +18,20 @@ import (
 type tripwire struct {
 	link    *testkit.Proxy
 	text    []byte
+	mu      sync.Mutex
+	seen    []byte
 	tripped atomic.Bool
+	deaf    bool // the link is not paused, but the server's answers are lost from then on
 }
 
 func (w *tripwire) Write(p []byte) (int, error) {
-	if bytes.Contains(p, w.text) && !w.tripped.Load() {
-		w.link.Pause()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.seen = append(w.seen[max(0, len(w.seen)-len(w.text)):], p...) // the text may come in two writes
+	if bytes.Contains(w.seen, w.text) && !w.tripped.Load() {
+		if !w.deaf {
+			w.link.Pause()
+		}
 		w.tripped.Store(true)
 	}
 	return len(p), nil
@@ -40,7 +49,12 @@ func (w *tripwire) forward(client net.Conn) {
 	}
 	go func() {
 		defer client.Close()
-		_, _ = io.Copy(client, server)
+		data := make([]byte, 32<<10)
+		for n, err := server.Read(data); err == nil; n, err = server.Read(data) {
+			if !w.deaf || !w.tripped.Load() {
+				_, _ = client.Write(data[:n])
+			}
+		}
 	}()
 	_, _ = io.Copy(io.MultiWriter(w, server), client)
 }
@@ -49,6 +63,12 @@ func (w *tripwire) forward(client net.Conn) {
 func (e *pollEnv) startUntil(config, text string) (*bridge, *testkit.Proxy) {
 	e.t.Helper()
 	w := &tripwire{link: testkit.NewProxy(e.t, e.nats.Address()), text: []byte(text)}
+	return e.startBehind(config, w), w.link
+}
+
+// startBehind starts a bridge, and returns when it has tripped w.
+func (e *pollEnv) startBehind(config string, w *tripwire) *bridge {
+	e.t.Helper()
 	front, err := net.Listen("tcp", "127.0.0.1:0")
 	noError(e.t, err)
 	e.t.Cleanup(func() { _ = front.Close() })
@@ -59,8 +79,8 @@ func (e *pollEnv) startUntil(config, text string) (*bridge, *testkit.Proxy) {
 	}()
 	b := e.start(strings.Replace(e.fill(config), e.nats.Address(), front.Addr().String(), 1))
 	e.t.Cleanup(w.link.Resume)
-	testkit.Eventually(e.t, 30*time.Second, w.tripped.Load, "the bridge sends %q", text)
-	return b, w.link
+	testkit.Eventually(e.t, 30*time.Second, w.tripped.Load, "the bridge sends %q", w.text)
+	return b
 }
 
 // An instance loses its locks while its link to NATS is silent. Another one publishes the rows, and the duplicate window passes

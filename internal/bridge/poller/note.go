@@ -109,13 +109,24 @@ func (n *note) cover(after uint64, rows *unpublished) {
 	}
 }
 
-// overlaps reports whether a row of the note's batch is among the unpublished rows, or may follow them.
-func (n *note) overlaps(rows *unpublished) bool {
+// overlaps reports whether a row of a note's batch is among the unpublished rows, or follows them.
+func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *note) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.places[0] > n.Last {
-		return false
+		return false, nil
 	}
 	had := ranksOf(n.IDs)
-	return rows.full && rows.places[len(rows.places)-1] < n.Last || slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] > 0 })
+	found = slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] > 0 })
+	if found || !rows.full || rows.places[len(rows.places)-1] >= n.Last {
+		return found, nil
+	}
+	var ids []int64
+	for id := range had {
+		ids = append(ids, int64(id))
+	}
+	p.asking.Lock()
+	defer p.asking.Unlock()
+	err = p.query(ctx, t, t.sql.Listed(), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+	return found, err
 }
 
 // ranksOf numbers the hashes in a list like note.IDs, from 1.
@@ -174,15 +185,21 @@ func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint6
 	return p.Conn.Put(ctx, key, body, revision)
 }
 
-// narrowNotes removes from the notes of a batch the rows that a full stream has not stored. Otherwise each batch would have to read
-// the stream for as long as it is full.
+// narrowNotes removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or
+// wait. Otherwise every later batch with one of them would have to read the stream.
 func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
-	for part := range b.read {
+	if !slices.ContainsFunc(b.rows, func(r *row) bool { return !r.finished }) {
+		return nil
+	}
+	for part, read := range b.read {
 		stored := &unpublished{full: true}
 		for _, r := range b.rows {
-			if r.part == part && (r.finished || r.Row != nil && r.Pub.Begun) {
+			if r.part == part && (r.finished || r.hasLeft()) {
 				stored.add(r)
 			}
+		}
+		if len(stored.ids) == len(read.ids) {
+			continue
 		}
 		key := p.noteKey(b.table, part)
 		saved := p.notes[key]
@@ -239,12 +256,26 @@ func (p *Poller) writeNotes(ctx context.Context, b *batch, end uint64) (after ui
 // unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
 // full is set.
 type unpublished struct {
-	places []int64
-	ids    []int64 // hashes
-	full   bool
+	places   []int64
+	ids      []int64  // hashes
+	released []uint64 // see row.releasedAt
+	full     bool
 }
 
-func (u *unpublished) add(r *row) { u.places, u.ids = append(u.places, r.place), append(u.ids, r.id) }
+func (u *unpublished) add(r *row) {
+	u.places, u.ids, u.released = append(u.places, r.place), append(u.ids, r.id), append(u.released, r.releasedAt)
+}
+
+// earliest returns the lowest place at which a row may have lost its mark with a commit. Rows that were released after the revision
+// of the partition's note have never had one.
+func (u *unpublished) earliest(revision uint64) int64 {
+	for i, place := range u.places {
+		if u.released[i] < revision || u.full && i == len(u.places)-1 {
+			return place
+		}
+	}
+	return math.MaxInt64
+}
 
 // isUnpublished reports whether the first row of a partition's previous batch is unpublished.
 func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *note) (is bool, err error) {
@@ -270,11 +301,14 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
-			if interrupted, err = p.isUnpublished(ctx, t, part, rows, &before); err != nil {
+			if interrupted, err = p.isUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
+				interrupted, err = p.overlaps(ctx, t, part, rows, &before)
+			}
+			if err != nil {
 				return known, 0, err
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
-			interrupted = interrupted || before.overlaps(rows) || fresh && rows.places[0] <= before.Last
+			interrupted = interrupted || fresh && rows.earliest(known.revision) <= before.Last
 		}
 		next, after := before.follow(rows, end, interrupted, time.Now())
 		revision, err := p.putNote(ctx, key, next, known.revision)

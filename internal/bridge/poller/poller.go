@@ -57,6 +57,8 @@ type Poller struct {
 	lookup      *lookup.Lookup // nil if no outbox looks geometries up
 	acks        *publish.Acks
 	publisher   *ordered.Publisher
+	sender      *atomicSender
+	single      bool              // the publisher sends no atomic batches
 	retries     map[string]uint64 // by reason, as counted in the metrics
 	drops       uint64            // disconnections of NATS when the publisher was created
 	countedAt   time.Time
@@ -265,9 +267,9 @@ func (p *Poller) maxInFlight() int { return max(1, p.Config.Publish.MaxInFlight/
 func (p *Poller) resetPublisher() {
 	c := p.Config.Publish
 	p.retries = map[string]uint64{}
-	p.publisher = ordered.New(p.Conn, p.acks.Inbox, ordered.Options{
-		MaxInFlight: p.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout,
-		Single: true, // a refused batch makes outcomes unknown, and then the poller begins again, with the same batch
+	p.sender = &atomicSender{Sender: p.Conn, sizes: map[string]int{}}
+	p.publisher = ordered.New(p.sender, p.acks.Inbox, ordered.Options{
+		MaxInFlight: p.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout, Single: p.single,
 	})
 	p.publisher.Open(nil, &publish.Tail{Stream: p.Bucket})
 	for _, t := range p.tables {

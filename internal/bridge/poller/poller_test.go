@@ -1,10 +1,13 @@
 package poller_test
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -84,17 +87,37 @@ type bridge struct {
 	t      *testing.T
 	cancel context.CancelFunc
 	done   chan error
+	log    *logText
+}
+
+type logText struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (l *logText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text = append(l.text, p...)
+	return len(p), nil
+}
+
+func (l *logText) has(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return bytes.Contains(l.text, []byte(text))
 }
 
 // start runs a bridge until the test ends.
 func (e *pollEnv) start(text string) *bridge {
 	e.t.Helper()
-	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(e.t.Output(), nil)))
+	log := &logText{}
+	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(io.MultiWriter(e.t.Output(), log), nil)))
 	if err != nil {
 		e.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	b := &bridge{r, e.t, cancel, make(chan error, 1)}
+	b := &bridge{r, e.t, cancel, make(chan error, 1), log}
 	go func() { b.done <- r.Run(ctx) }()
 	e.t.Cleanup(func() { _ = b.stop() })
 	return b

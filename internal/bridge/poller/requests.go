@@ -251,6 +251,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 				return false, false, errorpolicy.FromNATS(err)
 			}
 		}
+		p.allowAtomic(false)
 		err = p.whileLocked(ctx, stream, func(ctx context.Context) error { return p.publishLate(ctx, items, stream, answer.From) })
 		if err != nil && !errors.Is(err, errStreamFull) {
 			return false, false, err

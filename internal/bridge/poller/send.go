@@ -54,6 +54,9 @@ func (p *Poller) send(ctx context.Context) error {
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
 		}
+		if p.sender.refused > 0 {
+			return errAtomicRefused
+		}
 		reason, unknown := p.publisher.Uncertain()
 		if unknown && reason != publish.ReasonStale || link.Drops != p.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
@@ -78,17 +81,17 @@ func (p *Poller) send(ctx context.Context) error {
 }
 
 // drain stops sending because of cause, and waits for the answers to messages in flight, so that their rows can be marked. It returns
-// the error of the batch. That is errStreamFull only if every message was answered.
+// the error of the batch. That ends the session unless every message was answered.
 func (p *Poller) drain(ctx context.Context, cause error) error {
 	p.publisher.Halt()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 	defer cancel()
 	fail := func(err error) {
-		if err != nil && (errors.Is(cause, errStreamFull) || publish.IsLoss(err)) {
+		if err != nil && (endsEarly(cause) || publish.IsLoss(err)) {
 			cause = err
 		}
 	}
-	for sent, _ := p.publisher.InFlight(); sent > 0; sent, _ = p.publisher.InFlight() {
+	for sent, _ := p.publisher.InFlight(); sent > p.sender.refused; sent, _ = p.publisher.InFlight() {
 		select {
 		case m := <-p.acks.C:
 			fail(p.answered(ctx, m))
@@ -99,6 +102,10 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 				return cause
 			}
 		}
+	}
+	if p.sender.refused > 0 {
+		p.Metrics.AddRetries(publish.ReasonBatch, uint64(p.sender.refused))
+		fail(errAtomicRefused)
 	}
 	return cause
 }
@@ -114,6 +121,7 @@ func (p *Poller) countRetries() {
 func (p *Poller) answered(ctx context.Context, m *nats.Msg) error {
 	now := time.Now()
 	rows, err := p.publisher.Ack(m, now)
+	p.sender.answered(m, len(rows) > 0)
 	var duplicate *ordered.DuplicateError
 	switch {
 	case errors.As(err, &duplicate):

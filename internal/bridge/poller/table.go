@@ -32,7 +32,8 @@ type table struct {
 	limit  int // rows of the next batch: fewer than poll.batch while rows are large
 	seed   maphash.Seed
 
-	unkept map[int64]unkeptRow // by aggregate
+	refusedAt time.Time           // see singleFor
+	unkept    map[int64]unkeptRow // by aggregate
 }
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.

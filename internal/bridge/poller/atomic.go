@@ -1,0 +1,54 @@
+package poller
+
+import (
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// errAtomicRefused ends a batch early, because the stream has refused an atomic batch of its messages. It may have stored some of
+// them, so the notes stay as they are: the next batch reads the stream, and sends single messages, whose refusals name their rows.
+var errAtomicRefused = errors.New("the stream has refused an atomic batch")
+
+// singleFor is how long a poller sends no atomic batches of a table after a refusal.
+const singleFor = 5 * time.Second
+
+// endsEarly reports whether an error ends only the batch, and not the session.
+func endsEarly(err error) bool {
+	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused)
+}
+
+// allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches.
+func (p *Poller) allowAtomic(allowed bool) {
+	if p.single == allowed {
+		p.single = !allowed
+		p.resetPublisher()
+	}
+}
+
+// atomicSender counts the messages of refused atomic batches. To the publisher, they stay in flight.
+type atomicSender struct {
+	ordered.Sender
+	staged  int            // messages since the last one with a reply subject, which ends a batch
+	sizes   map[string]int // of the unanswered batches, by that subject
+	refused int
+}
+
+func (s *atomicSender) PublishMsg(m *nats.Msg) error {
+	if m.Reply == "" {
+		s.staged++
+	} else if s.staged > 0 {
+		s.sizes[m.Reply], s.staged = s.staged+1, 0
+	}
+	return s.Sender.PublishMsg(m)
+}
+
+func (s *atomicSender) answered(m *nats.Msg, stored bool) {
+	if !stored {
+		s.refused += s.sizes[m.Subject]
+	}
+	delete(s.sizes, m.Subject)
+}

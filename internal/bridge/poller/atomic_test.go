@@ -1,0 +1,91 @@
+package poller_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// allowBatches lets the stream take atomic batches, up to a number of messages. It reports whether the server is new enough.
+func (e *parkingEnv) allowBatches(most int64) bool {
+	e.t.Helper()
+	able := !e.conn.OlderThan(publish.BatchesSince())
+	_, err := e.js.UpdateStream(e.t.Context(), jetstream.StreamConfig{
+		Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1500, MaxMsgs: most, Duplicates: 100 * time.Millisecond,
+		Discard: jetstream.DiscardNew, AllowAtomicPublish: able,
+	})
+	noError(e.t, err)
+	return able
+}
+
+func unansweredBatch(stored bool) func(*parkingEnv, string) {
+	return func(e *parkingEnv, config string) {
+		e.allowBatches(-1)
+		w := &tripwire{link: testkit.NewProxy(e.t, e.nats.Address()), text: []byte("Event-Type: 100"), deaf: stored}
+		b := e.startBehind(config, w)
+		testkit.Eventually(e.t, time.Minute, func() bool { return !stored || e.count() == 100 }, "the rows are stored")
+		noError(e.t, b.stop())
+		e.waitForDuplicateWindow()
+		e.start(config)
+	}
+}
+
+func TestBusyAggregateIsStoredOnceAndInOrder(t *testing.T) {
+	wantBatch := func(e *parkingEnv, config string, want bool) {
+		e.start(config)
+		e.wantPending(0)
+		m, err := e.conn.Message(e.t.Context(), "OUTBOX", 50)
+		noError(e.t, err)
+		if got := m.Header.Get(publish.HeaderBatchID) != ""; got != want {
+			e.t.Errorf("sent in an atomic batch: %t, want %t", got, want)
+		}
+	}
+	for name, run := range map[string]func(e *parkingEnv, config string){
+		"accepted":    func(e *parkingEnv, config string) { wantBatch(e, config, e.allowBatches(-1)) },
+		"not allowed": func(e *parkingEnv, config string) { wantBatch(e, config, false) },
+		"turned off": func(e *parkingEnv, config string) {
+			e.allowBatches(-1)
+			wantBatch(e, strings.Replace(config, "2s}", "2s, batches: false}", 1), false)
+		},
+		"refused row": func(e *parkingEnv, config string) {
+			e.allowBatches(-1)
+			testkit.Exec(e.t, e.url, "UPDATE outbox SET payload = repeat('1', 2000) WHERE seq = 50")
+			e.start(config)
+			e.wantStates("parked 50")
+			e.wantPending(51)
+			e.setMaxMsgSize(-1) // this also forbids batches
+			e.requestAndWait(parking.Retry, "50")
+		},
+		"full stream": func(e *parkingEnv, config string) {
+			e.allowBatches(60)
+			e.start(config)
+			e.wantPending(40)
+			e.waitForDuplicateWindow()
+			e.allowBatches(-1)
+		},
+		"unanswered":            unansweredBatch(false),
+		"unanswered but stored": unansweredBatch(true),
+	} {
+		for aggregate, mapping := range map[string]string{"a": "columns: {aggregate_id: key}, order_by: seq, ", "all": "order_by: at, "} {
+			t.Run(name+"/"+aggregate, func(t *testing.T) {
+				if name != "accepted" && name != "refused row" {
+					testkit.Long(t)
+				}
+				t.Parallel()
+				config := mappedConfig(mapping+byState, "")
+				e := newParkingEnv(t)
+				testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 100, 1))
+				e.grant(config)
+				run(e, config)
+				e.wantPending(0)
+				e.wantSeries(aggregate, 100)
+			})
+		}
+	}
+}
