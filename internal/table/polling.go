@@ -20,7 +20,8 @@ const lowest = "(-9223372036854775808)::bigint"
 // The columns of the rows that the statements of Polling return.
 const (
 	ColPart      = iota
-	ColCtid      // with the OID of the table's partition
+	ColRelation  // the OID of the table or its partition
+	ColCtid      // unique only within that
 	ColPlace     // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
 	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns
 	ColAggregate // a hash; with Paged, that of a row whose aggregate is unknown
@@ -121,10 +122,8 @@ func (p *Polling) due(part string) string {
 	return p.unpublished(part) + " AND (cardinality($1::bigint[]) = 0 OR " + free + ")"
 }
 
-const rowCtid = "concat(t.tableoid, ' ', t.ctid)" // a ctid is unique only within one partition of a partitioned table
-
 func (p *Polling) selectRows(version, rank string) string {
-	return "SELECT " + p.part + ", " + rowCtid + ", " + p.place + " AS row_place, " + p.stamp + ", " + p.aggregate + ", " + p.t.IDHash() +
+	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, " + p.place + " AS row_place, " + p.stamp + ", " + p.aggregate + ", " + p.t.IDHash() +
 		" AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
 }
 
@@ -236,10 +235,10 @@ func (p *Polling) event() string {
 	return hashOf(list(slices.Compact(columns), Column))
 }
 
-// Finish marks or deletes the rows with the ColCtid $1 and the places $2.
+// Finish marks or deletes the rows with the ColRelation $1, the ColCtid $2 and the places $3.
 func (p *Polling) Finish() string {
-	return p.t.Finish() + " WHERE t.ctid = ANY (ARRAY(SELECT split_part(r, ' ', 2)::tid FROM unnest($1::text[]) AS r)) AND " +
-		"((" + rowCtid + ", " + p.place + ") IN (SELECT * FROM unnest($1::text[], $2::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
+	return p.t.Finish() + " WHERE t.ctid = ANY ((SELECT $2::tid[])::tid[]) AND " +
+		"((t.tableoid, t.ctid, " + p.place + ") IN (SELECT unnest($1::oid[]), unnest($2::tid[]), unnest($3::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
 }
 
 // FinishListed marks or deletes the rows of the partitions $1 that have a ColID of $2 and a ColVersion, as in Listed, of $3.

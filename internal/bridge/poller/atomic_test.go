@@ -30,6 +30,7 @@ func unansweredBatch(stored bool) func(*parkingEnv, string) {
 		w := &tripwire{link: testkit.NewProxy(e.t, e.nats.Address()), text: []byte("Event-Type: 100"), deaf: stored}
 		b := e.startBehind(config, w)
 		testkit.Eventually(e.t, time.Minute, func() bool { return !stored || e.count() == 100 }, "the rows are stored")
+		testkit.Exec(e.t, e.url, "UPDATE outbox SET retries = 1") // the application does not wait for NATS
 		noError(e.t, b.stop())
 		e.waitForDuplicateWindow()
 		e.start(config)

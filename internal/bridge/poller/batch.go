@@ -43,11 +43,19 @@ type batch struct {
 
 	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
 	replacing map[int64]bool                     // by aggregate: see skipStored
+
+	settle func(finished bool) (marked bool, err error) // see markAhead; nil if no row was marked ahead
+	marked bool
+}
+
+func (b *batch) isFinished() bool {
+	return !slices.ContainsFunc(b.rows, func(r *row) bool { return !r.finished })
 }
 
 // row is an unpublished row of the table.
 type row struct {
 	*inflight.Row
+	relation  int64 // the OID of its table or partition
 	ctid      string
 	part      int32
 	place     int64        // never decreases in the order of the table: the value of an integer order column
@@ -133,6 +141,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
 	if len(parts) > 0 && t.agreed {
+		p.shareNotes(t, parts)
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
 			return 0, false, err
 		}
@@ -140,7 +149,13 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	// 2. Publish them, and wait for all acknowledgements.
 	var failed error
 	if len(b.rows) > 0 {
+		defer func(began time.Time) { t.slow = n < len(b.rows) || time.Since(began) > aheadFor }(time.Now())
 		failed = p.publish(ctx, b)
+	}
+	if b.settle != nil {
+		if b.marked, err = b.settle(b.isFinished()); err != nil && !publish.IsLoss(failed) {
+			return 0, false, err
+		}
 	}
 	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the receipt knows the range
 		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
@@ -157,6 +172,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	} else if full || failed == nil {
 		failed = p.narrowNotes(ctx, b)
 	}
+	p.shareNotes(t, parts)
 	// 3. Mark the rows that are stored.
 	n, err = p.commit(ctx, b)
 	if err = cmp.Or(failed, err); err != nil {
@@ -198,6 +214,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	if b.sql.ByID { // a note must have room for all ids
 		b.limit = min(b.limit, max(len(parts), p.Conn.MaxPayload()/100))
 	}
+	b.rows, b.items = make([]*row, 0, b.lastRows), make([]inflight.Item, 0, b.lastRows)
 	released := map[int64]uint64{} // by aggregate
 	take := func(r *row) bool {
 		if entry := p.parked.find(r); entry != nil {
@@ -228,6 +245,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	if err != nil {
 		return err
 	}
+	b.lastRows = len(b.rows)
 	full := p.budget.Full()
 	cut := full || b.more || len(b.rows) == b.limit
 	for _, read := range b.read {
@@ -252,7 +270,10 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	}
 	p.batch = b
 	defer func() { p.batch = nil }()
-	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error {
+		p.markAhead(ctx, b)
+		return p.sendRows(ctx, b)
+	})
 	released := p.release(ctx, b)
 	if sent != nil && !endsEarly(sent) {
 		return sent

@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 )
@@ -16,23 +17,32 @@ var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they w
 
 // finish marks or deletes the rows that are stored or discarded, and returns their number.
 func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
-	var (
-		ctids  []string
-		places []int64
-	)
-	for _, r := range b.rows {
-		if r.finished {
-			ctids, places = append(ctids, r.ctid), append(places, r.place)
-		}
+	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return !r.finished })
+	if b.marked || len(rows) == 0 {
+		return len(rows), nil
 	}
-	if len(ctids) == 0 {
-		return 0, nil
-	}
-	done, err := p.finishRows(ctx, b.sql.Finish(), ctids, places)
-	if err == nil && done.RowsAffected() != int64(len(ctids)) {
+	done, err := p.finishRows(ctx, b.sql.Finish(), finishArgs(rows)...)
+	if err == nil && done.RowsAffected() != int64(len(rows)) {
 		err = p.finishUpdated(ctx, b)
 	}
-	return len(ctids), err
+	return len(rows), err
+}
+
+// finishArgs returns the arrays of the statement Finish for some rows, as text. pgx would allocate for each element.
+func finishArgs(rows []*row) []any {
+	text := make([]byte, 0, 24*len(rows))
+	array := func(element func(*row) []byte) string {
+		text = text[:0]
+		for _, r := range rows {
+			text = append(element(r), ',')
+		}
+		return "{" + string(text[:len(text)-1]) + "}"
+	}
+	return []any{
+		array(func(r *row) []byte { return strconv.AppendInt(text, r.relation, 10) }),
+		array(func(r *row) []byte { return append(append(append(text, '"'), r.ctid...), '"') }),
+		array(func(r *row) []byte { return strconv.AppendInt(text, r.place, 10) }),
+	}
 }
 
 // finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them.

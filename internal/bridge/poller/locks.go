@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -17,20 +18,29 @@ const (
 	pingEvery = 200 * time.Millisecond
 )
 
+// ask calls use when no other goroutine uses p.sql.
+func (p *Poller) ask(ctx context.Context, use func() error) error {
+	select {
+	case p.asking <- struct{}{}:
+		defer func() { <-p.asking }()
+		return use()
+	case <-ctx.Done():
+		return errorpolicy.FromNATS(errUnknownOutcome)
+	}
+}
+
 // confirmLocks returns an error unless PostgreSQL shows before a deadline that the transaction is still open. A stop does not
 // interrupt it, because that would close the connection before stored rows are marked.
 func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
-	p.asking.Lock()
-	defer p.asking.Unlock()
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	if err := p.sql.Ping(ctx); err != nil {
+	if err := p.ask(ctx, func() error { return p.sql.Ping(ctx) }); err != nil {
 		return fmt.Errorf("confirm the locks of the batch: %w", err)
 	}
 	return nil
 }
 
-// whileLocked calls send, which publishes to a stream and must not use p.sql. If the locks are in doubt, it drops what NATS has not
+// whileLocked calls send, which publishes to a stream and may use p.sql only through ask. If the locks are in doubt, it drops what NATS has not
 // received, and cancels send. When it returns, no message is in flight and the publisher is idle.
 func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(context.Context) error) error {
 	lease, confirmed := min(max(s.DuplicateWindow/2, minLease), maxLease), time.Now()

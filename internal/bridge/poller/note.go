@@ -123,9 +123,9 @@ func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	for id := range had {
 		ids = append(ids, int64(id))
 	}
-	p.asking.Lock()
-	defer p.asking.Unlock()
-	err = p.query(ctx, t, t.sql.Listed(), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+	err = p.ask(ctx, func() error {
+		return p.query(ctx, t, t.sql.Listed(), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+	})
 	return found, err
 }
 
@@ -188,7 +188,7 @@ func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint6
 // narrowNotes removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or
 // wait. Otherwise every later batch with one of them would have to read the stream.
 func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
-	if !slices.ContainsFunc(b.rows, func(r *row) bool { return !r.finished }) {
+	if b.isFinished() {
 		return nil
 	}
 	for part, read := range b.read {
@@ -222,6 +222,20 @@ type savedNote struct {
 	note
 	revision uint64
 	replaced note
+}
+
+// shareNotes exchanges the newest notes of locked partitions with the other pollers of the session, which saves reading them. A
+// statement must confirm the locks before such a note is replaced.
+func (p *Poller) shareNotes(t *table, parts []int32) {
+	for _, part := range parts {
+		key := p.noteKey(t, part)
+		value, _ := p.shared.Load(key)
+		if other, _ := value.(savedNote); other.revision > p.notes[key].revision {
+			p.notes[key] = other
+		} else if other.revision < p.notes[key].revision {
+			p.shared.Store(key, p.notes[key])
+		}
+	}
 }
 
 // writeNotes writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
@@ -283,13 +297,13 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 	if !found && (!rows.full || i < len(rows.places)) && !p.parked.isParked(t, before.First) {
 		return false, nil
 	}
-	p.asking.Lock()
-	defer p.asking.Unlock()
-	err = p.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
+	err = p.ask(ctx, func() error {
+		return p.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
+	})
 	return is, err
 }
 
-// writeNote writes the note of one partition. known is the one that this poller has written last; if no other has
+// writeNote writes the note of one partition. known is the one that this session has written last; if no other has
 // replaced it, it need not be read. after is as for follow.
 func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *table, part int32, rows *unpublished, end uint64) (saved savedNote, after uint64, err error) {
 	stream, fresh := t.Stream.Name, known.revision == 0

@@ -38,8 +38,9 @@ type Poller struct {
 	counts *sync.Mutex // held while an event type is counted, which only one goroutine may do
 	sql    *pgx.Conn
 	tables []*table
-	asking sync.Mutex           // held while one of several goroutines uses sql
+	asking chan struct{}        // see ask
 	notes  map[string]savedNote // by key: the last note that this poller has written about a partition
+	shared *sync.Map            // the same, of all pollers of the session
 	parked parkedRows
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
 	waiting map[int64]bool
@@ -81,6 +82,7 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 		counts  sync.Mutex
 		proven  atomic.Int32
 		room    parker.Room
+		shared  sync.Map
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
@@ -90,6 +92,7 @@ func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
 	for i := range pollers {
 		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
 		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
+		p.shared, p.asking = &shared, make(chan struct{}, 1)
 		if err := p.open(ctx); err != nil {
 			p.close()
 			leave(err)

@@ -76,7 +76,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			Row:  p.pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
 			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
 			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
-			version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
+			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
 		}
 		if r.Owner = r; r.Event.ID == nil {
 			r.Unnamed = ";" + string(raw[sqltable.ColStamp]) // no key begins like this

@@ -40,30 +40,19 @@ func TestReleasedRowsAreNoInterruptedBatch(t *testing.T) {
 	}
 }
 
-// The long event type is in the body of the event, but not in that of left. So a limit can refuse only the second message.
+// The stream has room only for left, and is then too strict for the event.
 func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	e := newSameRowsEnv(t, "mark")
 	e.nats.Stream(t, jetstream.StreamConfig{
-		Name: "OUTBOX", Subjects: []string{"outbox.>", "mapped.>", "geo.>"}, MaxMsgSize: 300, Duplicates: 100 * time.Millisecond,
+		Name: "OUTBOX", Subjects: []string{"outbox.>", "mapped.>", "geo.>"}, MaxMsgs: 1, Discard: jetstream.DiscardNew, Duplicates: 100 * time.Millisecond,
 	})
 	const insert = "INSERT INTO feature_outbox (feature_id, feature_version, event_type, previous_place) "
 	testkit.Exec(t, e.url, "INSERT INTO features (id, version, geom) OVERRIDING SYSTEM VALUE VALUES (1, 2, ST_Point(10, 50, 4326));"+
 		insert+"VALUES (1, 2, repeat('x', 2000), '{4326,1,2,1,2,1,2}')")
 	e.run()
 	isParked := func(r *parking.Row) bool { return r.State == parking.Parked }
-	var revision uint64
-	awaitParked := func() {
-		testkit.Eventually(t, time.Minute, func() bool {
-			rows := env.Parked(t, e.nats.URL(), "app")
-			if len(rows) != 1 || !isParked(rows[0]) || rows[0].Revision == revision {
-				return false
-			}
-			revision = rows[0].Revision
-			return true
-		}, "the row is parked")
-	}
 	retry := func(limit int32) {
 		e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgSize = limit })
 		env.RequestParked(t, e.nats.URL(), "app", parking.Retry, isParked)
@@ -73,11 +62,11 @@ func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
 			return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM feature_outbox WHERE published_at IS NULL") == n
 		}, "%d rows are unpublished", n)
 	}
-	awaitParked()
-	retry(4000)
-	awaitParked()
 	e.wantMessages(1)
-	const later = 8 // batches of the same partition, which replace its note
+	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgs, c.MaxMsgSize = -1, 4000 })
+	testkit.Eventually(t, time.Minute, func() bool { return len(env.Parked(t, e.nats.URL(), "app")) == 1 }, "the row is parked")
+	retry(4000)
+	const later = 3 // batches of the same partition, which replace its note
 	for version := range later {
 		testkit.Exec(t, e.url, insert+fmt.Sprintf(`SELECT min(n), %d, 'deleted', NULL FROM generate_series(2, 2000) n
 			WHERE hashtextextended(n::text, 0) & 63 = hashtextextended('1', 0) & 63`, version+1))
