@@ -94,3 +94,27 @@ func ExampleConsumer_Stats() {
 	// inbox_lag_messages
 	// inbox_parked_events
 }
+
+// Many invoices are written in one transaction. docs/consumers.md shows the same code.
+func ExamplePgxBatch() {
+	ctx, pool, js, end := application()
+	defer end()
+
+	store := inbox.PgxBatch(pool, func(ctx context.Context, tx pgx.Tx, events []*inbox.Event) error {
+		var batch pgx.Batch
+		for _, e := range events {
+			batch.Queue("INSERT INTO invoice (order_id, placed) VALUES ($1, $2)", e.AggregateID, e.Data)
+		}
+		return tx.SendBatch(ctx, &batch).Close()
+	})
+	billing, err := inbox.New(js, store, inbox.Config{Name: "billing", Stream: "OUTBOX"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := billing.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+
+	printInvoices(pool)
+	// Output: order 4711: {"city": "Lima"}
+}
