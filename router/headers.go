@@ -8,9 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// timeLayout is RFC 3339 in UTC with microseconds. Its length is fixed, so times can be compared as text.
-const timeLayout = "2006-01-02T15:04:05.000000Z"
-
 const headerTracestate = "tracestate"
 
 // field is a header whose name and value may be parts of Route.text.
@@ -123,4 +120,13 @@ func (r *Route) addConstant(name, value string) {
 	}
 }
 
-func appendTime(dst []byte, t time.Time) []byte { return t.UTC().AppendFormat(dst, timeLayout) }
+// appendTime appends t as RFC 3339 in UTC with microseconds. The length is fixed, so times can be compared as text. The fraction is
+// written here, because package time is several times slower with any layout but its own.
+func appendTime(dst []byte, t time.Time) []byte {
+	dst = t.UTC().AppendFormat(dst, time.RFC3339)
+	dst = append(dst[:len(dst)-1], ".000000Z"...)
+	for i, micros := len(dst)-2, t.Nanosecond()/1000; micros > 0; i, micros = i-1, micros/10 {
+		dst[i] += byte(micros % 10)
+	}
+	return dst
+}
