@@ -445,23 +445,41 @@ const (
 	orderedbusyShare = 16
 )
 
-// batchSize returns how many rows of a queue are sent next in one batch. 1 means that the first is sent alone.
-func (p *orderedPublisher) batchSize(la *orderedaggregateQueue) (n int) {
-	worth := orderedworthAlone
-	if la.head.Stream.Replicas > 1 {
+// isBusy reports whether the first rows of a ready queue are worth a batch.
+func (p *orderedPublisher) isBusy(la *orderedaggregateQueue) bool {
+	s, worth := la.head.Stream, orderedworthAlone
+	if s.Replicas > 1 {
 		worth = orderedworthReplicated
 	}
-	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/orderedbusyShare) || la.head.acks.window.size < p.opts.MaxInFlight {
-		return 1
+	return !p.opts.Single && s.AtomicBatches && la.rows >= max(worth, p.waiting/orderedbusyShare) &&
+		la.head.acks.window.size >= p.opts.MaxInFlight && p.canBatch(la.head, s)
+}
+
+// fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
+func (p *orderedPublisher) fullBatch() int { return min(orderedmaxBatch, p.opts.MaxInFlight/2) }
+
+// collect returns the rows of the next batch: at least the first of la, which is busy. If there is room behind those of la, the next
+// ready queues fill it, as long as they are busy too.
+func (p *orderedPublisher) collect(la *orderedaggregateQueue) []*orderedRow {
+	first := la.head
+	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	rows := []*orderedRow{first}
+	for r := first.behind; len(rows) < most; r = r.behind {
+		if r == nil || r.Size > room || !p.canBatch(r, first.Stream) {
+			la = first.acks.ready.first()
+			if la == nil || !p.isBusy(la) || la.head.Size > room {
+				break
+			}
+			if most = min(most, p.tracker.roomFrom(la.head)); len(rows) >= most {
+				break
+			}
+			first.acks.ready.remove(la)
+			r = la.head
+		}
+		rows, room = append(rows, r), room-r.Size
 	}
-	// Half of each limit leaves room for other aggregates.
-	most := min(orderedmaxBatch, p.opts.MaxInFlight/2, p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(la.head))
-	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes)
-	for r := la.head; r != nil && n < most && room >= r.Size && p.canBatch(r, la.head.Stream); r = r.behind {
-		room -= r.Size
-		n++
-	}
-	return max(n, 1)
+	return rows
 }
 
 // canBatch reports whether a row may be in a batch for s. A row that was sent before is sent alone, so that a refusal names it.
@@ -469,14 +487,16 @@ func (p *orderedPublisher) canBatch(r *orderedRow, s *Stream) bool {
 	return r.Stream == s && !p.tracker.isFarAhead(r) && r.First == nil && !r.OutOfOrder && r.Sent.IsZero() && r.Size <= orderedmaxBatchedRow
 }
 
-// sendBatch sends the first n rows of a queue as an atomic batch.
-func (p *orderedPublisher) sendBatch(la *orderedaggregateQueue, n int, now time.Time) {
-	rows := make([]*orderedRow, 0, n)
-	for r := la.head; len(rows) < n; r = r.behind {
-		p.begin(r, now)
-		rows = append(rows, r)
+// sendBatch sends rows as an atomic batch, or a single one alone.
+func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
+	last := rows[len(rows)-1]
+	if len(rows) == 1 {
+		p.send(last, now)
+		return
 	}
-	last := rows[n-1]
+	for _, r := range rows {
+		p.begin(r, now)
+	}
 	last.batch = rows
 	p.stats.Batches++
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
@@ -1522,18 +1542,20 @@ func (p *orderedPublisher) pump(now time.Time) {
 		if la == nil {
 			return
 		}
-		n := 1
+		busy := la.ready && p.isBusy(la)
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(la.rows, p.fullBatch()) {
+			return // batches that filled every gap in the window would become smaller and smaller
+		}
 		if la.ready {
 			la.head.acks.ready.remove(la)
-			n = p.batchSize(la)
 		} else {
 			la.in.remove(la)
 		}
 		switch {
 		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
 			p.held.pushBack(la)
-		case n > 1:
-			p.sendBatch(la, n, now)
+		case busy:
+			p.sendBatch(p.collect(la), now)
 		default:
 			p.send(la.head, now)
 		}

@@ -26,23 +26,41 @@ const (
 	busyShare = 16
 )
 
-// batchSize returns how many rows of a queue are sent next in one batch. 1 means that the first is sent alone.
-func (p *Publisher) batchSize(la *aggregateQueue) (n int) {
-	worth := worthAlone
-	if la.head.Stream.Replicas > 1 {
+// isBusy reports whether the first rows of a ready queue are worth a batch.
+func (p *Publisher) isBusy(la *aggregateQueue) bool {
+	s, worth := la.head.Stream, worthAlone
+	if s.Replicas > 1 {
 		worth = worthReplicated
 	}
-	if p.opts.Single || !la.head.Stream.AtomicBatches || la.rows < max(worth, p.waiting/busyShare) || la.head.acks.window.size < p.opts.MaxInFlight {
-		return 1
+	return !p.opts.Single && s.AtomicBatches && la.rows >= max(worth, p.waiting/busyShare) &&
+		la.head.acks.window.size >= p.opts.MaxInFlight && p.canBatch(la.head, s)
+}
+
+// fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
+func (p *Publisher) fullBatch() int { return min(maxBatch, p.opts.MaxInFlight/2) }
+
+// collect returns the rows of the next batch: at least the first of la, which is busy. If there is room behind those of la, the next
+// ready queues fill it, as long as they are busy too.
+func (p *Publisher) collect(la *aggregateQueue) []*Row {
+	first := la.head
+	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	rows := []*Row{first}
+	for r := first.behind; len(rows) < most; r = r.behind {
+		if r == nil || r.Size > room || !p.canBatch(r, first.Stream) {
+			la = first.acks.ready.first()
+			if la == nil || !p.isBusy(la) || la.head.Size > room {
+				break
+			}
+			if most = min(most, p.tracker.roomFrom(la.head)); len(rows) >= most {
+				break
+			}
+			first.acks.ready.remove(la)
+			r = la.head
+		}
+		rows, room = append(rows, r), room-r.Size
 	}
-	// Half of each limit leaves room for other aggregates.
-	most := min(maxBatch, p.opts.MaxInFlight/2, p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(la.head))
-	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes)
-	for r := la.head; r != nil && n < most && room >= r.Size && p.canBatch(r, la.head.Stream); r = r.behind {
-		room -= r.Size
-		n++
-	}
-	return max(n, 1)
+	return rows
 }
 
 // canBatch reports whether a row may be in a batch for s. A row that was sent before is sent alone, so that a refusal names it.
@@ -50,14 +68,16 @@ func (p *Publisher) canBatch(r *Row, s *publish.Stream) bool {
 	return r.Stream == s && !p.tracker.isFarAhead(r) && r.First == nil && !r.OutOfOrder && r.Sent.IsZero() && r.Size <= maxBatchedRow
 }
 
-// sendBatch sends the first n rows of a queue as an atomic batch.
-func (p *Publisher) sendBatch(la *aggregateQueue, n int, now time.Time) {
-	rows := make([]*Row, 0, n)
-	for r := la.head; len(rows) < n; r = r.behind {
-		p.begin(r, now)
-		rows = append(rows, r)
+// sendBatch sends rows as an atomic batch, or a single one alone.
+func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
+	last := rows[len(rows)-1]
+	if len(rows) == 1 {
+		p.send(last, now)
+		return
 	}
-	last := rows[n-1]
+	for _, r := range rows {
+		p.begin(r, now)
+	}
 	last.batch = rows
 	p.stats.Batches++
 	id := event.Header{Name: publish.HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}

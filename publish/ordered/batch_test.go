@@ -337,3 +337,48 @@ func TestInterruptedLateRowIsNotLost(t *testing.T) {
 	}
 	wantIDs(t, b.takeSent(), 1)
 }
+
+func TestBatchesOfSeveralBusyAggregatesAreFull(t *testing.T) {
+	const rows, aggregates = 40_000, 10
+	b := newBatchPublisher(t, Options{})
+	for n := 1; n <= rows; n++ {
+		b.add(fmt.Sprint("hot", n%aggregates), n, n)
+	}
+	for trips := 0; trips < rows && !b.Idle(); trips++ {
+		b.ackAll()
+		b.Covered(b.Progress().FinishedRows, b.now)
+	}
+	if s := b.Stats(); s.Stored != rows || s.Batches == 0 || s.Batches > rows/maxBatch*3/2 {
+		t.Fatalf("%d of %d rows were stored, in %d batches", s.Stored, rows, s.Batches)
+	}
+}
+
+func TestRefusedBatchStopsOnlyTheAggregateOfItsBadRow(t *testing.T) {
+	b := newBatchPublisher(t, Options{MaxInFlight: 20})
+	for n := 1; n <= 20; n++ { // they fill the window, so that the others become ready together
+		b.add(fmt.Sprint("lone", n), n, n)
+	}
+	b.add("bad", 21, 26)
+	b.add("good", 27, 32)
+	b.Disconnected(b.now)
+	b.ackAll()
+	b.uncertain = ""
+	b.pump(b.now)
+	batch := b.takeSent()
+	wantIDs(t, batch, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30)
+	const tooLarge = `{"error":{"code":400,"err_code":10054,"description":"message size exceeds maximum allowed"}}`
+	if rows, err := b.Ack(answer(batch[9], tooLarge), b.now); len(rows) > 0 || err != nil {
+		t.Fatalf("%d rows, %v", len(rows), err)
+	}
+	b.Resolve([]*publish.Tail{b.tail(20, 20)}, b.now)
+	var kept []nats.Msg
+	for sent := b.takeSent(); len(sent) > 0; sent = append(sent[1:], b.takeSent()...) {
+		if sent[0].Header.Get("Nats-Msg-Id") != b.row("bad", 22).Msg.ID {
+			kept = append(kept, sent[0])
+			mustAck(t, b.Publisher, stored(sent[0], 20+len(kept)), b.now)
+		} else if rows, err := b.Ack(answer(sent[0], tooLarge), b.now); err == nil || len(b.Remove(rows[0])) != 5 {
+			t.Fatalf("the bad row and those behind it are not returned: %v", err)
+		}
+	}
+	wantIDs(t, kept, 21, 27, 28, 29, 30, 31, 32)
+}

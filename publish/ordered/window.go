@@ -59,18 +59,20 @@ func (p *Publisher) pump(now time.Time) {
 		if la == nil {
 			return
 		}
-		n := 1
+		busy := la.ready && p.isBusy(la)
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(la.rows, p.fullBatch()) {
+			return // batches that filled every gap in the window would become smaller and smaller
+		}
 		if la.ready {
 			la.head.acks.ready.remove(la)
-			n = p.batchSize(la)
 		} else {
 			la.in.remove(la)
 		}
 		switch {
 		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
 			p.held.pushBack(la)
-		case n > 1:
-			p.sendBatch(la, n, now)
+		case busy:
+			p.sendBatch(p.collect(la), now)
 		default:
 			p.send(la.head, now)
 		}

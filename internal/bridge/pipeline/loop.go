@@ -164,13 +164,17 @@ func (s *Session) FinishRow(r *inflight.Row) {
 // enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.
 const enoughReady = 512
 
+// enoughWaiting is the number of waiting rows that keeps batches full.
+const enoughWaiting = 4096
+
 // applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
-// as many are left. Rows that wait behind an earlier row of their aggregate do not count, so one busy aggregate never stops the
-// others.
+// as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
+// aggregate that is slow or stopped never stops the others.
 func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
+	sent, _ := s.Publisher.InFlight()
 	switch ready := s.Publisher.Ready(); {
-	case ready >= window:
+	case ready >= window, sent >= enoughReady && s.Publisher.Waiting() >= enoughWaiting:
 		s.receiver.saturated.Store(true)
 	case ready <= window/2 && s.receiver.saturated.Swap(false):
 		s.replication.Wake()

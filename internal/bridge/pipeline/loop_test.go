@@ -56,3 +56,25 @@ func TestReceiverPausesWhileTheLoopIsBlocked(t *testing.T) {
 		t.Error("the receiver stays paused although the loop has taken the rows")
 	}
 }
+
+func TestReceiverPausesBehindABusyAggregateOnlyWhileManyMessagesAreInFlight(t *testing.T) {
+	for _, batches := range []bool{true, false} {
+		cfg := &config.Config{}
+		cfg.Publish.MaxInFlight = 4096
+		b := &broker{answers: make(chan *nats.Msg, cfg.Publish.MaxInFlight)}
+		s := &Session{
+			Resources: &Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
+			Publisher: ordered.New(b, "inbox", ordered.Options{}),
+		}
+		stream, now := &publish.Stream{Name: "S", AtomicBatches: batches}, time.Now()
+		for range 2 * enoughWaiting {
+			s.Publisher.Add(&ordered.Row{Row: publish.Row{Stream: stream}}, now)
+		}
+		if _, err := s.Publisher.Ack(<-b.answers, now); err != nil {
+			t.Fatal(err)
+		}
+		if s.applyBackpressure(); s.receiver.saturated.Load() != batches {
+			t.Errorf("with batches %v, the receiver pauses: %v", batches, !batches)
+		}
+	}
+}
