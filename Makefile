@@ -96,6 +96,7 @@ chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=2
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
 	scripts/bundle.sh check
+	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...
 
 fmt: $(LINT) ## format the code
