@@ -60,6 +60,7 @@ func (c *column) isCounter() bool { return c.isInteger() && c.Counted }
 func (c *column) isDocument() bool {
 	return c.isJSON() || c.Type == "bytea" || c.Type == "xml" || c.isText() && c.Labels == nil
 }
+
 func (c *column) isKey() bool {
 	return c.isText() || c.isInteger() || c.Type == "uuid" || c.Type == "numeric"
 }

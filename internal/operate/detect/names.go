@@ -35,7 +35,7 @@ const timeSuffix = `(at|on|date|time|datetime|timestamp|ts)?(utc|ms|millis)?$`
 
 // Patterns for folded names of columns.
 var (
-	createdName = regexp.MustCompile(`^(date)?(created?|creation|inserted|occurr?ed|added|recorded|enqueued|raised|event|publication|)` + timeSuffix)
+	createdName = regexp.MustCompile(`^(date)?(created?|creation|inserted|occur{1,2}ed|added|recorded|enqueued|raised|event|publication|)` + timeSuffix)
 	markName    = regexp.MustCompile(`^(is|was|date)?(published|dispatched|relayed|forwarded|emitted|produced|exported|sent|delivered|processed|completed|completion|handled|done)` + timeSuffix)
 	dueName     = regexp.MustCompile(`^(available|scheduled|run|due|visible|enqueue|deliver|publish|send|process|delay|delayed|not)(at|for|after|until|before|time)(utc)?$`)
 	notMarkName = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
