@@ -96,6 +96,9 @@ chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=2
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
 	scripts/bundle.sh check
+	@scripts/setup.sh lint
+	shellcheck bench/stages scripts/bundle.sh test/upgrade/build.sh
+	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...
 

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg2,
-# `setup.sh console` Chromium, and `setup.sh gis` ogr2ogr. `setup.sh page` installs only Node.js, which builds the console's page, and
+# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, and `setup.sh lint` Node.js and ShellCheck.
+# `setup.sh page` installs only Node.js, which builds the console's page, and
 # `setup.sh release` only what builds a release.
 set -euo pipefail
 source "$(dirname "$0")/as_root.sh"
@@ -102,6 +103,10 @@ fi
 if [ "${1:-}" = console ]; then
 	[ -n "${CHROMIUM:-}" ] || command -v chromium >/dev/null || missing+=(Chromium)
 fi
+if [ "${1:-}" = lint ]; then
+	need_node
+	command -v shellcheck >/dev/null || missing+=(ShellCheck)
+fi
 if [ "${1:-}" = gis ]; then
 	command -v ogr2ogr >/dev/null || missing+=(GDAL)
 fi
@@ -126,6 +131,7 @@ for what in "${missing[@]}"; do
 	Node.js) packages+=(nodejs npm) ;;
 	psycopg2) packages+=(python3-psycopg2) ;;
 	Chromium) packages+=(chromium) ;;
+	ShellCheck) packages+=(shellcheck) ;;
 	GDAL) packages+=(gdal-bin) ;;
 	PostgreSQL) packages+=("postgresql-$(offered_version)") ;;
 	PostGIS)

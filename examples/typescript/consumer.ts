@@ -21,7 +21,7 @@ if (partitions > 0) {
   setInterval(() => checkPartitions().catch(console.error), 60_000).unref();
 }
 const consumers = await Promise.all(subjects.map(subscribe));
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => consumers.forEach((messages) => messages.close()));
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => Promise.all(consumers.map((messages) => messages.close())));
 await Promise.all(consumers.map(work));
 await nats.drain();
 await pool.end();
