@@ -178,7 +178,7 @@ func (f *initFlags) next(r *initReport) string {
 		file += " --provider " + f.provider
 		who = "the administrator"
 	}
-	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shellWord(url) + " # as " + who
+	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shellWord(url) + " # the role in the URL must be " + who
 }
 
 // configFlag returns the flag that makes another command read a file, or "" if it needs none.

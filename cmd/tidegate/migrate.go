@@ -232,7 +232,7 @@ func explainMigration(err error) error {
 	case pg != nil && pg.Code == "42501" && strings.Contains(err.Error(), "create extension postgis"):
 		e.Hint = installPostGIS
 	case pg != nil && pg.Code == "42501" && !errors.As(err, &connect):
-		e.Hint = "run it as the owner of the database, or let a DBA run what tidegate migrate sql prints"
+		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints"
 	case pg != nil && pg.Code == "55P03":
 		e.Hint = "a long transaction uses the table: run it again later"
 	default:

@@ -202,7 +202,7 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	case r.NotFull != "":
 		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
 	}
-	return r.refuse(seen, r.FullSQL())
+	return r.refuse(seen, r.FullSQL()+" -- a new or recreated table needs the whole output of tidegate init --sql")
 }
 
 // FullSQL returns the SQL that gives REPLICA IDENTITY FULL to the Parts that lack it.
