@@ -17,10 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox"
 )
 
-const (
-	workers      = 8
-	insertEffect = "INSERT INTO effect (instance, id, aggregate, subject, committed) "
-)
+const insertEffect = "INSERT INTO effect (instance, id, aggregate, subject, committed) "
 
 func main() {
 	if err := run(context.Background()); err != nil {
@@ -32,6 +29,7 @@ func main() {
 func run(ctx context.Context) error {
 	postgresURL, natsURL := flag.String("postgres", "", "URL of PostgreSQL"), flag.String("nats", "", "URL of NATS")
 	batches, subject := flag.Bool("batches", false, "use a batch handler"), flag.String("subject", "outbox.>", "the subject to read")
+	workers := flag.Int("workers", 8, "events that are handled at once")
 	if flag.Parse(); *postgresURL == "" || *natsURL == "" {
 		return errors.New("-postgres and -nats are required")
 	}
@@ -39,7 +37,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config.MinConns, config.MaxConns = workers+1, workers+1
+	config.MinConns, config.MaxConns = int32(*workers+1), int32(*workers+1)
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return err
@@ -61,7 +59,7 @@ func run(ctx context.Context) error {
 	if *batches {
 		store = batchStore(pool)
 	}
-	consumer, err := inbox.New(js, store, inbox.Config{Name: "bench", Stream: "OUTBOX", Subjects: []string{*subject}, Workers: workers})
+	consumer, err := inbox.New(js, store, inbox.Config{Name: "bench", Stream: "OUTBOX", Subjects: []string{*subject}, Workers: *workers})
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ CREATE TABLE effect (n bigserial, instance int, id text, aggregate text, subject
 
 // application is a way to run bench/consumer.
 type application struct {
+	workers   int // of each instance; 0: the default
 	name      string
 	released  bool
 	batches   bool
@@ -85,6 +86,9 @@ func (c *consumers) whileConsuming(ctx context.Context, a application, do func(c
 	program, args := c.options.consumer, []string{"-postgres", c.distant, "-nats", c.natsURL, "-batches=" + strconv.FormatBool(a.batches)}
 	if a.released {
 		program = filepath.Join(c.options.released, "bench-consumer")
+	}
+	if a.workers > 0 {
+		args = append(args, "-workers", strconv.Itoa(a.workers))
 	}
 	if a.instances > 0 {
 		args = append(args, "-subject", partitioned)

@@ -24,7 +24,10 @@ func (c *consumers) measureInbox(ctx context.Context, out io.Writer) error {
 	if err := c.raceApplications(ctx, out, 1, alone); err != nil {
 		return err
 	}
-	shared := []application{{name: "1 instance", instances: 1}, {name: "3 instances", instances: 3}}
+	shared := []application{
+		{name: "1 instance", instances: 1}, {name: "3 instances", instances: 3},
+		{name: "1 x 2 workers", instances: 1, workers: 2}, {name: "3 x 2 workers", instances: 3, workers: 2}, // these leave CPU time spare
+	}
 	return c.raceApplications(ctx, out, max(c.options.aggregates, 100), append(alone, shared...)) // no partition is empty
 }
 
@@ -53,7 +56,7 @@ func (c *consumers) raceApplications(ctx context.Context, out io.Writer, aggrega
 		if list[i].instances > 1 {
 			q = compare(r, results[i-1])
 		}
-		fmt.Fprintf(out, "  %-12s %24s events/s, %.2f (%.2f to %.2f) of %s; round trip %s ms\n",
+		fmt.Fprintf(out, "  %-13s %24s events/s, %.2f (%.2f to %.2f) of %s; round trip %s ms\n",
 			r.Name, ranged(0, r.column(rowsPerSec)), q.Median, q.Min, q.Max, q.To, ranged(2, trips[i]))
 	}
 	return nil
