@@ -22,7 +22,7 @@ type Config struct {
 	Postgres  Postgres  `key:"postgres"`
 	Slot      Slot      `key:"slot"`
 	Streams   []Stream  `key:"streams"`
-	Outboxes  []Outbox  `key:"outboxes"`
+	Outboxes  []Outbox  `key:"outboxes"` // nil if only tables are given; empty for outboxes: []
 	Tables    []Table   `key:"tables"`
 	NATS      NATS      `key:"nats"`
 	Publish   Publish   `key:"publish"`

@@ -14,12 +14,12 @@ import (
 
 // decode returns the configuration that the sources contain. Keys that none of them has get their default.
 func (l *loader) decode() *Config {
-	if l.items["tables"] > 0 && !l.isGiven("outboxes") {
-		l.items["outboxes"] = 0
-	}
 	cfg := &Config{Streams: make([]Stream, l.items["streams"]), Outboxes: make([]Outbox, l.items["outboxes"])}
 	if n := l.items["tables"]; n > 0 {
 		cfg.Tables = make([]Table, n)
+		if !l.isGiven("outboxes") {
+			l.items["outboxes"], cfg.Outboxes = 0, nil
+		}
 	}
 	eachKey(reflect.ValueOf(cfg).Elem(), "", l.set)
 	return cfg

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func (b *Relay) start(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := b.CheckKind(ctx, b.Conn); err != nil {
+	if err := cmp.Or(b.CheckKind(ctx, b.Conn), b.checkOutboxesKept(cp)); err != nil {
 		return err
 	}
 	if cp == nil && srv.Slot != nil {

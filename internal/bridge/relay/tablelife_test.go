@@ -146,6 +146,18 @@ func openTransaction(t *testing.T, url, sql string) (commit func()) {
 
 const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
 
+func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
+	s := newTableLife(t)
+	stop := s.run("")
+	s.awaitCheckpoint("public.outbox")
+	stop()
+	if err := start(t, s.config(lifePiers)).wait(t, time.Minute); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "outboxes: []") {
+		t.Fatalf("ended with %v, hint %q", err, exitcode.Hint(err))
+	}
+	s.run("outboxes: []\n" + lifePiers)
+	s.await("piers", "snapshot_end")
+}
+
 func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
 	s := newTableLife(t)
 	s.exec("INSERT INTO piers VALUES (1, 'a')")

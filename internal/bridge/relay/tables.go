@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,11 +15,25 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // isFirst reports whether nothing was published from a slot yet.
 func isFirst(mode pipeline.StartMode) bool {
 	return mode != pipeline.ModeResume && mode != pipeline.ModeReplay
+}
+
+// checkOutboxesKept returns an error if tables have displaced the default outbox of a source that has published it. Its rows would be
+// confirmed without being published.
+func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
+	var known slot.Catalog
+	if b.Config.Outboxes != nil || cp == nil || json.Unmarshal(cp.Catalog, &known) != nil || len(known.Names()) == 0 {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("start source: it has published %s, and the configuration has only tables", strings.Join(known.Names(), ", ")),
+		Hint: "list the outbox under outboxes, or write outboxes: [] to stop publishing it",
+	}
 }
 
 // checkFirstTables returns an error if a first start finds a table refused, or with rows while slot.snapshot is not set.
