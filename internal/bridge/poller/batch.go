@@ -43,9 +43,6 @@ type batch struct {
 
 	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
 	replacing map[int64]bool                     // by aggregate: see skipStored
-
-	settle func(finished bool) (marked bool, err error) // see markAhead; nil if no row was marked ahead
-	marked bool
 }
 
 func (b *batch) isFinished() bool {
@@ -149,13 +146,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	// 2. Publish them, and wait for all acknowledgements.
 	var failed error
 	if len(b.rows) > 0 {
-		defer func(began time.Time) { t.slow = n < len(b.rows) || time.Since(began) > aheadFor }(time.Now())
 		failed = p.publish(ctx, b)
-	}
-	if b.settle != nil {
-		if b.marked, err = b.settle(b.isFinished()); err != nil && !publish.IsLoss(failed) {
-			return 0, false, err
-		}
 	}
 	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the receipt knows the range
 		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
@@ -270,10 +261,7 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	}
 	p.batch = b
 	defer func() { p.batch = nil }()
-	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error {
-		p.markAhead(ctx, b)
-		return p.sendRows(ctx, b)
-	})
+	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
 	released := p.release(ctx, b)
 	if sent != nil && !endsEarly(sent) {
 		return sent

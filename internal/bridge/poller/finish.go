@@ -18,8 +18,8 @@ var errUpdated = errorpolicy.FromNATS(fmt.Errorf("rows were changed while they w
 // finish marks or deletes the rows that are stored or discarded, and returns their number.
 func (p *Poller) finish(ctx context.Context, b *batch) (int, error) {
 	rows := slices.DeleteFunc(slices.Clone(b.rows), func(r *row) bool { return !r.finished })
-	if b.marked || len(rows) == 0 {
-		return len(rows), nil
+	if len(rows) == 0 {
+		return 0, nil
 	}
 	done, err := p.finishRows(ctx, b.sql.Finish(), finishArgs(rows)...)
 	if err == nil && done.RowsAffected() != int64(len(rows)) {

@@ -32,7 +32,6 @@ type table struct {
 	limit  int // rows of the next batch: fewer than poll.batch while rows are large
 	seed   maphash.Seed
 
-	slow      bool                // the last batch took longer than aheadFor, or left rows
 	lastRows  int                 // of the last batch
 	refusedAt time.Time           // see singleFor
 	unkept    map[int64]unkeptRow // by aggregate
