@@ -118,7 +118,7 @@ func TestStateThatCannotBeOpenedIsLeftUntouched(t *testing.T) {
 	testkit.Exec(t, s.URL, regexp.MustCompile(`GRANT USAGE .*? tidegate.parked TO \w+`).FindString(out))
 	refused("run", exitcode.Drift, "which this server does not have")
 
-	s.checkpoint["version"], s.checkpoint["streams"] = 3, "of another type"
+	s.checkpoint["version"], s.checkpoint["streams"] = 4, "of another type"
 	for _, line := range []string{"run", "accept --yes", "replay --missing", "verify --repair", "parked list"} {
 		refused(line, exitcode.NATS, "a newer tidegate has written it")
 	}
