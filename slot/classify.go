@@ -157,6 +157,7 @@ func transientCode(code string) bool {
 var poolerOutage = regexp.MustCompile(`^(\w+_timeout|(query|connect|idle transaction|transaction) timeout)|server conn crashed|` +
 	`server login has been failing|cannot connect|connect failed|no more connections allowed|client connections exceeded|shutting down|` +
 	`is disabled|does not allow connections|database (removed|configuration changed)|pause mode|the database system is|` +
+	`server connection closed|server DNS lookup failed|server (idle timeout|lifetime over|got dirty)|connect string changed|` +
 	`(send|response from) (auth_query|login query)`)
 
 // transientInPooler reports whether a pooler has no session to offer for now, or has begun to lead to a standby.

@@ -77,6 +77,8 @@ func TestPostgresErrorsAreClassifiedWithAHint(t *testing.T) {
 		{"3D000", `database "d" does not exist`, "refused", "database name"},
 		{"22023", `cannot add relation "t" to publication`, "refused", "SET LOGGED"},
 		{"25001", `cannot create logical replication slot in transaction that has performed writes`, "refused", "transaction"},
+		{"08P01", `server connection closed`, "transient", ""},
+		{"08P01", `server DNS lookup failed`, "transient", ""},
 		{"08P01", `unsupported startup parameter: replication`, "refused", "direct endpoint"},
 		{"XX000", `cache lookup failed`, "unexpected", ""},
 	} {

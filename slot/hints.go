@@ -48,6 +48,9 @@ func hintTLS(err error) string {
 type serverHint struct{ code, text, fix string }
 
 func hintServer(pe *pgconn.PgError) string {
+	if transientInPooler(pe) {
+		return ""
+	}
 	for _, h := range serverHints {
 		if h.code == pe.Code && strings.Contains(pe.Message, h.text) {
 			return h.fix
