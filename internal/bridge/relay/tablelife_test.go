@@ -77,8 +77,14 @@ func (s *tableLife) run(text string) (stop func()) {
 		}
 	}
 	s.t.Cleanup(stop)
-	testkit.Eventually(s.t, time.Minute, func() bool { return b.Status().Bridge.Role == "active" || ended(running) }, "the bridge streams")
+	testkit.Eventually(s.t, time.Minute, func() bool { return b.Status().Bridge.Role == "active" && s.isSetUp() || ended(running) }, "the bridge streams")
 	return stop
+}
+
+// isSetUp reports whether the first start is complete. One that is stopped earlier begins again, with a new slot.
+func (s *tableLife) isSetUp() bool {
+	e, err := s.checkpoints().Get(s.t.Context(), "app")
+	return err == nil && !strings.Contains(string(e.Value()), `"phase"`)
 }
 
 // events returns type and key of the messages under a subject.
@@ -148,9 +154,7 @@ const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
 
 func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
 	s := newTableLife(t)
-	stop := s.run("")
-	s.awaitCheckpoint("public.outbox")
-	stop()
+	s.run("")()
 	if err := start(t, s.config(lifePiers)).wait(t, time.Minute); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "outboxes: []") {
 		t.Fatalf("ended with %v, hint %q", err, exitcode.Hint(err))
 	}
