@@ -25,8 +25,10 @@ func (c *consumers) measureInbox(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	shared := []application{
-		{name: "1 instance", instances: 1}, {name: "3 instances", instances: 3},
-		{name: "1 x 2 workers", instances: 1, workers: 2}, {name: "3 x 2 workers", instances: 3, workers: 2}, // these leave CPU time spare
+		{name: "1 instance", instances: 1},
+		{name: "3 instances", instances: 3},
+		{name: "1 x 2 workers", instances: 1, workers: 2},
+		{name: "3 x 2 workers", instances: 3, workers: 2}, // these leave CPU time spare
 	}
 	return c.raceApplications(ctx, out, max(c.options.aggregates, 100), append(alone, shared...)) // no partition is empty
 }

@@ -27,7 +27,8 @@ func isFirst(mode pipeline.StartMode) bool {
 // confirmed without being published.
 func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
 	var known slot.Catalog
-	if b.Config.Outboxes != nil || cp == nil || json.Unmarshal(cp.Catalog, &known) != nil || len(known.Names()) == 0 {
+	listed := cp != nil && json.Unmarshal(cp.Catalog, &known) == nil && len(known.Names()) > 0
+	if b.Config.Outboxes != nil || !listed {
 		return nil
 	}
 	return &exitcode.Error{
