@@ -4,6 +4,10 @@ LINT := bin/tools/golangci-lint
 PROMTOOL := bin/tools/promtool
 PAGE := internal/operate/console/page
 
+# The linter caches findings by content, with absolute paths. A cache that checkouts share applies the nolint
+# comments of another checkout, or none if that one is gone.
+export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
+
 .DEFAULT_GOAL := help
 .PHONY: help setup demo examples build page release test test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages clean
 
