@@ -116,6 +116,20 @@ func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 	}
 }
 
+// refuseAfterCut is a log that takes PostgreSQL away after a cut. A bridge logs before it repeats a batch, so it cannot mark the rows,
+// however late the test notices the cut.
+type refuseAfterCut struct {
+	proxy *testkit.Proxy
+	cut   *testkit.CommitCut
+}
+
+func (r refuseAfterCut) Write(p []byte) (int, error) {
+	if r.cut.Happened() {
+		r.proxy.Refuse()
+	}
+	return len(p), nil
+}
+
 // interruptCommit starts a bridge whose connection is cut when it commits its first batch, and then stops the bridge.
 func (e *parkingEnv) interruptCommit(fault testkit.CommitFault) {
 	e.t.Helper()
@@ -123,15 +137,10 @@ func (e *parkingEnv) interruptCommit(fault testkit.CommitFault) {
 	proxy, through := testkit.ProxyURL(e.t, direct)
 	cut := proxy.CutCommit(fault, "SET published_at = now()")
 	e.role.URL = through
-	stop := e.start(pollConfig).stop
+	stop := e.start(pollConfig, refuseAfterCut{proxy, cut}).stop
 	e.role.URL = direct
-	testkit.Eventually(e.t, 20*time.Second, func() bool {
-		if cut.Happened() {
-			proxy.Refuse()
-			return true
-		}
-		return false
-	}, "the commit is interrupted")
+	testkit.Eventually(e.t, 20*time.Second, cut.Happened, "the commit is interrupted")
+	proxy.Refuse()
 	if err := stop(); err != nil {
 		e.t.Error(err)
 	}

@@ -108,11 +108,11 @@ func (l *logText) has(text string) bool {
 	return bytes.Contains(l.text, []byte(text))
 }
 
-// start runs a bridge until the test ends.
-func (e *pollEnv) start(text string) *bridge {
+// start runs a bridge until the test ends. Its log is also written to logs.
+func (e *pollEnv) start(text string, logs ...io.Writer) *bridge {
 	e.t.Helper()
 	log := &logText{}
-	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(io.MultiWriter(e.t.Output(), log), nil)))
+	r, err := relay.New(e.load(text), slog.New(slog.NewTextHandler(io.MultiWriter(append(logs, e.t.Output(), log)...), nil)))
 	if err != nil {
 		e.t.Fatal(err)
 	}
