@@ -151,7 +151,7 @@ func TestCommittedRowsReachTheStream(t *testing.T) {
 	cfg := load(t, eventConfig, map[string]string{"PG": url, "NATS": nats.URL()})
 	b := start(t, cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[int](t, url, "SELECT count(*)::int FROM pg_replication_slots WHERE active AND slot_name='tidegate'") == 1
+		return testkit.Value[int](t, url, "SELECT count(*)::int FROM pg_replication_slots WHERE active AND confirmed_flush_lsn IS NOT NULL AND slot_name='tidegate'") == 1
 	}, "the slot is active")
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', 'o'||(i%10), 'placed', jsonb_build_object('n', i) FROM generate_series(1,1000) i")
 	js := nats.JetStream(t)

@@ -284,7 +284,7 @@ func TestBridgeKilledDuringAReleaseKeepsTheNewestEvent(t *testing.T) {
 func TestFailedRetryDoesNotStarveTheNextRelease(t *testing.T) {
 	t.Parallel()
 	e := newFullParkingEnv(t, baseConfig+"publish: {max_row: 1MiB}\n", func(*parkingEnv) {})
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, e.url, "active") == 1 }, "it is streaming")
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, e.url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "it is streaming")
 	e.insert(t, "a", 1, 2000)
 	e.insert(t, "a", 2, 2<<20)
 	e.wantStates(t, "parked 1, parked 2")

@@ -22,7 +22,7 @@ func TestUnreadableTableIsParkedWithoutStoppingOtherTables(t *testing.T) {
 		t.Helper()
 		testkit.Exec(t, e.url, fmt.Sprintf("INSERT INTO outbox (aggregate_type, aggregate_id, event_type, body) VALUES ('order', '%s', '%d', jsonb_build_object('pad', repeat('x', %d)))", aggregate, n, size))
 	}
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, e.url, "active") == 1 }, "it is streaming")
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, e.url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "it is streaming")
 	e.insert(t, "a", 1, 10)
 	e.wantEvents(t, "a", " 1")
 	testkit.Exec(t, e.url, "ALTER TABLE outbox RENAME payload TO body")
