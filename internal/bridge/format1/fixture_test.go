@@ -1,6 +1,7 @@
 package format1_test
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"os"
 	"strings"
@@ -41,7 +42,13 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func file(name string) string { return string(must(os.ReadFile("testdata/" + name))) }
+// file returns a fixture with its day moved to one that is past on every clock. Its messages are stored anew, and must not be older
+// than their rows.
+func file(name string) string {
+	const recorded, past = "2026-12-25", "2020-12-25"
+	inBytea := func(day string) string { return hex.EncodeToString([]byte(day)) }
+	return strings.NewReplacer(recorded, past, inBytea(recorded), inBytea(past)).Replace(string(must(os.ReadFile("testdata/" + name))))
+}
 
 func install(t *testing.T) *installation {
 	t.Helper()
