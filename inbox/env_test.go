@@ -78,8 +78,8 @@ func message(aggregate string, version int) *nats.Msg {
 func (e *env) publish(t testing.TB, messages ...*nats.Msg) {
 	t.Helper()
 	for _, m := range messages {
-		testkit.Eventually(t, 20*time.Second, func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		testkit.Eventually(t, time.Minute, func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // a slow answer must not cause a second copy
 			defer cancel()
 			_, err := e.js.PublishMsg(ctx, m)
 			return err == nil

@@ -33,7 +33,7 @@ func TestBacklogOfLargeEventsKeepsTheConnection(t *testing.T) {
 		want = append(want, int64(version))
 	}
 	var got collector
-	start(t, e.consumer(t, inbox.Config{}, got.handle))
+	start(t, got.consumer(t, e, inbox.Config{}))
 	got.wait(t, want...)
 	if n := e.js.Conn().Stats().Reconnects; n > 0 {
 		t.Errorf("the server closed the connection %d times", n)
@@ -48,7 +48,7 @@ func TestLimitsOnConsumersAreRespected(t *testing.T) {
 		e.publish(t, message("a", version))
 	}
 	var got collector
-	start(t, e.consumer(t, inbox.Config{StartTime: time.Now().Add(-time.Hour)}, got.handle))
+	start(t, got.consumer(t, e, inbox.Config{StartTime: time.Now().Add(-time.Hour)}))
 	got.wait(t, 1, 2, 3, 4, 5)
 }
 
@@ -59,7 +59,7 @@ func TestEmptyEventWithAStatusHeaderIsApplied(t *testing.T) {
 		e := newEnv(t, jetstream.StreamConfig{AllowDirect: direct})
 		var got collector
 		var want []int64
-		c := e.consumer(t, inbox.Config{StartTime: time.Now().Add(-time.Hour)}, got.handle)
+		c := got.consumer(t, e, inbox.Config{StartTime: time.Now().Add(-time.Hour)})
 		for i, status := range []string{"cancelled", "100", "404", "503", "409", "408"} {
 			m := message("a", i+1)
 			m.Data, m.Header["Status"] = nil, []string{status}

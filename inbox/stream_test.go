@@ -35,6 +35,14 @@ func (c *collector) handle(_ context.Context, _ pgx.Tx, e *inbox.Event) error {
 	return nil
 }
 
+// consumer returns a consumer whose session outlasts a slow save. Otherwise an event could be rolled back, and collected twice.
+func (c *collector) consumer(t testing.TB, e *env, cfg inbox.Config) *inbox.Consumer {
+	t.Helper()
+	consumer := e.consumer(t, cfg, c.handle)
+	consumer.SetExpiry(time.Hour)
+	return consumer
+}
+
 func (c *collector) versions() (list []int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +77,7 @@ func TestFirstStartBeginsAtTheConfiguredMessage(t *testing.T) {
 	for i := range cases {
 		test := &cases[i]
 		test.cfg.Name = fmt.Sprint(i)
-		c := e.consumer(t, test.cfg, test.got.handle)
+		c := test.got.consumer(t, e, test.cfg)
 		start(t, c)
 		testkit.Eventually(t, 20*time.Second, func() bool { return c.Stats().Active }, "the consumer is active")
 	}
@@ -83,7 +91,7 @@ func TestEventFieldsAreReadFromTheMessage(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})
 	var got collector
-	start(t, e.consumer(t, inbox.Config{}, got.handle))
+	start(t, got.consumer(t, e, inbox.Config{}))
 	m := message("a%2Fb", 7)
 	m.Subject = "outbox.order.a/b"
 	m.Header.Set("Tidegate-Committed-At", "2026-11-30T23:55:56.308855Z")
