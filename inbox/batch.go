@@ -32,7 +32,7 @@ const (
 			ORDER BY id COLLATE "C" ON CONFLICT DO NOTHING RETURNING msg_id),
 		parked AS (INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, body)
 			SELECT $1, aggregate, id, subject, headers::jsonb, decode(body, 'base64') FROM e
-			 WHERE (id IN (TABLE claimed)) IS TRUE ORDER BY ordinality RETURNING 1) -- IS TRUE: hash, whatever the estimate
+			 WHERE (id IN (TABLE claimed)) IS TRUE ORDER BY ordinality RETURNING 1) -- IS TRUE: hash, regardless of the estimate
 	SELECT (SELECT count(*) FROM active), (SELECT count(*) FROM parked), set_config('idle_in_transaction_session_timeout', $4, true)`
 
 	// takeMoreSQL follows takeSQL. It removes up to $4 more events and $5 bytes, as far as the first that has failed, is not due, or

@@ -146,7 +146,7 @@ func (g *group) due(id string) int {
 	return min(even-len(g.owned(id)), len(g.owned("")))
 }
 
-// balance takes or gives up partitions for a member that handles no event at present.
+// balance takes or releases partitions for a member that handles no event at present.
 func (g *group) balance(id string) {
 	due := g.due(id)
 	for i := range g.Partitions {

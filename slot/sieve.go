@@ -12,7 +12,7 @@ import (
 // partHandler is a Handler that receives some columns of inserts, updates and deletes above Config.MaxRow.
 type partHandler interface {
 	// Wanted returns the indexes of the columns to read, or nil to leave the row to OversizeHandler. Those of the key are read
-	// whatever their size, which their index bounds.
+	// regardless of their size, which their index bounds.
 	Wanted(rel *decoder.Relation) (columns, key []int)
 	// HandlePart is Handle for a message with decoder.ValueUnchanged for each value that was not read. complete reports whether the
 	// wanted ones were: they fit into Config.MaxRow, in the old row and in the new one.

@@ -43,7 +43,7 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 		},
 	}
 	s.addFlags(cmd)
-	bbox := cmd.Flags().String("bbox", "", "only rows whose bounding box touches west,south,east,north, in degrees whatever the table's SRID")
+	bbox := cmd.Flags().String("bbox", "", "only rows whose bounding box touches west,south,east,north, in degrees for any SRID")
 	cmd.Flags().DurationVar(&q.timeout, "timeout", time.Minute, "how long to wait while the copy does not advance")
 	q.json = addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

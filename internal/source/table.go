@@ -66,6 +66,7 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 		if err := s.requireSent(ctx, sql, o); err != nil {
 			return err
 		}
+		t.Binding.Pin()
 		s.LogUnnamed(o, t.Binding)
 		if order, err := t.Order(); err == nil && order.Doubt() != "" {
 			s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", table.OrderHint)

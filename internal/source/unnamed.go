@@ -20,9 +20,8 @@ func UnnamedColumns(b *event.Binding) (names []string) {
 }
 
 // LogUnnamed logs the UnnamedColumns of an outbox, once. It warns about a column headers, which may hold data that is not meant for
-// consumers, unless the table has all three columns of tidegate's own outbox. It also pins the default names that b has found.
+// consumers, unless the table has all three columns of tidegate's own outbox.
 func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
-	b.Pin()
 	s.warnUnmapped(o, b)
 	names := UnnamedColumns(b)
 	if len(names) == 0 || o.unnamedLogged {

@@ -47,11 +47,8 @@ func (c *Chunk) Sees(xid uint32) bool {
 	return age > 0 && !slices.Contains(c.Running, c.Xmax-uint64(age))
 }
 
-// withPartitions selects the OID $1 and those of its partitions. Unlike pg_partition_tree it takes no locks.
-const withPartitions = `(WITH RECURSIVE tree(oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits, tree WHERE inhparent = tree.oid) TABLE tree)`
-
 // chunkCatalog also makes the key's operators visible. Otherwise > may compare a type such as citext as text, and disagree with ORDER BY.
-const chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, ARRAY(SELECT pg_snapshot_xip(pg_current_snapshot())::text::int8),
+var chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, ARRAY(SELECT pg_snapshot_xip(pg_current_snapshot())::text::int8),
 	bool_or(relfilenode <> pg_relation_filenode(oid)) IS TRUE, COALESCE(sum(reltuples) FILTER (WHERE relkind = 'r' AND reltuples > 0), 0)::int8,
 	bool_or(relkind = 'p') IS TRUE,
 	ARRAY(SELECT format_type(COALESCE(NULLIF(typbasetype, 0), atttypid), -1) FROM pg_attribute JOIN pg_type y ON y.oid = atttypid
@@ -60,7 +57,7 @@ const chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8
 	COALESCE((SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'postgis'), ''),
 	set_config('search_path', concat_ws(',', NULLIF(current_setting('search_path'), ''), (SELECT string_agg(opcnamespace::regnamespace::text, ',')
 		FROM pg_index, pg_opclass o WHERE indrelid = $1 AND indisunique AND o.oid = ANY (indclass) AND opcnamespace <> 'pg_catalog'::regnamespace)), true)
-	FROM pg_class WHERE oid IN ` + withPartitions
+	FROM pg_class WHERE oid IN (` + PartsSQL("$1") + `)`
 
 // ReadChunk reads a chunk in one short transaction.
 func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error) {
@@ -190,7 +187,7 @@ func (q *ChunkQuery) inBox(postgis string) string {
 func Writers(ctx context.Context, conn *pgx.Conn, oid uint32, among []string) (transactions []string, processes string, err error) {
 	err = conn.QueryRow(ctx, `SELECT array_agg(DISTINCT virtualtransaction), COALESCE(string_agg(DISTINCT COALESCE('pid ' || pid, 'prepared'), ', '), '')
 		FROM pg_locks WHERE granted AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND ($2::text[] IS NULL OR virtualtransaction = ANY ($2))
-		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND relation IN `+withPartitions, oid, among).Scan(&transactions, &processes)
+		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND relation IN (`+PartsSQL("$1")+`)`, oid, among).Scan(&transactions, &processes)
 	return transactions, processes, err
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -25,9 +24,7 @@ type Membership struct {
 const membershipSQL = `
 WITH RECURSIVE roots AS (
 	SELECT $1::oid AS oid UNION SELECT inhparent FROM roots JOIN pg_class c USING (oid) JOIN pg_inherits ON inhrelid = c.oid AND c.relispartition
-), parts AS (
-	SELECT $1::oid AS oid UNION SELECT inhrelid FROM parts JOIN pg_inherits ON inhparent = oid
-), covers AS (
+), parts(oid) AS (%s), covers AS (
 	SELECT p.pubname, p.pubviaroot, c.oid AS rel, x.* FROM pg_publication p, roots JOIN pg_class c USING (oid), LATERAL (
 		SELECT r.oid || '/' || r.xmin::text AS version, true AS named, coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL AS partial
 		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid
@@ -65,14 +62,14 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		exists, held, partial, sends             bool
 		parent, member, parts, numbers, versions string
 	)
-	err = sql.QueryRow(ctx, fmt.Sprintf(membershipSQL, bySchema), shape.OID, publication, others, columns).
+	err = sql.QueryRow(ctx, fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema), shape.OID, publication, others, columns).
 		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &numbers, &versions, &m.Signature.File)
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
 	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
-	pub, quoted := identifiers(publication), pgx.Identifier(strings.SplitN(shape.Name, ".", 2)).Sanitize()
+	pub, quoted := identifiers(publication), Quote(shape.Name)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
 	switch {
 	case parent != "":

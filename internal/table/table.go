@@ -174,7 +174,7 @@ func Column(name string) string {
 
 func ident(name string) string { return pgx.Identifier{name}.Sanitize() }
 
-// Literal quotes a value, whatever standard_conforming_strings is. PostgreSQL reads it as a value of the type that it is compared with.
+// Literal quotes a value for either setting of standard_conforming_strings. PostgreSQL reads it as a value of the type that it is compared with.
 func Literal(value string) string {
 	quoted := "'" + strings.ReplaceAll(value, "'", "''") + "'"
 	if strings.Contains(value, `\`) {

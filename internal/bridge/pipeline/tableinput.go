@@ -38,7 +38,7 @@ func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 }
 
 // tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
-// one, whatever is published of it. For tooLarge see changes.Reader.ReadPart.
+// one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart.
 func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
 	t := s.counted(rel)
 	if t == nil {

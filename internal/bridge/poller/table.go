@@ -52,6 +52,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 		}
 	}
 	if p.first {
+		described.Binding.Pin()
 		p.LogUnnamed(o, described.Binding)
 	}
 	sql := described.Polling(access.Indexed)

@@ -28,7 +28,7 @@ type world interface {
 	pause(ctx context.Context) error
 }
 
-// copyRows carries a run on to its end. Whatever it sends, it announces in the checkpoint first. So a crash leaves one marker or one range
+// copyRows carries a run on to its end. It announces each step in the checkpoint first. So a crash leaves one marker or one range
 // of keys in doubt, and recall finds out which of those messages are stored.
 func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error {
 	// A commit can be streamed before it is visible. The window notices that from now on; earlier ones are waited for.

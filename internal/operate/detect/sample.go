@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // Bounds of a sample.
@@ -31,7 +33,7 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 			value = "convert_to(" + value + "::text, 'UTF8')"
 		}
 		sql := fmt.Sprintf(`SELECT v::bytea FROM (SELECT %s AS v FROM %s LIMIT %d) s WHERE length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
-			value, pgx.Identifier(strings.SplitN(t.Name, ".", 2)).Sanitize(), limit, maxValue, documentRows)
+			value, table.Quote(t.Name), limit, maxValue, documentRows)
 		t.unread = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'`); err != nil {
 				return err
