@@ -44,7 +44,11 @@ func (b *Binding) fillKey(ev *Event) {
 		return
 	}
 	start := len(ev.buf)
-	ev.buf = b.AppendKey(ev.buf, ev.ID, ev.created)
+	if b.table.Changes && !ev.Position.IsZero() { // its id is its position, which can recur after a restore
+		ev.buf = AppendKey(ev.buf, ev.ID, ev.CommittedAt.UnixMicro())
+	} else {
+		ev.buf = b.AppendKey(ev.buf, ev.ID, ev.created)
+	}
 	ev.Key = ev.buf[start:len(ev.buf):len(ev.buf)]
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // Survey is what the catalog says about the configured tables at one time.
@@ -92,10 +93,11 @@ func (l *Ledger) admit(publication string, seen Seen, confirmed decoder.LSN) (pr
 	return ""
 }
 
-// Rebase asks for a copy of every table, after an operator has accepted a loss. The server's WAL may end earlier than it did.
-func (l *Ledger) Rebase(confirmed, end decoder.LSN) {
+// Rebase asks for a copy of every table, after a loss. The server's WAL may end earlier than it did.
+func (l *Ledger) Rebase(why string, timeline uint32, confirmed, end decoder.LSN) {
+	l.Planned = event.Position{Timeline: timeline, Commit: end - 1}
 	for name, state := range l.Tables {
-		state.Wanted, state.Copy = "a loss was accepted", CopyState{}
+		state.Wanted, state.Copy = why, CopyState{}
 		l.Tables[name] = state
 	}
 	for i, r := range l.Ranges {

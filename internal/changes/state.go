@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // Ledger is what the checkpoint records about tables.
@@ -18,6 +19,8 @@ type Ledger struct {
 	Ranges []Range `json:"ranges,omitempty"`
 	// Renumbered is an LSN before which transactions may have been streamed with a publication that was dropped since.
 	Renumbered decoder.LSN `json:"renumbered,omitempty"`
+	// Planned is the end of the WAL when a start last changed the ledger. Its LSNs and copies are valid only on a server that has that.
+	Planned event.Position `json:"planned,omitzero"`
 }
 
 // Range holds the commits in which the changes of a table count in positions.

@@ -1,12 +1,14 @@
 package incidents_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
 )
 
 // versionsEnv is the environment variable with the directory of the servers that scripts/versions.sh installs.
@@ -73,6 +75,24 @@ func restoreUnderBridge(s *system) {
 // upgrade is the worst case: no preparation, and the application continues to write at once.
 func upgrade(s *system) {
 	s.PG.Upgrade(s.T)
+	s.awaitOtherDatabase()
+}
+
+// dumpAndRestore gives the database, its tables and its publications new OIDs.
+func dumpAndRestore(s *system) {
+	s.bridge.Kill(s.T)
+	s.awaitRows(100)
+	s.writer.End()
+	testkit.DropSlots(s.T, s.URL)
+	if out, code := s.runLine(fmt.Sprintf(`pg_dump --create -f dump.sql "$DATABASE_URL" && psql -v ON_ERROR_STOP=1 -c 'DROP DATABASE %s (FORCE)' -f dump.sql '%s'`,
+		testkit.Value[string](s.T, s.URL, "SELECT current_database()"), s.PG.URL("postgres"))); code != 0 {
+		s.Fatal(out)
+	}
+	s.writer, s.bridge = load.Write(s.T, s.URL, 100, 2), s.Launch(s.T)
+	s.awaitOtherDatabase()
+}
+
+func (s *system) awaitOtherDatabase() {
 	s.awaitExit(7)
 	ended := time.Now()
 	testkit.Eventually(s.T, 2*time.Minute, func() bool { return time.Since(ended) > time.Minute }, "accept considers the old bridge gone")

@@ -20,6 +20,7 @@ type incident struct {
 	version string // of PostgreSQL, as installed for `make test-versions`; empty: the installed one
 	standby bool   // the source has a streaming standby
 	short   bool   // part of `make test`, with a slot
+	tables  bool   // also followed with a published table
 	cause   func(*system)
 	check   func(*system) // checks more than that every row is stored once; may be nil
 
@@ -34,15 +35,15 @@ const noSlot = "polling has no slot"
 var incidents = []incident{
 	{page: "slot-lost", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "1MB")}}, cause: loseSlot, slotOnly: noSlot},
 	{page: "slot-dropped", short: true, cause: dropSlot, slotOnly: noSlot},
-	{page: "failover", version: "18", standby: true, cause: failOver, replace: switchOver},
-	{page: "failover-behind", version: "17", standby: true, cause: failOverToLaggingStandby, replace: promoteLaggingStandby},
-	{page: "failover-without-slot", standby: true, cause: failOverWithoutSlot, slotOnly: noSlot},
-	{page: "postgres-restored", cause: restorePostgres, replace: restoreUnderBridge},
-	{page: "major-upgrade", cause: upgrade, replace: func(s *system) { s.PG.Upgrade(s.T) }},
+	{page: "failover", tables: true, version: "18", standby: true, cause: failOver, replace: switchOver},
+	{page: "failover-behind", tables: true, version: "17", standby: true, cause: failOverToLaggingStandby, replace: promoteLaggingStandby},
+	{page: "failover-without-slot", tables: true, standby: true, cause: failOverWithoutSlot, slotOnly: noSlot},
+	{page: "postgres-restored", tables: true, cause: restorePostgres, replace: restoreUnderBridge},
+	{page: "major-upgrade", tables: true, cause: upgrade, replace: func(s *system) { s.PG.Upgrade(s.T) }},
 	{page: "publication-altered", cause: alterPublication, slotOnly: "polling has no publication"},
-	{page: "stream-deleted", cause: deleteStream},
-	{page: "stream-purged", cause: purgeStream},
-	{page: "nats-restored", cause: restoreNATS},
+	{page: "stream-deleted", tables: true, cause: deleteStream},
+	{page: "stream-purged", tables: true, cause: purgeStream},
+	{page: "nats-restored", tables: true, cause: restoreNATS},
 	{page: "wal-filling", options: env.Options{Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "256MB")}}, cause: fillWAL, check: checkWALReleased, slotOnly: noSlot},
 	{page: "bridge-stuck", cause: fillStream},
 }
@@ -51,7 +52,14 @@ var incidents = []incident{
 const allEnv = "INCIDENTS"
 
 func TestGuideResolvesItsIncident(t *testing.T) {
+	if os.Getenv(allEnv) != "" {
+		t.Run("dump/both", func(t *testing.T) { followWithTable(t, incident{page: "major-upgrade", cause: dumpAndRestore}, false) })
+	}
 	for _, i := range incidents {
+		if i.tables && os.Getenv(allEnv) != "" {
+			t.Run(i.page+"/table", func(t *testing.T) { followWithTable(t, i, true) })
+			t.Run(i.page+"/both", func(t *testing.T) { followWithTable(t, i, false) })
+		}
 		for _, mode := range env.Modes() {
 			if mode.Polls() && i.slotOnly != "" || (!i.short || mode.Polls()) && os.Getenv(allEnv) == "" {
 				continue

@@ -40,13 +40,14 @@ func (p *Pool) Row(rec Record) *Row {
 	r := p.Get()
 	ev, from := &r.Event, &rec.Origin
 	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
+	ev.Position, ev.CommittedAt = from.Position, from.CommittedAt // Fill needs them for the key of a change
 	if r.Unpublishable = rec.Binding.Fill(ev, rec.Values); rec.Unreadable != nil {
 		r.Unpublishable = rec.Unreadable
 	}
 	if r.Unpublishable != nil {
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
-	ev.Position, ev.CommittedAt, ev.XID, ev.Late, ev.Run = from.Position, from.CommittedAt, from.XID, from.Late, from.Run
+	ev.XID, ev.Late, ev.Run = from.XID, from.Late, from.Run
 	if ev.Table.Changes {
 		ev.CreatedAt, ev.SchemaVersion = from.CommittedAt, featureSchema
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -52,8 +53,10 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	if resume != (cp != nil && cp.Phase == "") || resume && (!bytes.Equal(cp.Catalog, s.o.Baseline) || !bytes.Equal(cp.Tables, s.o.Tables.Saved)) {
 		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
-	s.ledger = s.o.Tables.ledger(s.replication.Progress().WALEnd)
-	sys := s.replication.System()
+	sys, end := s.replication.System(), s.replication.Progress().WALEnd
+	if s.ledger = s.o.Tables.ledger(end); !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
+		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}
+	}
 	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Slot.Slot}
 	var srv *history.Server // nil if there is no history to compare
 	if resume || s.o.Mode == ModeReplay {
@@ -77,7 +80,10 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.checkDatabaseHasTail(ctx, cp, srv)
+	if err := s.checkDatabaseHasTail(ctx, cp, srv); err != nil || !resume {
+		return err
+	}
+	return s.checkDatabaseHasLedger(ctx, srv)
 }
 
 // checkDatabaseHasTail checks that the database also has the events that were published after the checkpoint. After a restore or a

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
@@ -39,6 +40,20 @@ func (p *TablePlan) ledger(end decoder.LSN) changes.Ledger {
 		l.Ranges, l.Renumbered = nil, end
 	}
 	return l.Next(p.Survey, p.Confirmed, end)
+}
+
+// checkDatabaseHasLedger rebases a ledger that was written in a history that the server lacks, and then ends the session. Otherwise
+// everything up to the ledger's LSNs would be skipped. No stored event need show that history, because copied rows have no position.
+func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Server) error {
+	l := s.o.Tables.Ledger
+	if srv.Lacks(l.Planned) == "" {
+		return nil
+	}
+	const why = "PostgreSQL has gone back to an earlier state"
+	s.Log.Warn("tables are copied again", "reason", why)
+	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
+	s.saved.Tables, s.saved.Confirmable = l.Encode(), srv.Confirmed
+	return cmp.Or(errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &s.saved)), ErrTablesChanged)
 }
 
 // openTables saves the ranges of the tables, and then lets the receiver use them.

@@ -19,7 +19,7 @@ func (a *Acceptance) rebaseTables(cp *publish.Checkpoint, srv *history.Server) (
 		ledger.Renumbered = srv.WALEnd // their ranges are lost
 	}
 	if len(a.Findings) > 0 {
-		ledger.Rebase(srv.Confirmed, srv.WALEnd)
+		ledger.Rebase("a loss was accepted", srv.Timeline, srv.Confirmed, srv.WALEnd)
 		if names := a.source.TableNames(); len(names) > 0 {
 			a.Findings = append(a.Findings, history.Finding{
 				What: "the streams may not agree with the tables " + strings.Join(names, ", "),
