@@ -10,7 +10,7 @@ import (
 
 var (
 	// errTakenOver means that this instance is no longer the active one.
-	errTakenOver = errors.New("another instance has taken over, or PostgreSQL was restarted")
+	errTakenOver = errors.New("another instance has taken over, or PostgreSQL was restarted or restored")
 	errChanged   = errors.New("the stream was created again or restored")
 	errSilent    = errors.New("NATS sends neither messages nor heartbeats")
 	errGap       = errors.New("a message was lost between NATS and this consumer")

@@ -22,6 +22,7 @@ type lease struct {
 	done     mark   // at the start every event up to this one was applied or parked,
 	seen     uint64 // and the stream had nothing more for this consumer up to this sequence
 	subjects string // of the instance that was active before
+	saved    uint64 // the sequence that the table must have, unless it was restored
 }
 
 const (
@@ -41,7 +42,7 @@ const (
 
 	// $7: the instance stops, and another one may take over at once.
 	saveSQL = `UPDATE tidegate_inbox.reader SET stream = $3, seq = $4, stored = $5, seen = $6, beat = CASE WHEN $7 THEN '-infinity' ELSE now() END
-		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() RETURNING seq`
+		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time() AND seq >= $8 RETURNING seq`
 
 	parkedSQL = `SELECT count(*), count(error), coalesce(json_agg(aggregate) FILTER (WHERE first AND retry_at <= now()), '[]')::text
 		FROM (SELECT aggregate, error, retry_at, id = min(id) OVER (PARTITION BY aggregate)
@@ -57,6 +58,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 		err := query(ctx, conn, []any{&l.holder, &l.stream, &l.done.seq, &l.done.stored, &l.seen, &l.subjects},
 			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects())
 		if !errors.Is(err, sql.ErrNoRows) {
+			l.saved = l.done.seq
 			return l, err
 		}
 		if !warned && c.shared(ctx, conn) {
@@ -78,7 +80,10 @@ func (c *Consumer) subjects() string {
 // releases the lease.
 func (l *lease) save(ctx context.Context, conn Store, done mark, seen uint64, last bool) error {
 	var seq uint64
-	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last)
+	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved)
+	if err == nil {
+		l.saved = seq
+	}
 	if errors.Is(err, sql.ErrNoRows) {
 		return errTakenOver
 	}

@@ -51,7 +51,7 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 	c.stats.active.Store(true)
 	defer c.stats.active.Store(false)
 
-	s := &session{Consumer: c, lease: l, share: sh, block: rand.Int64N(1 << 20)}
+	s := &session{Consumer: c, lease: l, share: sh, reported: c.stats.missed.Load(), block: rand.Int64N(1 << 20)}
 	done, seen := l.done, l.seen
 	if err = s.open(ctx); err == nil {
 		c.log.Info("consumer active", "stream", c.cfg.Stream, "sequence", l.done.seq, "workers", c.cfg.Workers)
@@ -60,6 +60,7 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 				"subjects", subjects, "subjects_before", l.subjects, "sequence", l.done.seq)
 		}
 		err = s.run(ctx, conn)
+		s.reportMissed()
 		done, seen = s.queue.position(), s.seen.Load()
 	}
 	if errors.Is(err, errTakenOver) && sh == nil { // a member may still have its partitions
@@ -159,9 +160,11 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	return nil
 }
 
-// removeSQL deletes old ids from a range of blocks, so it needs no index that every event would have to maintain.
+// removeSQL deletes old ids from a range of blocks, so it needs no index that every event would have to maintain. It keeps those of
+// events beyond the saved position, which may be read again. The minute allows for clocks that differ.
 const removeSQL = `WITH old AS (DELETE FROM tidegate_inbox.processed
-		WHERE consumer = $1 AND at < now() - $2 * interval '1 ms' AND ctid >= $3::text::tid AND ctid < $4::text::tid RETURNING 1)
+		WHERE consumer = $1 AND at < now() - $2 * interval '1 ms' AND ctid >= $3::text::tid AND ctid < $4::text::tid
+			AND at < (SELECT to_timestamp(stored / 1e9) - interval '1 min' FROM tidegate_inbox.reader WHERE consumer = $1) RETURNING 1)
 	SELECT count(*), pg_relation_size('tidegate_inbox.processed') / current_setting('block_size')::int FROM old`
 
 // removeIDs removes old ids from the next part of the table processed, so that a day covers all of it. It waits until the

@@ -80,6 +80,9 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 	}
 	g, err := s.updateGroup(ctx, conn, func(g *group) {
 		g.beat(sh.member)
+		if !slices.Equal(g.owned(sh.member), sh.latest.Load().owned(sh.member)) { // taken over, or the table was restored
+			g.leave(sh.member)
+		}
 		g.advance(at)
 		if sh.ending && s.stats.stalled.Load() > 0 { // the session may never end, and it begins no further event
 			g.leave(sh.member)

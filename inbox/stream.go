@@ -122,14 +122,30 @@ func (s *session) open(ctx context.Context) error {
 		if done.seq, err = s.lastBefore(ctx, stream, time.Unix(0, done.stored).Add(-time.Minute)); err != nil {
 			return err
 		}
-		done.stored, seen = 0, 0
+		if done.stored, err = s.timeOf(ctx, done.seq); err != nil {
+			return err
+		}
+		seen = 0
 		s.log.Warn("the stream was created again or restored: continuing with the messages that were stored since",
 			"stream", streamID(info), "stream_before", s.lease.stream, "sequence", done.seq, "sequence_before", before.seq)
 	}
 	s.seen.Store(max(done.seq, min(seen, info.State.LastSeq)))
 	s.missed(0, dropped(info))
+	s.reportMissed()
 	s.lease.stream, s.lease.done, s.queue = streamID(info), done, newQueue(done, s.events)
 	return nil
+}
+
+// timeOf returns mark.stored for a sequence.
+func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
+	if seq == 0 {
+		return 0, nil
+	}
+	stored, err := s.storedAt(ctx, s.stream, seq)
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return 0, nil
+	}
+	return stored, err
 }
 
 // unchanged returns false if the stream has another message at this place, or none yet, because it was restored from a backup.
@@ -159,6 +175,7 @@ type reader struct {
 	jetstream.Consumer
 	last     mark
 	received atomic.Uint64 // messages
+	reached  atomic.Uint64 // last.seq, for other goroutines
 }
 
 // read fills the queue in stream order until ctx ends. Whenever messages may have been lost on the way, it begins again behind
@@ -222,7 +239,9 @@ func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last 
 	if err != nil {
 		return nil, checkRefusal(fmt.Errorf("read the subjects %q of stream %s: %w", c.cfg.Subjects, c.cfg.Stream, err))
 	}
-	return &reader{Consumer: consumer, last: last}, nil
+	r := &reader{Consumer: consumer, last: last}
+	r.reached.Store(last.seq)
+	return r, nil
 }
 
 func deleteReader(ctx context.Context, stream jetstream.Stream, r jetstream.Consumer) {
@@ -238,13 +257,14 @@ func (s *session) receive(ctx context.Context, r *reader, silence time.Duration)
 	}
 	defer from.close()
 	for large := false; err == nil; {
-		large, err = from.pull(ctx, r.CachedInfo(), large, silence, func(m *nats.Msg) error { return s.enqueue(ctx, r, m) })
+		before := r.last
+		large, err = from.pull(ctx, r.CachedInfo(), large, silence, func(m *nats.Msg) error { return s.enqueue(ctx, r, m, r.last == before) })
 	}
 	return err
 }
 
-// enqueue waits for room in the queue, and adds the next message of a reader.
-func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg) error {
+// enqueue waits for room in the queue, and adds the next message of a reader. first: of its pull.
+func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first bool) error {
 	meta, err := m.Metadata()
 	if err != nil {
 		return err
@@ -255,6 +275,12 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg) error {
 	seq := meta.Sequence.Stream
 	if len(s.cfg.Subjects) == 0 {
 		s.missed(r.last.seq, seq-1)
+	} else if first && seq-1 > max(r.last.seq, s.seen.Load()) { // other subjects, or dropped between two pulls
+		_, info, err := s.lookUp(ctx)
+		if err != nil {
+			return err
+		}
+		s.missed(r.last.seq, min(seq-1, dropped(info)))
 	}
 	at := mark{seq, meta.Timestamp.UnixNano()}
 	wanted, err := s.wants(ctx, m, at)
@@ -271,6 +297,7 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg) error {
 		s.queue.pass(at)
 	}
 	r.last = at
+	r.reached.Store(seq)
 	r.received.Add(1)
 	return nil
 }
@@ -305,19 +332,25 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	if err != nil {
 		return nil // read creates another one
 	}
-	if len(s.cfg.Subjects) > 0 {
-		s.missed(consumer.Delivered.Stream, dropped(stream))
-	}
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
 	s.stats.lag.Store(s.share.part(consumer.NumPending+onTheWay) + uint64(s.queue.length()))
-	if consumer.NumPending+onTheWay == 0 {
+	if onTheWay == 0 { // a purge moves Delivered.Stream too
+		s.missed(r.reached.Load(), dropped(stream))
+	} else if len(s.cfg.Subjects) > 0 {
+		s.missed(consumer.Delivered.Stream, dropped(stream))
+	}
+	if consumer.NumPending+onTheWay == 0 && s.queue.length() == 0 { // the next session has to read queued events again
 		s.seen.Store(stream.State.LastSeq)
 	}
+	s.reportMissed()
+	return nil
+}
+
+func (s *session) reportMissed() {
 	if missed := s.stats.missed.Load(); missed > s.reported {
 		s.log.Error("the stream has dropped messages before they were read: give it a longer max_age, or this consumer more workers",
 			"at_most", missed-s.reported, "stream", s.cfg.Stream)
 		s.reported = missed
 	}
-	return nil
 }
