@@ -19,7 +19,8 @@ type Ledger struct {
 	Ranges []Range `json:"ranges,omitempty"`
 	// Renumbered is an LSN before which transactions may have been streamed with a publication that was dropped since.
 	Renumbered decoder.LSN `json:"renumbered,omitempty"`
-	// Planned is the end of the WAL when a start last changed the ledger. Its LSNs and copies are valid only on a server that has that.
+	// Planned is the end of the WAL when a start last changed the ledger, or a retry read a table. The ledger's LSNs and the published
+	// rows are valid only on a server that has that.
 	Planned event.Position `json:"planned,omitzero"`
 }
 

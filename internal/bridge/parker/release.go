@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -35,6 +36,7 @@ type fetched struct {
 	requested bool // a command has asked for its retry
 	together  bool // it may be loaded at the same time as others
 	loaded    *parking.Row
+	readAt    decoder.LSN // the end of the WAL, if the row was read from a published table
 }
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
@@ -78,6 +80,9 @@ func (s *Parker) startRelease(now time.Time) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
 		err := resources{s.Resources}.fetch(bounded, batch)
+		if last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) }); err == nil && last.readAt != 0 {
+			err = s.SaveTableRead(ctx, last.readAt)
+		}
 		s.Post(ctx, func(now time.Time) error {
 			s.fetching = false
 			return s.release(batch, err, now)

@@ -33,6 +33,12 @@ func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
 		return
 	}
 	key, present, err := b.readPresent(ctx, sql, lost)
+	if err == nil {
+		f.readAt, err = table.InsertLSN(ctx, sql.conn)
+	}
+	if err == nil {
+		err = table.FlushWAL(ctx, sql.conn, f.readAt)
+	}
 	if lost.Unpublishable = err; err != nil {
 		return
 	}

@@ -23,6 +23,7 @@ type checkpointing struct {
 
 	ledger                  changes.Ledger
 	ledgerEdits, savedEdits uint64 // how often it was changed, and how many of those changes are saved
+	saves                   []awaitedSave
 }
 
 const (

@@ -56,10 +56,19 @@ func (s *Session) AppendCopied(pending []inflight.Item, r *inflight.Row) []infli
 // RequestKeepalive leads to a call of Copier.Reached even if the server is idle. Any goroutine may call it.
 func (s *Session) RequestKeepalive() { s.replication.RequestKeepalive() }
 
-// WatchSave returns a function that reports whether the checkpoint in NATS has every SetTableState before this call.
-func (s *Session) WatchSave() func() bool {
-	edits := s.ledgerEdits
-	return func() bool { return s.savedEdits >= edits }
+// AfterSave calls then in the loop, once the checkpoint in NATS has the SetTableState just before this call.
+func (s *Session) AfterSave(then func()) { s.saves = append(s.saves, awaitedSave{s.ledgerEdits, then}) }
+
+type awaitedSave struct {
+	edits uint64
+	then  func()
+}
+
+func (s *Session) notifySaved() {
+	for len(s.saves) > 0 && s.saves[0].edits <= s.savedEdits {
+		s.saves[0].then()
+		s.saves = s.saves[1:]
+	}
 }
 
 // reached adds the copied rows that belong at an LSN between transactions.

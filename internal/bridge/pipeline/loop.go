@@ -40,6 +40,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		s.notifySaved()
 		if c := s.receiver.copier; c != nil {
 			c.Step()
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
@@ -54,6 +55,24 @@ func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Serve
 	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
 	s.saved.Tables, s.saved.Confirmable = l.Encode(), srv.Confirmed
 	return cmp.Or(errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &s.saved)), ErrTablesChanged)
+}
+
+// SaveTableRead records that a table was read when the WAL ended at end, which may be ahead of the slot, and waits until the checkpoint
+// has that. The loop's goroutine must not call it.
+func (s *Session) SaveTableRead(ctx context.Context, end decoder.LSN) error {
+	saved := make(chan struct{})
+	s.Post(ctx, func(time.Time) error {
+		s.ledger.Planned = event.Position{Timeline: s.replication.System().Timeline, Commit: end - 1}
+		s.ledgerEdits++
+		s.AfterSave(func() { close(saved) })
+		return nil
+	})
+	select {
+	case <-saved:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // openTables saves the ranges of the tables, and then lets the receiver use them.

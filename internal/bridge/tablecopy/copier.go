@@ -24,7 +24,6 @@ const maxQueuedBytes = 8 << 10
 type Copier struct {
 	*pipeline.Session
 	tables map[*source.Outbox]*copied
-	saves  []awaitedSave // of the loop
 
 	turn  chan struct{} // held from reading a chunk until it is stored, so that many tables load the pipeline like one
 	sqlMu sync.Mutex
@@ -40,11 +39,6 @@ type copied [2]atomic.Pointer[job]
 
 // runs returns the runs in the order of copied.
 func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run, &s.Copy.KeyRun} }
-
-type awaitedSave struct {
-	isSaved func() bool
-	then    func()
-}
 
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
@@ -85,10 +79,6 @@ func (c *Copier) Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.It
 
 // Step queues keys, before a checkpoint can cover their changes. Then it begins the runs that are due, and starts and stops jobs.
 func (c *Copier) Step() {
-	for len(c.saves) > 0 && c.saves[0].isSaved() {
-		c.saves[0].then()
-		c.saves = c.saves[1:]
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for o, jobs := range c.tables {
@@ -185,5 +175,5 @@ func (c *Copier) Request(table string, run changes.Run, answer func(refused stri
 // save changes the state of a table, and calls then when a saved checkpoint has it.
 func (c *Copier) save(table string, state changes.State, then func()) {
 	c.SetTableState(table, state)
-	c.saves = append(c.saves, awaitedSave{c.WatchSave(), then})
+	c.AfterSave(then)
 }

@@ -31,7 +31,7 @@ type Acceptance struct {
 	drift   *drift.Monitor
 	conn    *publish.Conn
 	points  *publish.Checkpoints
-	discard []parking.Ref     // parked rows of transactions that the database does not have
+	discard []parking.Ref     // parked rows of transactions that the database does not have, and of abandoned copies
 	notes   *poller.LostNotes // of a polling source; otherwise nil
 }
 
@@ -117,7 +117,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	}
 	a.Plan = history.Rebase(a.source.Config.Source.Name, cp, srv, found, events, names, time.Now())
 	a.Next.Catalog = catalog
-	if err := a.rebaseTables(kept, srv); err != nil {
+	if err := a.rebaseTables(ctx, kept, srv); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	if drifted != nil {

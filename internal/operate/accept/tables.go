@@ -1,15 +1,19 @@
 package accept
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // rebaseTables carries the tables over to the new checkpoint. After a loss, all are copied. cp is nil if no checkpoint is of this database.
-func (a *Acceptance) rebaseTables(cp *publish.Checkpoint, srv *history.Server) (err error) {
+func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (err error) {
 	var ledger changes.Ledger
 	if cp != nil {
 		if ledger, err = changes.DecodeLedger(cp.Tables); err != nil {
@@ -25,8 +29,26 @@ func (a *Acceptance) rebaseTables(cp *publish.Checkpoint, srv *history.Server) (
 				What: "the streams may not agree with the tables " + strings.Join(names, ", "),
 				Lost: "their changes of that time; the next start copies their present rows",
 			})
+			err = a.discardCopied(ctx, names)
 		}
 	}
 	a.Next.Tables = ledger.Encode()
-	return nil
+	return err
+}
+
+// discardCopied discards the parked rows of earlier copies. They have no position that would show whether the server still has them.
+func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
+	all, err := parking.List(ctx, a.conn, a.source.Config.Source.Name)
+	before := len(a.discard)
+	for _, r := range all {
+		if r.State.Unresolved() && r.Run != "" && slices.Contains(tables, r.Table) {
+			a.discard = append(a.discard, r.Ref())
+		}
+	}
+	if n := len(a.discard) - before; n > 0 {
+		a.Findings = append(a.Findings, history.Finding{
+			What: fmt.Sprintf("%d parked rows belong to earlier copies of tables", n), Lost: "nothing: they are discarded, and the next copy replaces them",
+		})
+	}
+	return err
 }
