@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -93,7 +95,19 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 		return nil
 	}
 	for _, st := range s.o.Streams {
-		if why := srv.Lacks(s.transformer.tails[st].Newest); why != "" {
+		why := srv.Lacks(s.transformer.tails[st].Newest)
+		if why != "" && st == s.Resources.Bucket { // the rows that accept has had discarded keep their positions
+			rows, err := parking.List(ctx, s.Resources.Conn, cp.Source)
+			if err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+			if !slices.ContainsFunc(rows, func(r *parking.Row) bool {
+				return r.State != parking.Discarded && r.Revision > cp.ForeignUpTo[st.Name] && srv.Lacks(r.Position) != ""
+			}) {
+				continue
+			}
+		}
+		if why != "" {
 			return s.addMissingEvents(ctx, cp, srv, &history.DivergedError{Source: cp.Source, W: cp.Position, Why: why})
 		}
 	}

@@ -106,3 +106,43 @@ func TestParkedRowMissingAfterFailoverIsNotPublished(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The entry of a discarded row keeps its position, which the server lacks.
+func TestBridgeResumesIfNoCheckpointCoversTheDiscardOfALostRow(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	pg := testkit.Postgres(t)
+	e := newParkingEnvOn(t, pg, "{}")
+	b := e.startStreaming(t)
+	e.insert(t, "c", 1, 2000)
+	e.wantStates(t, "parked 1")
+	must(b.end(t))
+	kv, err := e.js.KeyValue(t.Context(), "tidegate")
+	must(err)
+	// unsaved runs a bridge, and then takes back its checkpoints and what it has confirmed.
+	unsaved := func(do func(), back func(testing.TB)) {
+		before, err := kv.Get(t.Context(), e.cfg.Source.Name)
+		must(err)
+		pg.Backup(t)
+		b := e.startStreaming(t)
+		do()
+		must(b.end(t))
+		back(t)
+		_, err = kv.Put(t.Context(), before.Key(), before.Value())
+		must(err)
+	}
+	unsaved(func() { e.insert(t, "a", 2, 2000); e.wantStates(t, "parked 1, parked 2") }, pg.FailOver)
+	wantExit(t, start(t, e.cfg), 30*time.Second, exitcode.Drift, "this server does not have those")
+	acceptAll(t, e.cfg, "1 parked rows belong to transactions that this server does not have")
+	unsaved(func() { e.wantStates(t, "parked 1, discarded 2") }, pg.Restore)
+	b = e.startStreaming(t)
+	e.insert(t, "a", 3, 10)
+	e.wantEvents(t, "a", " 3")
+	must(b.end(t))
+}
