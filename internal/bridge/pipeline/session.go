@@ -98,8 +98,9 @@ type Session struct {
 type result func(now time.Time) error
 
 const (
-	// maxUncovered bounds the messages sent since the last saved checkpoint, because a restart has to read them.
-	maxUncovered = 16384
+	// maxUncovered bounds the messages sent since the last saved checkpoint, because a restart has to read them. It leaves room
+	// for full batches while a checkpoint is written.
+	maxUncovered = 32768
 	// aheadCost is the memory, in bytes, that is reckoned for a stored row that no checkpoint covers, now and after a restart.
 	aheadCost = 256
 	// tick is the interval at which the loop looks for due work if nothing else happens.

@@ -76,8 +76,8 @@ func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
 	limit(10)
 	s.insert(t, 1, 300)
 	// These are more than may be sent without a checkpoint while no stream refuses.
-	testkit.Exec(t, s.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 20000) i")
-	s.awaitMessages(t, "OTHER", 20000)
+	testkit.Exec(t, s.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 36000) i")
+	s.awaitMessages(t, "OTHER", 36000)
 	awaitStatus(t, b, "the full stream", func(st relay.Status) bool {
 		return slices.ContainsFunc(st.Bridge.Problems, func(p slotmonitor.Problem) bool {
 			return strings.HasSuffix(p.Why, publish.ReasonStreamFull+" in OUTBOX")
@@ -86,7 +86,7 @@ func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
 	limit(-1)
 	s.awaitMessages(t, "OUTBOX", 300)
 	s.waitConfirmed(t)
-	s.awaitMessages(t, "OTHER", 20000)
+	s.awaitMessages(t, "OTHER", 36000)
 	next := [3]int{3, 1, 2} // of each aggregate
 	for _, m := range stored(t, s.js, "outbox.>") {
 		var n int
