@@ -1,6 +1,7 @@
 package faults_test
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
@@ -114,8 +115,12 @@ func (p *proxies) slowDown(tr *testRun, latency time.Duration, bytesPerSecond in
 	tr.wait(3 * tr.outage)
 	testkit.Eventually(tr, patience, func() bool {
 		after, _ := tr.Stored()
+		if after == before && tr.Mode.Polls() && latency > 0 { // a round trip outlasts the lease of a batch
+			status, _ := tr.bridge.Get(tr, "/readyz")
+			return status == http.StatusServiceUnavailable
+		}
 		return after > before
-	}, "a message is stored over the slow connection")
+	}, "a message is stored over the slow connection, or a polling bridge reports that it cannot publish")
 	forEach(sides, func(p *testkit.Proxy) { p.Slow(0, 0) })
 }
 

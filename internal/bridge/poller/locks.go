@@ -35,7 +35,7 @@ func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 	if err := p.ask(ctx, func() error { return p.sql.Ping(ctx) }); err != nil {
-		return fmt.Errorf("confirm the locks of the batch: %w", err)
+		return fmt.Errorf("confirm with PostgreSQL that the batch still has its locks: %w", err)
 	}
 	return nil
 }
