@@ -38,6 +38,9 @@ func (s *Session) observe(now time.Time) {
 		s.duplicateSince = time.Time{}
 		h.Clear(problemPublish)
 	}
+	if s.receiver.rolledBack.Load() {
+		h.Degrade(problemRollback, rollbackWhy+"; "+rollbackHint)
+	}
 	if s.Resources.lookup != nil {
 		if why, waiting := s.Resources.lookup.Waiting(); waiting {
 			h.Report(problemLookup, why)

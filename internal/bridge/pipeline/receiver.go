@@ -25,6 +25,8 @@ type receiver struct {
 	oids          map[uint32]*source.Outbox // by table OID when the session began: a renamed table keeps its OID
 	timeline      func(decoder.LSN) uint32
 	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
+	storedBefore  time.Time      // see coveredBefore
+	rolledBack    atomic.Bool    // see checkRollback
 	out           *inflight.Queue
 	routed        *inflight.Queue // from the transformer to the loop
 	budget        *inflight.Budget
@@ -71,6 +73,7 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	case decoder.KindBegin:
 		s.begin = m.Begin
 		s.at = event.Position{Timeline: s.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
+		s.checkRollback()
 		if s.renumbered != nil && s.renumbered.Has(s.at.Commit) {
 			s.at.Index = renumberedIndex
 		}

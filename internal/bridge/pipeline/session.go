@@ -251,7 +251,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if b.lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	s.transformer.lookup, s.receiver.storedUpTo = b.lookup, s.saved.Position
+	s.transformer.lookup, s.receiver.storedUpTo, s.receiver.storedBefore = b.lookup, s.saved.Position, coveredBefore(&s.saved)
 	return s.parker.Load(ctx)
 }
 
