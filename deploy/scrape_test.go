@@ -32,6 +32,9 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	missing := usedMetrics(t)
 	maps.Copy(missing, documentedMetrics(t))
 	maps.DeleteFunc(missing, func(name string, _ bool) bool { return strings.HasPrefix(name, "tidegate_maintain") }) // exported by tidegate maintain
+	for _, name := range []string{"tidegate_table_state", "tidegate_table_copy_rows", "tidegate_table_copy_estimated_rows"} {
+		delete(missing, name) // one series for each published table, and this set-up has none
+	}
 	testkit.Eventually(t, time.Minute, func() bool { return in.removeExported(t, missing) }, "every metric is exported; missing: %v", missing)
 	in.nats.Start(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "outbox_rows_relayed_total") == 4 }, "four rows are stored")

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
@@ -114,4 +116,30 @@ func TestTableChangeAtThePositionOfALostOneIsPublished(t *testing.T) {
 		t.Fatal(accept.Log())
 	}
 	write("new", 2)
+}
+
+func TestMetricsShowACopyThatAFullStreamHoldsUp(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	const rows, piers = 20_000, `table="public.piers"`
+	s := env.New(t, env.Options{Config: env.Config + piersConfig, Setup: makePiers})
+	testkit.Exec(t, s.URL, "INSERT INTO piers SELECT generate_series(1, $1::int)", rows)
+	testkit.Exec(t, s.URL, "ANALYZE piers")
+	limit := func(messages int64) {
+		c := jetstream.StreamConfig{Name: env.Stream, Subjects: []string{"outbox.>", "table.>"}, MaxMsgs: messages, Discard: jetstream.DiscardNew}
+		if _, err := s.JS.CreateOrUpdateStream(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	limit(rows / 2)
+	bridge := s.Launch(t)
+	bridge.WaitLog(t, timeout, "initial copy complete")
+	testkit.Eventually(t, timeout, func() bool {
+		read := bridge.Metric(t, "tidegate_table_copy_rows", piers)
+		return 0 < read && read < rows && bridge.Metric(t, "tidegate_table_copy_estimated_rows", piers) == rows &&
+			bridge.Metric(t, "tidegate_table_state", piers, `state="copying"`) == 1
+	}, "the metrics show the copy's progress")
+	limit(-1)
+	testkit.Eventually(t, timeout, func() bool { return bridge.Metric(t, "tidegate_table_state", piers, `state="streaming"`) == 1 }, "the copy ends")
+	awaitPiers(t, s)
 }
