@@ -22,6 +22,7 @@ const (
 	ColPart      = iota
 	ColRelation  // the OID of the table or its partition
 	ColCtid      // unique only within that
+	ColXmin      // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
 	ColPlace     // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
 	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns
 	ColAggregate // a hash; with Paged, that of a row whose aggregate is unknown
@@ -123,8 +124,8 @@ func (p *Polling) due(part string) string {
 }
 
 func (p *Polling) selectRows(version, rank string) string {
-	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, " + p.place + " AS row_place, " + p.stamp + ", " + p.aggregate + ", " + p.t.IDHash() +
-		" AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
+	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.place + " AS row_place, " + p.stamp + ", " +
+		p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
 }
 
 func everyPartition() string {
@@ -235,10 +236,10 @@ func (p *Polling) event() string {
 	return hashOf(list(slices.Compact(columns), Column))
 }
 
-// Finish marks or deletes the rows with the ColRelation $1, the ColCtid $2 and the places $3.
+// Finish marks or deletes the rows with the ColRelation $1, the ColCtid $2 and the ColXmin $3.
 func (p *Polling) Finish() string {
 	return p.t.Finish() + " WHERE t.ctid = ANY ((SELECT $2::tid[])::tid[]) AND " +
-		"((t.tableoid, t.ctid, " + p.place + ") IN (SELECT unnest($1::oid[]), unnest($2::tid[]), unnest($3::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
+		"((t.tableoid, t.ctid, t.xmin::text::bigint) IN (SELECT unnest($1::oid[]), unnest($2::tid[]), unnest($3::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
 }
 
 // FinishListed marks or deletes the rows of the partitions $1 that have a ColID of $2 and a ColVersion, as in Listed, of $3.

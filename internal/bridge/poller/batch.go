@@ -54,6 +54,7 @@ type row struct {
 	*inflight.Row
 	relation  int64 // the OID of its table or partition
 	ctid      string
+	xmin      int64
 	part      int32
 	place     int64        // never decreases in the order of the table: the value of an integer order column
 	stamp     int64        // tells it from a later row with its id: the place, or a hash of the order columns

@@ -41,7 +41,7 @@ func finishArgs(rows []*row) []any {
 	return []any{
 		array(func(r *row) []byte { return strconv.AppendInt(text, r.relation, 10) }),
 		array(func(r *row) []byte { return append(append(append(text, '"'), r.ctid...), '"') }),
-		array(func(r *row) []byte { return strconv.AppendInt(text, r.place, 10) }),
+		array(func(r *row) []byte { return strconv.AppendInt(text, r.xmin, 10) }),
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -247,4 +249,36 @@ func TestRequestsSurviveAnotherMapping(t *testing.T) {
 	}
 	e.wantEvents("a", "1")
 	e.wantEvents("b", "2")
+}
+
+// The batch waits for the lock on its second row. Meanwhile the first is updated, and a new row with the same time gets its ctid.
+func TestNewRowAtTheAddressOfAPublishedOneIsNotMarked(t *testing.T) {
+	t.Parallel()
+	config := mappedConfig(byColumn+byState, "")
+	e := newMappedEnv(t, config)
+	testkit.Exec(t, e.url, "CREATE INDEX ON outbox (retries);"+mappedRows("a", 1, 2, 1)) // a HOT update would keep the address in use
+	app, holder := testkit.Connect(t, e.url), testkit.Connect(t, e.url)
+	exec := func(conn *pgx.Conn, sql string) {
+		_, err := conn.Exec(t.Context(), sql)
+		noError(t, err)
+	}
+	exec(app, "BEGIN; UPDATE outbox SET retries = 1 WHERE event_type = '1'")
+	exec(holder, "BEGIN; SELECT FROM outbox WHERE event_type = '2' FOR UPDATE")
+	e.start(config)
+	testkit.Eventually(t, time.Minute, func() bool { return e.count() == 2 }, "the rows are stored")
+	exec(app, "COMMIT")
+	testkit.Eventually(t, time.Minute, func() bool {
+		exec(app, "VACUUM (FREEZE, INDEX_CLEANUP ON, TRUNCATE OFF) outbox")
+		exec(app, "BEGIN;"+mappedRows("a", 3, 3, 1))
+		var reused bool
+		noError(t, app.QueryRow(t.Context(), "SELECT ctid = '(0,1)' FROM outbox WHERE event_type = '3'").Scan(&reused))
+		if !reused {
+			exec(app, "ROLLBACK")
+		}
+		return reused
+	}, "the new row has the address of the first")
+	exec(app, "COMMIT")
+	exec(holder, "COMMIT")
+	e.wantPending(0)
+	e.wantSeries("a", 3)
 }
