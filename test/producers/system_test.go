@@ -34,8 +34,12 @@ func initialize(t *testing.T, url, kind string) *system {
 	return s
 }
 
+func (s *system) call(args ...string) testkit.Call {
+	return testkit.Call{Args: append(args, "--config", s.file), Env: s.env}
+}
+
 func (s *system) start(args ...string) *testkit.Process {
-	return testkit.Binary(s.t).Start(s.t, testkit.Call{Args: append(args, "--config", s.file), Env: s.env})
+	return testkit.Binary(s.t).Start(s.t, s.call(args...))
 }
 
 // command runs a command that must succeed.
