@@ -15,10 +15,14 @@ import (
 // consumerGrace is how long the server keeps the consumer of a killed process.
 const consumerGrace = 10 * time.Second
 
+// consumerSpread is how long it may take until every server of a cluster, or a leaf node, routes requests to a new consumer.
+const consumerSpread = 2 * time.Second
+
 // reader is a temporary consumer.
 type reader struct {
 	conn         *Conn
 	info         *jetstream.ConsumerInfo
+	newUntil     time.Time // until then a request may find no responder; zero after the first message
 	batch        int
 	subscription *nats.Subscription
 	replies      chan *nats.Msg
@@ -37,7 +41,7 @@ func (c *Conn) newReader(ctx context.Context, stream string, config jetstream.Co
 	if err != nil {
 		return nil, fmt.Errorf("create consumer: %w", causeOf(ctx, err))
 	}
-	r := &reader{conn: c, info: consumer.CachedInfo(), replies: make(chan *nats.Msg, 2*batch)}
+	r := &reader{conn: c, info: consumer.CachedInfo(), newUntil: time.Now().Add(consumerSpread), replies: make(chan *nats.Msg, 2*batch)}
 	r.batch = min(batch, cmp.Or(r.info.Config.MaxRequestBatch, batch))
 	if r.subscription, err = c.nc.ChanSubscribe(c.nc.NewInbox(), r.replies); err != nil {
 		r.close(ctx)
@@ -65,38 +69,58 @@ func (r *reader) close(ctx context.Context) {
 	_, _ = c.js.UpdateConsumer(ctx, r.info.Stream, r.info.Config)
 }
 
-// fetch requests the next messages of a consumer, at most r.batch, and yields those that are there. Functions of the client that receive
-// messages are not used: they take one without data and with a header "Status" for an answer of the server. An answer has no reply subject.
+// fetch requests the next messages of a consumer, at most r.batch, and yields those that are there.
 func (r *reader) fetch(ctx context.Context) iter.Seq2[*nats.Msg, error] {
 	return func(yield func(*nats.Msg, error) bool) {
-		request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, r.batch)
-		if err := r.conn.nc.PublishRequest(r.conn.prefix+"CONSUMER.MSG.NEXT."+r.info.Stream+"."+r.info.Name, r.subscription.Subject, request); err != nil {
-			yield(nil, err)
-			return
+		each := func(m *nats.Msg) bool {
+			r.newUntil = time.Time{}
+			return yield(m, nil)
 		}
-		silence := time.NewTimer(callTimeout)
-		defer silence.Stop()
-		for range r.batch {
-			select {
-			case m := <-r.replies:
-				silence.Reset(callTimeout)
-				if m.Reply != "" {
-					if !yield(m, nil) {
-						return
-					}
-					continue
-				}
-				if status := m.Header.Get("Status"); status != "404" && status != "408" { // these mean that there are no more
-					yield(nil, fmt.Errorf("the server answered %q %s", status, m.Header.Get("Description")))
-				}
-				return
-			case <-silence.C:
-				yield(nil, nats.ErrTimeout)
-				return
-			case <-ctx.Done():
-				yield(nil, context.Cause(ctx))
-				return
+		err := r.pull(ctx, each)
+		for errors.Is(err, errUnrouted) && time.Now().Before(r.newUntil) {
+			if err = causeOf(ctx, pause(ctx, tailIdle)); err == nil {
+				err = r.pull(ctx, each)
 			}
 		}
+		if err != nil {
+			yield(nil, err)
+		}
 	}
+}
+
+// errUnrouted means that a request has reached no consumer.
+var errUnrouted = errors.New("the server knows no such consumer (status 503)")
+
+// pull sends one request, and calls each for its messages until that returns false. Functions of the client that receive messages are
+// not used: they take one without data and with a header "Status" for an answer of the server. An answer has no reply subject.
+func (r *reader) pull(ctx context.Context, each func(*nats.Msg) bool) error {
+	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, r.batch)
+	if err := r.conn.nc.PublishRequest(r.conn.prefix+"CONSUMER.MSG.NEXT."+r.info.Stream+"."+r.info.Name, r.subscription.Subject, request); err != nil {
+		return err
+	}
+	silence := time.NewTimer(callTimeout)
+	defer silence.Stop()
+	for range r.batch {
+		select {
+		case m := <-r.replies:
+			silence.Reset(callTimeout)
+			switch status := m.Header.Get("Status"); {
+			case m.Reply != "":
+				if !each(m) {
+					return nil
+				}
+			case status == "404", status == "408": // there are no more
+				return nil
+			case status == "503":
+				return errUnrouted
+			default:
+				return fmt.Errorf("the server answered %q %s", status, m.Header.Get("Description"))
+			}
+		case <-silence.C:
+			return nats.ErrTimeout
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
