@@ -15,6 +15,7 @@ type Shape struct {
 	Key, Published []int    // indexes in Columns
 	Geometry       int      // index in Columns; -1: none
 	Full           bool     // REPLICA IDENTITY FULL, also in every partition
+	Parts          []uint32 // the OIDs of the table and its partitions
 }
 
 // Column is a column of a Shape.

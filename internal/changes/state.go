@@ -3,6 +3,7 @@ package changes
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -49,6 +50,8 @@ type Signature struct {
 	Content string `json:"content"` // its Shape, its partitions and their files
 	Columns string `json:"columns"` // the versions of the Shape's columns
 	File    uint32 `json:"file"`
+	// Labels has the versions of the values of enums in those columns, oldest value first. So an added value only extends it.
+	Labels string `json:"labels,omitempty"`
 }
 
 // Drift returns why the published rows may differ from the table's, or "". A new file alone comes from TRUNCATE or VACUUM FULL, and a new
@@ -61,6 +64,8 @@ func (s Signature) Drift(now Signature) string {
 		return "its published columns, key or partitions have changed"
 	case s.Columns != now.Columns && s.File != now.File:
 		return "a published column was rewritten"
+	case !strings.HasPrefix(now.Labels, s.Labels):
+		return "a value of an enum was renamed"
 	}
 	return ""
 }

@@ -20,7 +20,7 @@ type Membership struct {
 }
 
 // membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
-// a time, which only its file shows.
+// a time, which only its file shows. A partition that was detached for a time has a new row in pg_inherits.
 const membershipSQL = `
 WITH RECURSIVE roots AS (
 	SELECT $1::oid AS oid UNION SELECT inhparent FROM roots JOIN pg_class c USING (oid) JOIN pg_inherits ON inhrelid = c.oid AND c.relispartition
@@ -30,17 +30,24 @@ WITH RECURSIVE roots AS (
 		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid
 		UNION ALL SELECT 'all', false, false WHERE p.puballtables %s) x
 	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
-), own AS (SELECT * FROM covers WHERE pubname = $2)
+), own AS (SELECT * FROM covers WHERE pubname = $2
+), columns AS (SELECT attname, attnum, atttypid, xmin AS version FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)
+), types(oid) AS (
+	SELECT atttypid FROM columns UNION SELECT part FROM types JOIN pg_type t USING (oid), LATERAL (
+		SELECT refobjid FROM pg_depend WHERE classid = 'pg_type'::regclass AND objid = t.oid AND refclassid = classid
+		UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) x(part)
+), labels AS (SELECT min(oid) AS first, xmin::text || '*' || count(*) || ' ' AS version FROM pg_enum WHERE enumtypid IN (TABLE types) GROUP BY xmin::text)
 SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
        (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind <> 'p')
         AND (to_jsonb(p) ->> 'pubgencols' IS DISTINCT FROM 'n' OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = $1 AND attgenerated = 's'))) IS TRUE,
        coalesce((SELECT min(rel::regclass::text) FROM covers WHERE rel <> $1 AND pubviaroot), ''),
        concat_ws(' ', c.oid, p.oid, p.xmin, (SELECT string_agg(version, ' ' ORDER BY version) FROM own)),
-       coalesce((SELECT string_agg(oid || '/' || relfilenode, ' ' ORDER BY oid) FROM parts JOIN pg_class USING (oid)
+       coalesce((SELECT string_agg(concat_ws('/', oid, relfilenode, i.xmin), ' ' ORDER BY oid)
+                   FROM parts JOIN pg_class USING (oid) LEFT JOIN pg_inherits i ON inhrelid = oid AND relispartition
                   WHERE oid <> $1 OR NOT EXISTS (SELECT FROM own WHERE named AND rel = $1)), ''),
-       coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0)
-  FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(xmin::text, ' ' ORDER BY attname) AS versions
-          FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)) a
+       coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0),
+       coalesce((SELECT string_agg(version, '' ORDER BY first) FROM labels), '')
+  FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(version::text, ' ' ORDER BY attname) AS versions FROM columns) a
   LEFT JOIN pg_class c ON c.oid = $1 LEFT JOIN pg_publication p ON p.pubname = $2`
 
 const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_publication_namespace n WHERE pnpubid = p.oid AND pnnspid = c.relnamespace`
@@ -63,7 +70,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		parent, member, parts, numbers, versions string
 	)
 	err = sql.QueryRow(ctx, fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema), shape.OID, publication, others, columns).
-		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &numbers, &versions, &m.Signature.File)
+		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &numbers, &versions, &m.Signature.File, &m.Signature.Labels)
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}

@@ -42,6 +42,7 @@ type UniqueKey struct {
 
 // Part is a table or one of its partitions.
 type Part struct {
+	OID            uint32
 	Name           string // quoted
 	Kind           string // pg_class.relkind
 	Unlogged, Full bool
@@ -79,7 +80,7 @@ func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error
 			ORDER BY indisprimary DESC, indexrelid)
 			FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL),
 		(SELECT json_agg(json_build_object('Name', format('%s.%I', p.relnamespace::regnamespace, p.relname), 'Kind', p.relkind,
-			'Unlogged', p.relpersistence <> 'p', 'Full', p.relreplident = 'f',
+			'OID', p.oid::int8, 'Unlogged', p.relpersistence <> 'p', 'Full', p.relreplident = 'f',
 			'Identity', (SELECT ` + indexed + ` FROM pg_index i WHERE indrelid = p.oid AND indisvalid AND indimmediate
 				AND CASE p.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)) ORDER BY p.oid <> c.oid, p.oid)
 			FROM pg_class p WHERE p.oid IN (` + PartsSQL("c.oid") + `)),

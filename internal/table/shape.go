@@ -51,6 +51,9 @@ func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, 
 		return nil, err
 	}
 	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
+	for _, p := range r.Parts {
+		s.Parts = append(s.Parts, p.OID)
+	}
 	var oids []uint32
 	add := func(names []string) (at []int) {
 		for _, name := range names {

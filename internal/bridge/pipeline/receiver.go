@@ -45,6 +45,7 @@ type receiver struct {
 	warned   map[string]bool // tables and kinds of change that are not published; each is logged once
 
 	tables     map[uint32]*tableInput // by OID
+	described  [2]uint32              // the OIDs in the last two Relation messages since a change
 	renumbered *changes.Range         // see renumberedIndex; usually nil
 	copier     Copier                 // nil without tables
 
@@ -92,7 +93,9 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		s.truncate(m)
 	case decoder.KindLogical:
 		s.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
-	case decoder.KindOrigin, decoder.KindType, decoder.KindRelation: // each row refers to its relation
+	case decoder.KindRelation: // each row refers to its relation
+		s.described = [2]uint32{s.described[1], m.Relation.OID}
+	case decoder.KindOrigin, decoder.KindType:
 	}
 	return nil
 }

@@ -40,8 +40,8 @@ func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 // tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
 // one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart.
 func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
-	t := s.counted(rel)
-	if t == nil {
+	t, described := s.counted(rel), s.described
+	if s.described = [2]uint32{}; t == nil {
 		return false
 	}
 	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
@@ -52,7 +52,9 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		return true
 	}
 	t.bind(rel)
-	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
+	// The first change of a partition follows descriptions of the table and of the partition. The catalog has no trace of a dropped one.
+	newPart := described[0] == rel.OID && m.Kind != decoder.KindTruncate && !slices.Contains(t.outbox.Shape.Parts, described[1])
+	if (t.reader == nil || t.reader.Differs || newPart) && s.at.Compare(s.storedUpTo) > 0 {
 		t.misread.Store(true)
 	}
 	if t.reader == nil {

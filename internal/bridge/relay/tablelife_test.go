@@ -245,6 +245,14 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 		"key briefly renamed": {drift: "ALTER TABLE piers RENAME id TO n; UPDATE piers SET name = 'b'; ALTER TABLE piers RENAME n TO id"},
 		"rewritten":           {drift: "ALTER TABLE piers ALTER name TYPE text USING upper(name)"},
 		"partition truncated": {prepare: partitioned, drift: "TRUNCATE p2"},
+		"briefly detached": {
+			prepare: partitioned,
+			drift:   "ALTER TABLE piers DETACH PARTITION p1; UPDATE p1 SET name = 'b'; ALTER TABLE piers ATTACH PARTITION p1 FOR VALUES IN (1)",
+		},
+		"enum value renamed": {
+			prepare: "CREATE TYPE label AS ENUM ('a'); ALTER TABLE piers ALTER name TYPE label USING name::label",
+			drift:   "ALTER TYPE label RENAME VALUE 'a' TO 'b'",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTableLife(t)
@@ -266,6 +274,24 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 				t.Errorf("the other table has %s", got)
 			}
 		})
+	}
+}
+
+// Only the stream tells of a partition that came and went between two looks at the catalog.
+func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
+	s := newTableLife(t)
+	s.exec(`DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
+		CREATE TABLE p1 PARTITION OF piers FOR VALUES IN (1)`)
+	stop := s.run(lifeOutbox + lifeBoth)
+	s.exec("TRUNCATE buoys;" + insertRow + "; INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a')")
+	s.await("piers", "created 1")
+	s.waitConfirmed(t)
+	stop()
+	s.exec("CREATE TABLE p2 PARTITION OF piers DEFAULT; INSERT INTO piers VALUES (2, 'a'); DROP TABLE p2")
+	s.run(lifeOutbox + lifeBoth)
+	s.await("piers", "created 1, created 2, "+copyOfOne)
+	if got := s.events("table.buoys.>"); got != "truncated, created 1" {
+		t.Errorf("the other table has %s", got)
 	}
 }
 
