@@ -171,7 +171,7 @@ func (f *areaFlags) choose(cfg *config.Config) (*config.Outbox, error) {
 	var chosen []config.Outbox
 	for _, t := range cfg.Tables {
 		if o := t.Outboxes()[0]; o.Kind == "feature" {
-			if names = append(names, t.Table); f.table == "" || f.table == t.Table {
+			if names = append(names, t.Table); f.table == "" || isNamed(t, f.table) {
 				chosen = append(chosen, o)
 			}
 		}

@@ -68,10 +68,13 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+// isNamed reports whether an argument names a table. It may leave out the schema public.
+func isNamed(t config.Table, name string) bool { return t.Table == name || t.Table == "public."+name }
+
 func tableToCopy(cfg *config.Config, name string) (string, error) {
 	var names []string
 	for _, t := range cfg.Tables {
-		if t.Table == name || t.Table == "public."+name {
+		if isNamed(t, name) {
 			return t.Table, nil
 		}
 		names = append(names, t.Table)
