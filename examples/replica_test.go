@@ -15,7 +15,7 @@ postgres: {url: "{{.PG}}"}
 nats: {url: "{{.NATS}}"}
 slot: {snapshot: skip}
 streams: [{name: LAYERS}]
-tables: [{table: public.bikes, columns: [battery]}]
+tables: [{table: public.bikes, columns: [battery], collection: city bikes}]
 `
 
 func TestReplicaHoldsExactlyTheRowsOfItsArea(t *testing.T) {
@@ -30,7 +30,8 @@ func TestReplicaHoldsExactlyTheRowsOfItsArea(t *testing.T) {
 	config := testkit.ConfigText(t, layerConfig, map[string]string{"PG": url, "NATS": server.URL()})
 	tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config}).WaitLog(t, startTimeout, `"msg":"streaming"`)
 	start := func() *testkit.Process {
-		p := testkit.Command(t, []string{"COPY_URL=" + second, "NATS_URL=" + server.URL()}, filepath.Join(bin, "replica"), "-bbox", bbox, "-reach", "20000")
+		p := testkit.Command(t, []string{"COPY_URL=" + second, "NATS_URL=" + server.URL()}, filepath.Join(bin, "replica"),
+			"-collection", "city bikes", "-bbox", bbox, "-reach", "20000")
 		p.WaitLog(t, startTimeout, "following")
 		return p
 	}
@@ -51,7 +52,7 @@ func TestReplicaHoldsExactlyTheRowsOfItsArea(t *testing.T) {
 
 	replica := start()
 	snapshot("--bbox", bbox)
-	testkit.Exec(t, second, "INSERT INTO replica VALUES ('bikes', 'deleted during a gap', '{}')")
+	testkit.Exec(t, second, "INSERT INTO replica VALUES ('city bikes', 'deleted during a gap', '{}')")
 	snapshot()
 	testkit.Exec(t, url, "UPDATE bikes SET battery = battery + 1")
 	replica.Kill(t)
@@ -69,8 +70,9 @@ func TestReplicaHoldsExactlyTheRowsOfItsArea(t *testing.T) {
 
 	// A layer lacks a value only while it is altered, so the test makes that message.
 	_, err := server.JetStream(t).PublishMsg(t.Context(), &nats.Msg{
-		Subject: "geo.bikes.changed.15.4.3.5.2.2.1.1.2", Header: nats.Header{"Tidegate-Aggregate-Type": {"bikes"}, "Tidegate-Aggregate-Id": {"1"}},
-		Data: []byte(`{"action":"changed","properties":{"bell":1},"unchanged":["battery"],"geometry":{"type":"Point","coordinates":[13.4,52.5]}}`),
+		Subject: "geo.city%20bikes.changed.15.4.3.5.2.2.1.1.2",
+		Header:  nats.Header{"Tidegate-Aggregate-Type": {"city bikes"}, "Tidegate-Aggregate-Id": {"1"}},
+		Data:    []byte(`{"action":"changed","properties":{"bell":1},"unchanged":["battery"],"geometry":{"type":"Point","coordinates":[13.4,52.5]}}`),
 	})
 	if err != nil {
 		t.Fatal(err)

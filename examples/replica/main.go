@@ -26,6 +26,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/area"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 const schema = `CREATE TABLE IF NOT EXISTS replica (
@@ -67,11 +68,12 @@ func run(ctx context.Context, stream, collection, bbox string, reach float64) er
 	if err != nil {
 		return err
 	}
-	cover, err := box.Cover(area.Options{Subject: "geo." + collection + ".*.{h3}", Resolution: 8, Reach: reach, Markers: true})
+	token := string(router.AppendToken(nil, []byte(collection))) // subjects escape spaces and dots
+	cover, err := box.Cover(area.Options{Subject: "geo." + token + ".*.{h3}", Resolution: 8, Reach: reach, Markers: true})
 	if err != nil {
 		return err
 	}
-	return follow(ctx, box, inbox.Config{Name: "replica-" + collection, Stream: stream, Subjects: cover.Filters})
+	return follow(ctx, box, inbox.Config{Name: "replica-" + token, Stream: stream, Subjects: cover.Filters})
 }
 
 func follow(ctx context.Context, box *area.Area, cfg inbox.Config) error {
