@@ -83,8 +83,9 @@ func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
 			if exitcode.Hint(err) == "" {
 				t.Error("no hint")
 			}
-			if sql := regexp.MustCompile(`ALTER ROLE [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
+			if sql := regexp.MustCompile(`(ALTER ROLE|CREATE EXTENSION) [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
 				f.exec(strings.ReplaceAll(sql, "…", tt.role))
+				f.exec("ALTER TABLE features ADD IF NOT EXISTS geom geometry") // it is dropped with PostGIS
 				if err := l.Batch(t.Context(), []*lookup.Row{f.row("1", "1")}); err != nil {
 					t.Errorf("after %s: %v", sql, err)
 				}

@@ -441,7 +441,11 @@ func TestAcceptIsRefusedWhileABridgeRunsOrWithoutASlot(t *testing.T) {
 		t.Fatalf("got %+v, %v", a, err)
 	}
 	testkit.DropSlots(t, s.url)
-	if _, err := survey(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "pg_create_logical_replication_slot") {
+	if _, err = survey(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "pg_create_logical_replication_slot") {
 		t.Fatalf("got %v", err)
+	}
+	runHint(t, s.url, err)
+	if _, err := survey(); err != nil {
+		t.Fatalf("with the advised slot: %v", err)
 	}
 }

@@ -169,7 +169,7 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	if hint := exitcode.Hint(stuck); !strings.Contains(hint, "SELECT pg_drop_replication_slot('") || !strings.Contains(hint, "tidegate accept") {
 		t.Fatalf("hint: %s", hint)
 	}
-	testkit.DropSlots(t, d.url)
+	runHint(t, d.url, stuck)
 	kv, err := d.js.KeyValue(t.Context(), "tidegate")
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package relay_test
 import (
 	"context"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -79,6 +80,33 @@ func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 	err := start(t, cfg).wait(t, 20*time.Second)
 	if exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(err.Error(), "public.outbox: 0 rows created since, public.outboxevent: unknown") {
 		t.Errorf("ended with %v", err)
+	}
+}
+
+// runHint runs the function call that the hint of an error gives, once no slot is in use.
+func runHint(t *testing.T, url string, err error) {
+	t.Helper()
+	sql := regexp.MustCompile(`SELECT \w+\([^)]*\)`).FindString(exitcode.Hint(err))
+	if sql == "" {
+		t.Fatalf("got %v, with no SQL in its hint %q", err, exitcode.Hint(err))
+	}
+	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active") == 0 }, "the slots are free")
+	testkit.Exec(t, url, sql)
+}
+
+func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.Database(t)
+	nats := leastPrivilegeNATS(t)
+	testkit.Exec(t, url, outboxTable)
+	testkit.Exec(t, url, insertRow)
+	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
+	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
+	runHint(t, url, start(t, cfg).wait(t, 20*time.Second))
+	b, js := start(t, cfg), nats.JetStream(t)
+	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.end(t); err != nil {
+		t.Fatal(err)
 	}
 }
 
