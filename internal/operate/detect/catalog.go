@@ -61,6 +61,9 @@ func (c *column) isDocument() bool {
 	return c.isJSON() || c.Type == "bytea" || c.Type == "xml" || c.isText() && c.Labels == nil
 }
 
+// isUnsetTime reports whether the column is a time that a new row can lack.
+func (c *column) isUnsetTime() bool { return c.isTime() && !c.NotNull && c.Default == "" }
+
 func (c *column) isKey() bool {
 	return c.isText() || c.isInteger() || c.Type == "uuid" || c.Type == "numeric"
 }

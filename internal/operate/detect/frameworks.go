@@ -20,6 +20,7 @@ func frameworkOf(t *relation) *framework {
 		{"CAP", "id name content added statusname", dotnetCAP},
 		{"Debezium", "id aggregatetype aggregateid type tracingspancontext", debezium},
 		{"django-jaiminho", "message function kwargs sentat", private("message", "pickled Python calls")},
+		{"django-outbox-pattern", "destination body added expiresat retry status", djangoOutbox},
 		{"eShop", "eventid eventtypename state timessent", eShop},
 		{"Eventuate Tram", "id destination headers payload published creationtime", eventuate},
 		{"gruelbox", "invocation nextattempttime blocked", private("invocation", "Java method calls")},
@@ -68,6 +69,12 @@ func debezium(g *guess) {
 	g.Keys["subject"] = "outbox.event.{aggregate_type}"
 	g.extra["id"], g.extra["type"] = g.nameOf("id"), g.nameOf("type")
 	g.note("By default, Debezium's extension deletes each row in the transaction that inserts it. Only a slot sees such rows; set rows: deleted for them.")
+}
+
+func djangoOutbox(g *guess) {
+	if c := g.t.called("status"); c.isInteger() {
+		g.mark = mark{Column: c.Name, Pending: []string{"1"}, Done: "2", others: []string{"-1"}}
+	}
 }
 
 func eShop(g *guess) {

@@ -48,6 +48,9 @@ func (g *guess) assign() {
 	g.eventType = cmp.Or(take(eventTypeNames, (*column).isText), take("eventtype type messagetype", (*column).isInteger))
 	g.aggregateType = take(aggregateTypeNames, (*column).isKey)
 	g.aggregateID = take(aggregateIDNames, (*column).isKey)
+	if g.eventType == nil && fold(g.aggregateType.name()+g.aggregateID.name()) == "recordtyperecordkey" {
+		g.eventType, g.aggregateType = g.aggregateType, nil // the payload's class: as an aggregate's type it would split the key's order
+	}
 	g.topic = take(topicNames, (*column).isText)
 	if g.aggregateID != nil {
 		g.version = take(versionNames, func(c *column) bool { return c.isInteger() && !c.Counted && !c.Unique })

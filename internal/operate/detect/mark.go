@@ -19,7 +19,7 @@ type mark struct {
 
 // findMark returns how the table's own relay marks published rows. Its column is "" if none was recognized.
 func (g *guess) findMark() mark {
-	at := g.markColumn(func(c *column) bool { return c.isTime() && !c.NotNull && c.Default == "" && c != g.created })
+	at := g.markColumn(func(c *column) bool { return c.isUnsetTime() && c != g.created })
 	var m mark
 	if c := g.t.named(statusNames, (*column).isKey); c != nil {
 		m = g.status(c)
@@ -124,7 +124,7 @@ func (g *guess) status(c *column) mark {
 	switch {
 	case len(m.Pending) > 0:
 	case c.isInteger():
-		m.Pending = []string{"0"}
+		m.Pending = firstNumbers(known, allowed)
 	case len(allowed) > 0:
 		m.Pending, m.guessed = allowed[:1], true
 	default:
@@ -138,6 +138,18 @@ func (g *guess) status(c *column) mark {
 	}
 	m.others = slices.DeleteFunc(known, func(v string) bool { return v == m.Done })
 	return m
+}
+
+// firstNumbers returns the pending values of an integer status without a default. An enumeration begins with 0 or with 1.
+func firstNumbers(known, allowed []string) []string {
+	switch {
+	case slices.Contains(known, "0"):
+	case slices.Contains(allowed, "1"):
+		return []string{"1"}
+	case len(known) > 0 && known[0] == "2": // most rows are published
+		return []string{"0", "1"}
+	}
+	return []string{"0"}
 }
 
 // guessDone returns the likeliest status of published rows: the first other one that means neither failure nor work in progress,
@@ -175,22 +187,37 @@ func distinct(lists ...[]string) (values []string) {
 // finish decides what polling does with published rows.
 func (g *guess) finish() {
 	m := g.mark
-	unknown := g.t.find(func(c *column) bool {
+	unknown := cmp.Or(g.t.find(func(c *column) bool {
 		return c != g.created && (markName.MatchString(c.folded) || c == g.t.called(statusNames))
-	})
+	}), g.t.find(g.mayMark))
 	switch {
 	case g.NotPolled != "":
 	case m.Column != "":
 		g.setMark(m)
 	case g.Deletes:
 	case unknown != nil:
-		g.NotPolled = "column " + unknown.Name + " may mark published rows, but its values were not understood: set published"
+		g.NotPolled = "column " + unknown.Name + " may mark published rows, but its values were not understood: " +
+			"write the file for a slot, then set source.kind: poll, and published or poll.published: delete"
 		g.note("Column " + unknown.Name + " may mark published rows, but its values were not understood: set published.")
 	case !g.t.isNamedOutbox():
 		g.NotPolled = "no column marks its published rows, and nothing shows that they may be deleted: add a column published_at timestamptz"
+	case g.t.named("deletedat", (*column).isUnsetTime) != nil: // its relay deletes rows, and the ORM turns that into a mark
+		g.setMark(mark{Column: g.nameOf("deletedat")})
 	default:
 		g.Deletes = g.t.called(attemptNames) != nil
 	}
+}
+
+// mayMark reports whether a column has the type of a mark, and a name that does not show another purpose. Polling must not delete
+// the rows of such a table: its relay probably keeps them.
+func (g *guess) mayMark(c *column) bool {
+	name := c.folded
+	due := dueName.MatchString(name) && !strings.HasSuffix(name, "time")             // send_time can mean either
+	written := createdName.MatchString(name) && !strings.HasPrefix(name, "enqueued") // so can enqueued_at
+	if c == g.created || due || written || notMarkName.MatchString(name) || strings.Contains(name, "modif") {
+		return false
+	}
+	return c.Type == "bool" || c.isUnsetTime() || c.isKey() && strings.HasSuffix(name, "status")
 }
 
 // setMark sets the keys under published, and notes which rows they leave out.

@@ -17,7 +17,7 @@ const (
 	headersNames       = "headers headerbag messageheaders kafkaheaders headersjson metadata eventmetadata meta"
 	versionNames       = "aggregateversion streamversion entityversion version streamposition position sequencenumber"
 	sequenceNames      = "seq seqid seqno sequence sequenceid sequencenumber globalposition globalindex globalsequence position offset ordering id"
-	statusNames        = "status state statusname publishstatus deliverystatus dispatchstatus processingstatus outboxstatus eventstatus messagestatus"
+	statusNames        = "status state statusname statusid publishstatus publicationstatus sendstatus syncstatus deliverystatus dispatchstatus processingstatus outboxstatus eventstatus messagestatus"
 	traceNames         = "traceparent tracingspancontext"
 	contextNames       = "correlationid causationid conversationid tenantid tenant traceid requestid replyto tracestate baggage"
 	attemptNames       = "attempts attempt attemptcount timesattempted retries retrycount tries lasterror lockeduntil lockedat lockedby"
@@ -31,12 +31,19 @@ const (
 	doneLabels    = "published sent dispatched relayed delivered processed succeeded success completed complete done finished"
 )
 
-const timeSuffix = `(at|on|date|time|datetime|timestamp|ts)?(utc|ms|millis)?$`
+// Parts of patterns.
+const (
+	timeSuffix = `(at|on|date|time|datetime|timestamp|ts)?(utc|ms|millis)?$`
+	markVerbs  = `published|dispatched|relayed|forwarded|emitted|produced|exported|sent|transmitted|pushed|synced|delivered|acked|acknowledged|` +
+		`consumed|processed|completed|completion|finished|handled|done`
+	// copyTable matches the names of tables that keep rows which were published long ago.
+	copyTable = `\b(archived?|history|backup|bak|old|copy|aud)( ?\d+)*$|^(archived|historical|processed|sent) out ?box|out ?box (\w+ )?(processed|sent)$`
+)
 
 // Patterns for folded names of columns.
 var (
 	createdName = regexp.MustCompile(`^(date)?(created?|creation|inserted|occur{1,2}ed|added|recorded|enqueued|raised|event|publication|)` + timeSuffix)
-	markName    = regexp.MustCompile(`^(is|was|date)?(published|dispatched|relayed|forwarded|emitted|produced|exported|sent|delivered|processed|completed|completion|handled|done)` + timeSuffix)
+	markName    = regexp.MustCompile(`^(is|was|has|hasbeen|date)?(` + markVerbs + `)(to(kafka|nats|rabbitmq|broker|bus|queue))?` + timeSuffix)
 	dueName     = regexp.MustCompile(`^(available|scheduled|run|due|visible|enqueue|deliver|publish|send|process|delay|delayed|not)(at|for|after|until|before|time)(utc)?$`)
 	notMarkName = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
 	outwardName = regexp.MustCompile(`publish|dispatch|relay|forward|emit|produc`)
@@ -47,8 +54,8 @@ var (
 	outboxTable = regexp.MustCompile(`out ?box|\b(outgoing|outbound) (event|message)`)
 	eventsTable = regexp.MustCompile(`event|message`)
 	storeTable  = regexp.MustCompile(`(event|message) ?store|stored ?event|event journal`)
-	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(archived?|history|backup|old|copy|(state|lock|lease|offset|cursor|consumer|error|attempt|setting|config|migration)s?)$`)
-	otherTable  = regexp.MustCompile(`audit|webhook|\bprocessed\b|\b(jobs?|tasks?|snapshots?|versions|activities|notifications?|(job|task) queue|(activity|change) ?logs?)$`)
+	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(state|lock|lease|offset|cursor|consumer|error|attempt|setting|config|migration)s?$|` + copyTable)
+	otherTable  = regexp.MustCompile(`audit|webhook|\bprocessed\b|\b(jobs?|tasks?|snapshots?( \w+)*|versions|activities|notifications?|(job|task) queue|(activity|change) ?logs?)$`)
 	wordStart   = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 	separators  = regexp.MustCompile(`[-_ ]+`)
 )

@@ -22,3 +22,11 @@ CREATE TABLE email_outbox (id bigserial PRIMARY KEY, recipient text, subject tex
 CREATE TABLE journal_entries (id bigserial PRIMARY KEY, type text, content text, created_at timestamptz);
 CREATE SCHEMA outbox_demo;
 CREATE TABLE outbox_demo.orders (id bigserial PRIMARY KEY, type text, data jsonb, status text DEFAULT 'pending');
+CREATE TABLE outbox_backup_20250101 (LIKE inbox);
+CREATE TABLE outbox_archive_2025_01 (LIKE inbox);
+CREATE TABLE outbox_bak (LIKE inbox);
+CREATE TABLE outbox_aud (LIKE inbox);
+CREATE TABLE archived_outbox (LIKE inbox);
+CREATE TABLE outbox_processed (LIKE inbox);
+CREATE TABLE "ProcessedOutboxMessages" (LIKE inbox);
+CREATE TABLE snapshot_event_entry (aggregate_identifier text, sequence_number bigint, type text, event_identifier text NOT NULL UNIQUE, payload bytea, payload_type text);

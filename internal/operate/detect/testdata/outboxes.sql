@@ -80,7 +80,47 @@ CREATE TABLE epoch_outbox (id serial PRIMARY KEY, payload json, attempts int, cr
 -- zero_outbox: rows not polled: column sent_at may mark
 CREATE TABLE zero_outbox (id serial PRIMARY KEY, payload json, sent_at bigint);
 
+-- synced_outbox: published.column: synced_at
+CREATE TABLE synced_outbox (id serial PRIMARY KEY, payload json, attempts int, synced_at timestamptz);
+
+-- eventsauce_outbox: published.column: consumed
+CREATE TABLE eventsauce_outbox (id serial PRIMARY KEY, consumed boolean NOT NULL DEFAULT false, payload varchar NOT NULL);
+
+-- broker_outbox: published.column: has_been_sent | published.at: sent_to_kafka_at
+CREATE TABLE broker_outbox (id serial PRIMARY KEY, payload json, has_been_sent boolean NOT NULL, sent_to_kafka_at timestamptz);
+
+-- gorm_outbox: published.column: deleted_at
+CREATE TABLE gorm_outbox (id serial PRIMARY KEY, created_at timestamptz, updated_at timestamptz, deleted_at timestamptz, payload json);
+
+-- german_outbox: not polled: column gesendet_am may mark | !deletes
+CREATE TABLE german_outbox (id serial PRIMARY KEY, daten json, attempts int, erstellt_am timestamptz NOT NULL, gesendet_am timestamptz);
+
+-- flagged_outbox: not polled: column enviado may mark | !published.column
+CREATE TABLE flagged_outbox (id serial PRIMARY KEY, payload json, enviado boolean, deleted_at timestamptz);
+
+-- kafka_status_outbox: not polled: column kafka_status may mark
+CREATE TABLE kafka_status_outbox (id serial PRIMARY KEY, payload json, kafka_status text);
+
+-- leased_outbox: deletes | !may mark
+CREATE TABLE leased_outbox (id serial PRIMARY KEY, payload json, locked boolean, locked_until timestamptz, available_at timestamptz,
+  created_at timestamptz, occurred_at timestamptz, modified_at timestamptz);
+
+-- checked_outbox: pending: ["1"] | done: "2" | Check published
+CREATE TABLE checked_outbox (id serial PRIMARY KEY, payload json, status_id smallint NOT NULL CHECK (status_id IN (1, 2, 3)));
+
+-- from_one_outbox: rows pending: ["0", "1"] | rows done: "2" | Check published
+CREATE TABLE from_one_outbox (id serial PRIMARY KEY, payload json, status int NOT NULL);
+
+-- published: pending: ["1"] | done: "2" | subject: outbox.{column:destination...} | !Check published
+CREATE TABLE published (id uuid PRIMARY KEY, version varchar, destination varchar NOT NULL, body jsonb NOT NULL, added timestamptz NOT NULL,
+  expires_at timestamptz NOT NULL, retry int NOT NULL, status int NOT NULL);
+
+-- outbox_record: event_type: record_type | aggregate_id: record_key | aggregate_type: {value
+CREATE TABLE outbox_record (id varchar PRIMARY KEY, record_key varchar NOT NULL, record_type varchar NOT NULL, payload text NOT NULL,
+  created_at timestamptz NOT NULL, completed_at timestamptz);
+
 -- Rows
+INSERT INTO from_one_outbox (status) VALUES (2), (2);
 INSERT INTO zero_outbox (sent_at) VALUES (0), (1768471201000);
 INSERT INTO shop_outboxmessage SELECT gen_random_uuid(), 'shop', 'order.paid', '{}', s, now(), now() FROM unnest('{NEW,DELIVERED}'::text[]) s;
 INSERT INTO ecto_outbox (type, data, inserted_at) VALUES ('paid', '\x837400000000', now());
