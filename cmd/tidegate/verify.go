@@ -278,7 +278,7 @@ type line struct {
 func linesOf(c *backfill.Counts) []line {
 	lines := []line{{"missing", c.Missing, ""}, {"extra", c.Extra, ""}, {"duplicated", c.Duplicated, ""}, {"out of order", c.OutOfOrder, ""}}
 	for _, l := range []line{
-		{"parked", c.Parked, "tidegate parked list"},
+		{"parked", c.Parked, "or discarded: tidegate parked list"},
 		{"unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status"},
 		{"late", c.Late, "messages marked Tidegate-Late"},
 		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},

@@ -2,6 +2,7 @@
 package errorpolicy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -70,11 +71,11 @@ func ToExit(err error) error {
 	if fatal := Fatal(err); fatal != nil {
 		return fatal
 	}
-	code := exitcode.Postgres
+	code, hint := exitcode.Postgres, slot.Explain(err)
 	if is[NATSError](err) {
-		code = exitcode.NATS
+		code, hint = exitcode.NATS, publish.Explain(err)
 	}
-	return &exitcode.Error{Code: code, Err: err, Hint: "try again"}
+	return &exitcode.Error{Code: code, Err: err, Hint: cmp.Or(hint, "try again, or run tidegate doctor")}
 }
 
 // Policy is Fatal for consecutive sessions. It allows one retry after errors that may be accidental: malformed bytes may have

@@ -110,3 +110,18 @@ func TestSlotLostDuringAcquisitionIsRetriedOnce(t *testing.T) {
 		t.Fatalf("the second time in a row: %v", err)
 	}
 }
+
+func TestCommandSaysWhatToCheckAfterATransientError(t *testing.T) {
+	for _, tc := range []struct {
+		err  error
+		code int
+		hint string
+	}{
+		{FromNATS(nats.ErrNoServers), exitcode.NATS, "nats.url"},
+		{&pgconn.PgError{Code: "57P03"}, exitcode.Postgres, "tidegate doctor"},
+	} {
+		if err := ToExit(tc.err); exitcode.Code(err) != tc.code || !strings.Contains(exitcode.Hint(err), tc.hint) {
+			t.Errorf("%v: code %d and hint %q, want %d and %q", tc.err, exitcode.Code(err), exitcode.Hint(err), tc.code, tc.hint)
+		}
+	}
+}
