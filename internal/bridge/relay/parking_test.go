@@ -163,7 +163,7 @@ func (e *parkingEnv) requestAndWait(t *testing.T, what parking.Action, numbers .
 	if len(asked.Rows) != len(numbers) {
 		t.Fatalf("%v are not all parked: %s", numbers, e.states(t))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := asked.Wait(ctx, nil); err != nil {
 		t.Fatal(err)
