@@ -26,6 +26,7 @@ func secretPlaces() (places []secretPlace) {
 				"postgres://u:§@localhost/db", "postgresql+psycopg://u:¶@localhost:1/db?sslmode=x", "jdbc:postgresql://localhost/db?password=§",
 				"postgres://localhost/db?sslpassword=§&user=u", "dbname=db password=§", "password='§' dbname=db", "user= password=§",
 				"Host=localhost;Password=§", "User ID=u; Pwd=§;", "mysql://u:§@localhost/db",
+				"postgres://u@localhost/db\n¶", "dbname=db passwd=¶", "postgres://localhost/db?pass=¶",
 			}
 		case k.Path == "nats.url":
 			forms = []string{"nats://u:§@localhost", "tls://¶@localhost,tls://¶@localhost:1", "u:§@localhost"}

@@ -26,6 +26,9 @@ func CheckPostgresURL(conn string) error {
 	}
 	c, err := pgconn.ParseConfig(conn)
 	if err == nil {
+		if _, complete := splitAddress(conn); !complete && !urlParts.MatchString(conn) { // pgx takes any text before a = for a name
+			return errors.New("has text that is no setting: remove quotes or a prefix around it, and put a value with spaces in single quotes")
+		}
 		return checkTLS(c, maskPostgres(conn) != mask)
 	}
 	if parse, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
@@ -45,8 +48,8 @@ var (
 	semicolons = regexp.MustCompile(`(?i);\s*(host|server|port|database|dbname|user|user ?name|user ?id|uid|password|pwd|ssl ?mode)\s*=`)
 	anyScheme  = regexp.MustCompile(`^\W*[\w:+]+://|^jdbc:`)
 	// foreignName matches settings of other drivers, and libpq's in any case. pgx would send them to the server, which refuses them.
-	foreignName = regexp.MustCompile(`(?i)^(host|server|port|dbname|database|user|username|uid|password|pwd|sslmode|` +
-		`sslaccept|sslidentity|sslfactory|targetServerType)$`)
+	foreignName = regexp.MustCompile(`(?i)^(host|server|port|dbname|database|user|username|uid|password|pass|passwd|pwd|sslmode|` +
+		`sslaccept|sslidentity|sslfactory|targetServerType|PG(HOST|PORT|DATABASE|USER|PASSWORD|SSLMODE))$`)
 )
 
 // checkForm refuses what pgx would misread. Parts of a password would become names, which error messages show.
@@ -55,7 +58,7 @@ func checkForm(conn string) error {
 	isURL := urlParts.MatchString(conn)
 	errSemicolons := errors.New("has settings separated by semicolons, as for .NET (Npgsql) or ODBC, which is not supported")
 	switch {
-	case !isURL && anyScheme.MatchString(conn):
+	case !isURL && (anyScheme.MatchString(conn) || len(parts) > 0 && !parts[0].isPassword() && driverURL.MatchString(CleanURL(parts[0].value))):
 		return errors.New("does not begin with postgres:// or postgresql://")
 	case !complete && semicolons.MatchString(conn):
 		return errSemicolons
@@ -79,7 +82,8 @@ func checkForm(conn string) error {
 	return nil
 }
 
-// checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it.
+// checkTLSFiles refuses a certificate or key file that is too large, before pgx reads all of it. It refuses a pipe too, because pgx
+// reads these files many times, and would wait for a writer.
 func checkTLSFiles(conn string) error {
 	parts, _ := splitAddress(conn)
 	for _, name := range []string{"sslrootcert", "sslcert", "sslkey"} {
@@ -88,6 +92,9 @@ func checkTLSFiles(conn string) error {
 			if p.name == name {
 				file, _ = url.PathUnescape(strings.Trim(p.value, "'")) // pgx reports a name that is malformed
 			}
+		}
+		if isPipe(file) {
+			return fmt.Errorf("cannot be used: the file of %s is a pipe, and each connection must read it again", name)
 		}
 		if err := checkFile(file); errors.Is(err, errTooLarge) {
 			return fmt.Errorf("cannot be used: the file of %s: %s", name, reason(err))

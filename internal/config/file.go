@@ -74,9 +74,14 @@ func ReadSecret(name string) (string, error) {
 
 // checkFile tries a file that a library will read without a limit. A pipe is left alone, because it can be read only once.
 func checkFile(name string) error {
-	info, err := os.Stat(name)
-	if err == nil && info.Mode()&fs.ModeNamedPipe == 0 {
-		_, err = ReadFile(name, maxFile)
+	if isPipe(name) {
+		return nil
 	}
+	_, err := ReadFile(name, maxFile)
 	return err
+}
+
+func isPipe(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode()&fs.ModeNamedPipe != 0
 }

@@ -9,7 +9,7 @@ import (
 const mask = "*****"
 
 var (
-	secretSign = regexp.MustCompile(`(?s)://.*@|(?i:password|pwd|token)\s*[=:]|---BEGIN|^S[UAO][A-Z2-7]{50}|^eyJ[\w-]+\.`)
+	secretSign = regexp.MustCompile(`(?s)://.*@|(?i:password|passwd|\bpass|pwd|token)\s*[=:]|---BEGIN|^S[UAO][A-Z2-7]{50}|^eyJ[\w-]+\.`)
 	// plainServer matches the address of a NATS server in which the login is certain: scheme, user or token, password, host.
 	plainServer = regexp.MustCompile(`^(\s*(?i:(?:nats|tls|wss?|https?)://)?)(?:([^:/?#]*)(:[^/?#]*)?@)?(` + hostPattern + `(?:/[\w/.-]*)?\s*)$`)
 )
@@ -42,7 +42,7 @@ func maskSecret(k Key, value string) string {
 // maskPostgres masks the passwords in a URL or keyword string, or all of it if it is not certain where they begin and end.
 func maskPostgres(conn string) string {
 	parts, complete := splitAddress(conn)
-	if !complete {
+	if !complete || urlParts.MatchString(conn) && strings.ContainsAny(conn, "\r\n") { // a further line of a file may be the password
 		return mask
 	}
 	first := slices.IndexFunc(parts, part.isPassword)

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -46,6 +47,12 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		"postgres: {url: 'Host=h;Password=p'}":               "semicolons",
 		"postgres: {url: 'User ID=u; Password=p; Server=h'}": "semicolons",
 		"postgres: {url: 'host=localhost Password=p'}":       "the setting Password",
+		"postgres: {url: 'host=localhost passwd=p'}":         "the setting passwd",
+		"postgres: {url: 'PGHOST=h PGPASSWORD=p'}":           "the setting PGHOST",
+		"postgres: {url: 'PG:host=h dbname=db'}":             "quotes or a prefix",
+		`postgres: {url: '"host=h dbname=db"'}`:              "quotes or a prefix",
+		"postgres: {url: 'db.url=jdbc:postgresql://h/db'}":   "does not begin with postgres://",
+		`postgres: {url: "URL=postgres://h/db\nA=b"}`:        "does not begin with postgres://",
 		"postgres: {url: 'user= password=p'}":                "inside its user",
 		"postgres: {url: 'postgres://u:a@b@localhost/db'}":   "percent-encoding",
 		"postgres: {url: 'mysql://localhost/db?a=b'}":        "does not begin with postgres://",
@@ -77,6 +84,27 @@ func TestVariablesStayLiteralAndGetAWarning(t *testing.T) {
 		if cfg.NATS.Token != token || len(origins.Doubts()) != warnings {
 			t.Errorf("%s loads as %s, with warnings %v", token, cfg.NATS.Token, origins.Doubts())
 		}
+	}
+}
+
+func TestThousandsSeparatorGetsAWarning(t *testing.T) {
+	for number, warnings := range map[string]int{"10.000": 1, "10.0": 0, "10": 0} {
+		cfg, origins := mustLoad(t, "park: {max_rows: "+number+"}")
+		if cfg.Park.MaxRows != 10 || len(origins.Doubts()) != warnings {
+			t.Errorf("%s loads as %d, with warnings %v", number, cfg.Park.MaxRows, origins.Doubts())
+		}
+	}
+}
+
+// Opening a pipe that nobody writes to would block, also after a signal.
+func TestPipeIsRefusedAsCertificateOfPostgres(t *testing.T) {
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := config.CheckPostgresURL("host=127.0.0.1 sslmode=verify-full sslrootcert=" + pipe)
+	if err == nil || !strings.Contains(err.Error(), "a pipe") {
+		t.Errorf("got %v", err)
 	}
 }
 

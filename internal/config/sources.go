@@ -56,10 +56,9 @@ func (l *loader) addFile(named, text string) bool {
 		return true
 	}
 	l.addGroup("", values, func(path string) string { return place(name, o.lines, path) })
-	for _, path := range o.padded {
-		l.warnings = append(l.warnings, Problem{
-			Key: path, Origin: place(name, o.lines, path), Reason: "has a leading zero, and is read as decimal, not as octal", Hint: "remove the zero",
-		})
+	for _, p := range o.doubts {
+		p.Origin = place(name, o.lines, p.Key)
+		l.warnings = append(l.warnings, p)
 	}
 	return true
 }

@@ -19,6 +19,7 @@ const (
 
 var (
 	leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([1-9][0-9_]+)$`)
+	thousands    = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
 	tabIndent    = regexp.MustCompile(`(?m)^[ -]*[\t\x{a0}][ \t]*[^\s#]`)
 )
 
@@ -27,7 +28,7 @@ const noBreakSpace = "a no-break space (U+00A0), as copied from a web page, wher
 // outline is what a YAML document says beyond its values.
 type outline struct {
 	lines  map[string]int // of every key and list item
-	padded []string       // the paths of numbers with leading zeros
+	doubts []Problem      // of numbers that may be misread; without their origin
 	nodes  int
 }
 
@@ -51,7 +52,10 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null" && literalPath.MatchString(path):
 		n.Tag = "!!str"
 	case n.Tag == "!!int" && leadingZeros.MatchString(n.Value):
-		n.Value, o.padded = leadingZeros.ReplaceAllString(n.Value, "$1$2"), append(o.padded, path)
+		n.Value = leadingZeros.ReplaceAllString(n.Value, "$1$2")
+		o.doubts = append(o.doubts, Problem{Key: path, Reason: "has a leading zero, and is read as decimal, not as octal", Hint: "remove the zero"})
+	case n.Tag == "!!float" && thousands.MatchString(n.Value):
+		o.doubts = append(o.doubts, Problem{Key: path, Reason: "has a dot, which is read as a decimal point, not as a separator of thousands", Hint: "use digits only"})
 	}
 	for i := 0; i < len(n.Content); i++ {
 		child, first := fmt.Sprintf("%s[%d]", path, i), n.Content[i]
