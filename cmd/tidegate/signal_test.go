@@ -12,7 +12,7 @@ import (
 )
 
 func TestASignalStopsACommandThatWaitsForInput(t *testing.T) {
-	for _, args := range [][]string{{"area", "--geojson"}, {"config", "check", "--config"}} {
+	for _, args := range [][]string{{"area", "--geojson", "pipe"}, {"config", "check", "--config", "pipe"}, {"parked", "list"}} {
 		t.Run(args[0], func(t *testing.T) {
 			must := func(err error) {
 				t.Helper()
@@ -25,8 +25,10 @@ func TestASignalStopsACommandThatWaitsForInput(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			var stderr strings.Builder
-			cmd := exec.CommandContext(ctx, "tidegate", append(args, pipe)...)
-			cmd.Stderr = &stderr
+			cmd := exec.CommandContext(ctx, "tidegate", args...)
+			// A command that needs NATS waits for the key while it connects.
+			cmd.Env = []string{"TIDEGATE_POSTGRES_URL=postgres://127.0.0.1:1/app", "TIDEGATE_NATS_URL=nats://127.0.0.1:1", "TIDEGATE_NATS_NKEY_FILE=pipe"}
+			cmd.Dir, cmd.Stderr = filepath.Dir(pipe), &stderr
 			must(cmd.Start())
 			w, err := os.OpenFile(pipe, os.O_WRONLY, 0) // returns when the command has opened it
 			must(err)

@@ -3,6 +3,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -192,10 +193,41 @@ func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func
 	}, func() error {
 		c := s.NATSConfig()
 		c.Fence = fence
-		conn, err = publish.Connect(ctx, c, s.Log, h)
+		conn, err = s.connect(ctx, c, h)
 		return err
 	})
 	return conn, err
+}
+
+// connect is publish.Connect, but returns at once when ctx is cancelled: the client cannot be interrupted while it waits for a silent
+// server, or for a pipe with credentials. At a deadline it waits for the client, whose error names the server.
+func (s *Source) connect(ctx context.Context, c publish.Config, h publish.Hooks) (*publish.Conn, error) {
+	type result struct {
+		conn *publish.Conn
+		err  error
+	}
+	done, abandoned := make(chan result), make(chan struct{})
+	go func() {
+		conn, err := publish.Connect(ctx, c, s.Log, h)
+		select {
+		case done <- result{conn, err}:
+		case <-abandoned:
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}()
+	var r result
+	select {
+	case r = <-done:
+	case <-ctx.Done():
+		if errors.Is(ctx.Err(), context.Canceled) {
+			close(abandoned)
+			return nil, ctx.Err()
+		}
+		r = <-done
+	}
+	return r.conn, r.err
 }
 
 // StreamConfig converts the configuration of a stream for package publish.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -40,9 +41,11 @@ func (l *link) get(ctx context.Context) (*publish.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	l.conn, l.err = l.src.DialNATS(ctx, publish.Hooks{})
-	l.at = time.Now()
-	return l.conn, l.err
+	conn, err := l.src.DialNATS(ctx, publish.Hooks{})
+	if !errors.Is(err, context.Canceled) { // which says nothing about NATS to other requests
+		l.conn, l.err, l.at = conn, err, time.Now()
+	}
+	return conn, err
 }
 
 // answering returns the connection if the server answers on it. One to a silent server stays open for a long time.
