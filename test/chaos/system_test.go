@@ -78,7 +78,10 @@ func newSystem(t *testing.T, v variant) *system {
 		o = v.mappedOptions()
 	}
 	o.Table.From = "public.ledger"
-	o.Postgres = []testkit.PGOption{testkit.Conf("wal_sender_timeout", "5s")} // so that a standby takes over within a fault
+	o.Postgres = []testkit.PGOption{
+		testkit.Conf("wal_sender_timeout", "5s"),     // so that a standby takes over within a fault
+		testkit.Conf("authentication_timeout", "5s"), // even an immediate shutdown waits for a login that began during it
+	}
 	if v.kind == "poll" {
 		o.Config += "poll: {published: " + v.published() + "}\n"
 	}
