@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"math/big"
 	"net"
 	"os"
@@ -22,6 +23,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func write(t *testing.T, name string, data []byte) string {
@@ -242,5 +245,48 @@ func TestWithdrawnCredentialsAreReported(t *testing.T) {
 		}
 	case <-testContext(t).Done():
 		t.Fatal("nothing was reported")
+	}
+}
+
+// The link delivers nothing to the server, which then gives up waiting for the credentials.
+func TestSlowLoginIsRetried(t *testing.T) {
+	s := startServer(t, func(o *server.Options) { o.Authorization, o.AuthTimeout = "secret", 0.05 })
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	go func() {
+		client := must(l.Accept())
+		defer client.Close()
+		from := must(net.Dial("tcp", s.Addr().String()))
+		defer from.Close()
+		_, _ = io.Copy(client, from)
+		_, _ = io.Copy(io.Discard, client)
+	}()
+	_, err := Connect(testContext(t), Config{URL: "nats://" + l.Addr().String(), Token: "secret"}, quiet(), Hooks{})
+	wantConnectError(t, err, "Authentication Timeout", Transient)
+}
+
+// The connection of a killed bridge may still count when its successor starts.
+func TestLimitOfConnectionsIsRetried(t *testing.T) {
+	for name, limit := range map[string]string{
+		"server":  "max_connections: 1\naccounts {A {jetstream: enabled, users: [{user: u, password: secret}]}}",
+		"account": "accounts {A {jetstream: enabled, limits: {max_connections: 1}, users: [{user: u, password: secret}]}}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startServer(t, func(o *server.Options) {
+				if err := o.ProcessConfigFile(write(t, "nats.conf", []byte(limit))); err != nil {
+					t.Fatal(err)
+				}
+			})
+			c := Config{URL: s.URL(), User: "u", Password: "secret"}
+			connectWith(t, c, Hooks{})
+			var err error
+			testkit.Eventually(t, time.Minute, func() bool { // the reset of the connection can overtake the server's message
+				_, err = Connect(testContext(t), c, quiet(), Hooks{})
+				return strings.Contains(fmt.Sprint(err), "connections exceeded")
+			}, "the server refuses a second connection")
+			if class, _ := Classify(err); class != Transient || !strings.Contains(Explain(err), "max_connections") {
+				t.Errorf("%v: class %d with the hint %q, want a retry and the limit's name", err, class, Explain(err))
+			}
+		})
 	}
 }

@@ -135,6 +135,8 @@ func connectHint(err error) string {
 		return "the server's certificate is not trusted; set nats.tls.ca to the CA that signed it"
 	case errors.As(err, &record):
 		return "the server does not speak TLS from the first byte; unset nats.tls.first, or set handshake_first on the server"
+	case isAtConnectionLimit(err):
+		return "close other connections, or raise max_connections of the server or the account"
 	case isAny(err, nats.ErrNoServers, nats.ErrTimeout):
 		return "check that the server is running and that nats.url is correct"
 	}

@@ -69,7 +69,7 @@ test_nats_server() {
 	export NATS_SERVER_BIN=$place/nats-server
 	local own='TestEveryWayToAuthenticate|TestCredentialsFileAuthenticates|TestContextProvidesServersAndCredentials'
 	own+='|TestDomainAndInboxPrefixAreUsed|TestTLS|TestMissingPermissionIsReported|TestWithdrawnCredentialsAreReported'
-	own+='|TestServerWithoutJetStreamIsRefusedWithAHint'
+	own+='|TestServerWithoutJetStreamIsRefusedWithAHint|TestSlowLoginIsRetried|TestLimitOfConnectionsIsRetried'
 	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
 	case $version in
 	2.9.*) own+='|^TestMessagesAreFoundUnderTransformedSubjects$' ;; # subject transforms need 2.10
