@@ -18,7 +18,7 @@ const singleFor = 5 * time.Second
 
 // endsEarly reports whether an error ends only the batch, and not the session.
 func endsEarly(err error) bool {
-	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused)
+	return errors.Is(err, errStreamFull) || errors.Is(err, errAtomicRefused) || errors.Is(err, errTimeIsUp)
 }
 
 // allowAtomic sets whether the publisher, which must be idle, sends a busy aggregate in atomic batches.

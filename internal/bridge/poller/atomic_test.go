@@ -90,3 +90,34 @@ func TestBusyAggregateIsStoredOnceAndInOrder(t *testing.T) {
 		}
 	}
 }
+
+// After an interruption rows are sent singly. If such a batch ran into its timeout, that would be the next interruption.
+func TestAtomicBatchesResumeAfterAnInterruptionAtADistance(t *testing.T) {
+	testkit.Long(t)
+	for aggregate, mapping := range map[string]string{"a": "columns: {aggregate_id: key}, order_by: seq, ", "all": "order_by: at, "} {
+		t.Run(aggregate, func(t *testing.T) {
+			t.Parallel()
+			const rows = 1200
+			config := mappedConfig(mapping+byState, "batch: 400")
+			e := newParkingEnv(t)
+			testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, rows, 1))
+			e.grant(config)
+			able := e.allowBatches(-1)
+			interrupted, _ := e.startUntil(config, "Event-Type: 100")
+			noError(t, interrupted.stop())
+			e.waitForDuplicateWindow()
+
+			far := testkit.NewProxy(t, e.nats.Address())
+			far.Slow(50*time.Millisecond, 0) // 400 single messages take 40 s
+			e.start(strings.Replace(e.fill(config), e.nats.Address(), far.Address(), 1))
+			testkit.Eventually(t, 3*time.Minute, func() bool { return e.count() == rows }, "the rows are stored")
+			e.wantPending(0)
+			e.wantSeries(aggregate, rows)
+			m, err := e.conn.Message(t.Context(), "OUTBOX", rows-50)
+			noError(t, err)
+			if able && m.Header.Get(publish.HeaderBatchID) == "" {
+				t.Error("the last rows were still sent singly")
+			}
+		})
+	}
+}

@@ -18,6 +18,8 @@ import (
 const (
 	// batchTimeout is the longest time that a batch may take. It ends before the server ends the batch's transaction.
 	batchTimeout = 30 * time.Second
+	// sendTime is how long a batch sends. Single messages to a distant stream can need more than batchTimeout.
+	sendTime = batchTimeout / 3
 	// idleTimeout is the time after which the server ends the transaction of an instance that is gone.
 	idleTimeout = 60 * time.Second
 	// grace is how long each step may take that saves the progress of a failed or stopped batch.
@@ -158,10 +160,10 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 		return 0, false, failed
 	}
 	full := errors.Is(failed, errStreamFull)
-	refused := errors.Is(failed, errAtomicRefused)
+	refused, timeIsUp := errors.Is(failed, errAtomicRefused), errors.Is(failed, errTimeIsUp)
 	if refused {
 		failed, t.refusedAt = nil, time.Now()
-	} else if full || failed == nil {
+	} else if full || timeIsUp || failed == nil {
 		failed = p.narrowNotes(ctx, b)
 	}
 	p.shareNotes(t, parts)
@@ -173,7 +175,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
 		t.limit = min(t.limit, 2*max(n, batchPartitions))
 	}
-	return n, refused || released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
+	return n, refused || timeIsUp || released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
 }
 
 // outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
@@ -301,6 +303,8 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 // sendRows sends the rows of a batch, as many at a time as the memory allows.
 func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 	clear(p.waiting)
+	p.sendUntil = time.Now().Add(sendTime)
+	defer func() { p.sendUntil = time.Time{} }()
 	for begin := 0; begin < len(b.rows); {
 		n, _ := p.transformer.ChunkSize(b.items[begin:]) // geometries may be large
 		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {

@@ -45,6 +45,8 @@ type Poller struct {
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
 	waiting map[int64]bool
 	batch   *batch // the one that is being published, nil if there is none
+
+	sendUntil time.Time // when send stops with errTimeIsUp; zero unless it sends the rows of a batch
 	requests
 
 	streams *Streams

@@ -17,6 +17,10 @@ import (
 // errUnknownOutcome means that it is not known which messages of a batch are stored. The next batch with these rows reads the stream.
 var errUnknownOutcome = fmt.Errorf("batch interrupted; its rows will be read again: %w", nats.ErrTimeout)
 
+// errTimeIsUp ends a batch early, after sendTime. Unlike a timeout it leaves no outcome unknown, so the next batch does not have to
+// read the stream, and may send atomic batches.
+var errTimeIsUp = errors.New("the batch has used its time")
+
 // tick is the interval at which send looks for overdue acknowledgements.
 const tick = 20 * time.Millisecond
 
@@ -69,6 +73,8 @@ func (p *Poller) send(ctx context.Context) error {
 				return err
 			}
 			checked = time.Now()
+		case !refused && !unknown && !p.sendUntil.IsZero() && now.After(p.sendUntil):
+			return errTimeIsUp
 		}
 		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
 			if err := p.lookUpAgain(ctx); err != nil {
@@ -84,7 +90,11 @@ func (p *Poller) send(ctx context.Context) error {
 // the error of the batch. That ends the session unless every message was answered.
 func (p *Poller) drain(ctx context.Context, cause error) error {
 	p.publisher.Halt()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	patience := grace
+	if errors.Is(cause, errTimeIsUp) { // nothing has failed
+		patience = max(grace, p.Config.Publish.AckTimeout)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	fail := func(err error) {
 		if err != nil && (endsEarly(cause) || publish.IsLoss(err)) {
