@@ -52,11 +52,12 @@ func TestHostedAccountGetsSizes(t *testing.T) {
 
 func TestLargeMessagesAreReadBehindALeafNode(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct{ direct, crowded, denied bool }{
+	for name, tc := range map[string]struct{ direct, crowded, denied, limited bool }{
 		"direct get":              {direct: true},
 		"no direct get":           {},
 		"no free consumer":        {direct: true, crowded: true},
 		"no optional permissions": {direct: true, denied: true},
+		"max_msg_size lowered":    {direct: true, limited: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -79,6 +80,11 @@ func TestLargeMessagesAreReadBehindALeafNode(t *testing.T) {
 				succeed(t, err)
 			}
 			succeed(t, stream.DeleteMsg(ctx, largeSeq+1))
+			if config := stream.CachedInfo().Config; tc.limited {
+				config.MaxMsgSize = 2048
+				_, err = js.UpdateStream(ctx, config)
+				succeed(t, err)
+			}
 			c := connectHosted(t, publish.Config{URL: url, Domain: testkit.HostedDomain})
 			readLargeEvent(t, c)
 			readLargeEntry(t, c)

@@ -44,7 +44,8 @@ func (c *Conn) BehindLeaf() bool {
 // MaxEntry returns the size up to which an entry of ParkedBucket can be read by any client, also behind a leaf node.
 func (c *Conn) MaxEntry() int { return c.MaxPayload() / 10 * 7 }
 
-// mayOverflow returns the stream's state if the leader's answer to q may be too large for a leaf node, and otherwise nil.
+// mayOverflow returns the stream's state if the leader's answer to q may be too large for a leaf node, and otherwise nil. A stream's
+// max_msg_size proves nothing: it may hold messages from before that was lowered.
 func (c *Conn) mayOverflow(ctx context.Context, stream string, q msgGet) (*streamInfo, error) {
 	if stream == "KV_"+Bucket || !c.BehindLeaf() || stream == ParkedStream && c.isSmall(q) {
 		return nil, nil
@@ -55,9 +56,6 @@ func (c *Conn) mayOverflow(ctx context.Context, stream string, q msgGet) (*strea
 	}
 	if stream == ParkedStream && info.bytes <= c.MaxEntry() {
 		c.smallFrom.Store(">", uint64(0))
-		return nil, nil
-	}
-	if most := int(info.config.MaxMsgSize); most > 0 && most <= c.MaxEntry() {
 		return nil, nil
 	}
 	return info, nil
