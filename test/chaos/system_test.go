@@ -67,6 +67,13 @@ type bridge struct {
 	killed   bool
 }
 
+func shortTimeouts() []testkit.PGOption {
+	return []testkit.PGOption{
+		testkit.Conf("wal_sender_timeout", "5s"),     // so that a standby takes over within a fault
+		testkit.Conf("authentication_timeout", "5s"), // even an immediate shutdown waits for a login that began during it
+	}
+}
+
 func newSystem(t *testing.T, v variant) *system {
 	s := &system{t: t, variant: v, inbox: inbox.Config{Stream: env.Stream}, handler: record}
 	outbox := "{table: public.outbox}"
@@ -78,10 +85,7 @@ func newSystem(t *testing.T, v variant) *system {
 		o = v.mappedOptions()
 	}
 	o.Table.From = "public.ledger"
-	o.Postgres = []testkit.PGOption{
-		testkit.Conf("wal_sender_timeout", "5s"),     // so that a standby takes over within a fault
-		testkit.Conf("authentication_timeout", "5s"), // even an immediate shutdown waits for a login that began during it
-	}
+	o.Postgres = shortTimeouts()
 	if v.kind == "poll" {
 		o.Config += "poll: {published: " + v.published() + "}\n"
 	}
