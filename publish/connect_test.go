@@ -248,7 +248,7 @@ func TestWithdrawnCredentialsAreReported(t *testing.T) {
 	}
 }
 
-// The link delivers nothing to the server, which then gives up waiting for the credentials.
+// The link delivers nothing to the server, whose wait for the credentials then times out.
 func TestSlowLoginIsRetried(t *testing.T) {
 	s := startServer(t, func(o *server.Options) { o.Authorization, o.AuthTimeout = "secret", 0.05 })
 	l := must(net.Listen("tcp", "127.0.0.1:0"))

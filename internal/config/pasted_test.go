@@ -96,7 +96,7 @@ func TestThousandsSeparatorGetsAWarning(t *testing.T) {
 	}
 }
 
-// Opening a pipe that nobody writes to would block, also after a signal.
+// Opening a pipe without a writer would block, also after a signal.
 func TestPipeIsRefusedAsCertificateOfPostgres(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {

@@ -277,7 +277,7 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 	}
 }
 
-// Only the stream tells of a partition that came and went between two looks at the catalog.
+// Only the stream shows a partition that was created and dropped between two reads of the catalog.
 func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
 	s := newTableLife(t)
 	s.exec(`DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
