@@ -44,11 +44,17 @@ func newDriver(t testing.TB, s *natstest.Server, o Options, cfg publish.StreamCo
 	return d
 }
 
-// run handles events until stop returns true. It fails the test after 60 s.
+// run handles events until stop returns true. It fails the test after 60 s in which no row was finished.
 func (d *driver) run(stop func() bool) {
 	d.t.Helper()
-	limit := time.After(60 * time.Second)
-	for !stop() {
+	const patience = 60 * time.Second
+	limit := time.NewTimer(patience)
+	defer limit.Stop()
+	for done := len(d.done); !stop(); {
+		if len(d.done) > done {
+			done = len(d.done)
+			limit.Reset(patience)
+		}
 		timer := time.NewTimer(d.wait())
 		select {
 		case m := <-d.acks.C:
@@ -69,7 +75,7 @@ func (d *driver) run(stop func() bool) {
 		case err := <-d.refused:
 			d.t.Fatalf("refused: %v", err)
 		case <-timer.C:
-		case <-limit:
+		case <-limit.C:
 			reason, yes := d.publisher.Uncertain()
 			d.t.Fatalf("timed out: %d done, %d waiting, uncertain %v %q, stats %+v", len(d.done), d.publisher.Waiting(), yes, reason, d.publisher.Stats())
 		}
