@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 

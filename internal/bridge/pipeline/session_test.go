@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/metrics"
 )
 
 func newRow() *inflight.Row { return new(inflight.Pool).Get() }

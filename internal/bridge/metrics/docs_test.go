@@ -35,7 +35,7 @@ func TestMetricsPageIsFresh(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/metrics.md is stale: run go generate ./internal/process/metrics")
+		t.Error("docs/metrics.md is stale: run go generate ./internal/bridge/metrics")
 	}
 }
 
@@ -142,7 +142,7 @@ func labels(f *dto.MetricFamily) []string {
 	return names
 }
 
-const metricsHead = `<!-- Generated from internal/process/metrics/metrics.go by "go generate ./internal/process/metrics": do not edit. -->
+const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "go generate ./internal/bridge/metrics": do not edit. -->
 
 # Metrics
 
