@@ -82,7 +82,7 @@ var banned = map[string][]ban{
 		{module + "/router", "the caller routes the rows"},
 		{module + "/internal", "the import must go the other way"},
 	},
-	"internal/bridge/features": {
+	"internal/features": {
 		{"github.com/nats-io", "it handles only decoded messages"},
 		{"github.com/jackc", "it handles only decoded messages"},
 		{module + "/slot", "it handles only decoded messages"},

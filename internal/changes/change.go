@@ -3,7 +3,7 @@ package changes
 
 import (
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/slot"
 )

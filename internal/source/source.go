@@ -12,9 +12,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/login"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/parking"

@@ -2,7 +2,7 @@ package inflight
 
 import (
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/features"
 )
 
 // TxGeometry finds each event's geometry among the feature changes of its own transaction. If the change comes after the event,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/features"
+	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
