@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
 // A process that runs again after a stall must not send its buffered messages: another instance may have published them since.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
 func TestCancellationCauseReplacesTheErrorsItCaused(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
 // writeNotesByID is writeNotes for a table whose places do not tell its rows apart. A batch was interrupted if a row that its note
