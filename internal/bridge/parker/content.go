@@ -14,7 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -36,7 +36,7 @@ func isUnpublishable(err error) bool {
 
 // lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
 type lazySQL struct {
-	res    *pipeline.Resources
+	res    *instance.Resources
 	conn   *pgx.Conn
 	tables map[*event.Table]*event.Binding // bound to the columns in the catalog
 }
@@ -101,7 +101,7 @@ func (b resources) fromBucket(ctx context.Context, sql *lazySQL, p *parking.Row)
 	if err != nil {
 		return nil, err
 	}
-	r := b.NewRow(inflight.Record{
+	r := b.Pool.Row(inflight.Record{
 		Outbox: o, Binding: binding, Values: values,
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})

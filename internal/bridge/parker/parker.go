@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -64,7 +65,7 @@ type parkedRow struct {
 }
 
 // resources reads from the bucket and from the tables. Its methods may run outside the loop.
-type resources struct{ *pipeline.Resources }
+type resources struct{ *instance.Resources }
 
 // New returns the Parker of a session.
 func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
@@ -296,7 +297,7 @@ func (s *Parker) Show() {
 		return
 	}
 	s.changed = false
-	stats := pipeline.ParkedStats{}
+	stats := instance.ParkedStats{}
 	var unreadable []string
 	for _, q := range s.queues {
 		if q.table && !q.ofMarkers() && len(q.rows) > 0 {
@@ -315,10 +316,10 @@ func (s *Parker) Show() {
 	slices.Sort(unreadable)
 	s.Resources.Metrics.SetParked(stats.Rows, stats.Oldest)
 	s.Resources.Parked.Store(&stats)
-	s.Resources.Health.Degrade(pipeline.ProblemParked, text(stats, unreadable))
+	s.Resources.Health.Degrade(instance.ProblemParked, text(stats, unreadable))
 }
 
-func text(p pipeline.ParkedStats, unreadable []string) string {
+func text(p instance.ParkedStats, unreadable []string) string {
 	switch {
 	case p.Rows == 0:
 		return ""

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -29,7 +29,7 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	b := &pipeline.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}, Conn: conn}
+	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}, Conn: conn}
 	if b.Bucket, err = conn.EnsureParkedBucket(t.Context(), 1, false, parking.Prefixes("app")...); err != nil {
 		t.Fatal(err)
 	}

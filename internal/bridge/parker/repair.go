@@ -44,7 +44,7 @@ func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
 	}
 	c := lost.Outbox.Shape.Repair(&lost.Event, key, present)
 	origin := inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: event.LateRepair, Run: p.Run}
-	f.row = b.NewRow(inflight.ChangeRecord(lost.Outbox, c, origin))
+	f.row = b.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
 	f.row.Pub.OutOfOrder = true
 }
 

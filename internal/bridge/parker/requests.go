@@ -268,7 +268,7 @@ func (b resources) readRequested(ctx context.Context, a *parking.Request, keys [
 		if err != nil {
 			return nil, nil, err
 		}
-		r := b.NewRow(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
+		r := b.Pool.Row(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
 		r.Pub.OutOfOrder, r.Pub.Missing = true, a.Run == ""
 		size += r.Event.Size()
 		rows, refused = append(rows, r), append(refused, "")

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -37,7 +37,7 @@ outboxes: [{table: public.notes}]
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, request := pipeline.NewResources(src), &parking.Request{Table: "public.notes"}
+	b, request := instance.NewResources(src), &parking.Request{Table: "public.notes"}
 	rows, refused, err := ReadRequested(t.Context(), b, request, keys)
 	if err != nil || len(rows) != 1 || rows[0] == nil {
 		t.Errorf("%d rows, refused %q, error %v; want only the first, which has 9 MiB", len(rows), refused, err)

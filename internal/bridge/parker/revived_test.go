@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -17,7 +17,7 @@ import (
 func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 	t.Parallel()
 	ctx, server := t.Context(), testkit.NATS(t)
-	b := resources{&pipeline.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}}}
+	b := resources{&instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}}}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -49,7 +49,7 @@ func sizeOf(m *event.Message) int64 {
 
 // Refresh reads the bucket's size if that is due. While room is scarce it first calls sweep, unless that is nil. After a failure the
 // estimate stays: the bucket itself refuses what does not fit.
-func (r *Room) Refresh(ctx context.Context, res *pipeline.Resources, sweep func(context.Context, *pipeline.Resources) error) {
+func (r *Room) Refresh(ctx context.Context, res *instance.Resources, sweep func(context.Context, *instance.Resources) error) {
 	now := time.Now()
 	if now.Before(r.readAt) {
 		return
@@ -94,7 +94,7 @@ func (s *Parker) startRefresh(now time.Time) {
 		saved.Parked.Upto = min(saved.Parked.Upto, s.storedUpTo)
 	}
 	s.Spawn(func(ctx context.Context) {
-		s.room.Refresh(ctx, s.Resources, func(ctx context.Context, r *pipeline.Resources) error {
+		s.room.Refresh(ctx, s.Resources, func(ctx context.Context, r *instance.Resources) error {
 			if saved.Phase != "" {
 				return nil
 			}

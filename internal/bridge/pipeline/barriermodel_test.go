@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -101,7 +102,7 @@ tables: [{table: public.faulty, columns: [id], geometry: none}, {table: public.s
 	cfg.Park.MaxRows = []int{5, 1000}[m.random.IntN(2)]
 	src, err := source.New(cfg, log)
 	m.must(err)
-	b := NewResources(src)
+	b := instance.NewResources(src)
 	b.Conn, err = src.DialNATS(ctx, publish.Hooks{})
 	m.must(err)
 	b.Link.Back()
@@ -144,7 +145,7 @@ func (m *barrierModel) writeHistory() {
 }
 
 func (m *barrierModel) row(c *modelChange) *inflight.Row {
-	return m.Resources.NewRow(inflight.ChangeRecord(c.table, c.Change, c.origin))
+	return m.Resources.Pool.Row(inflight.ChangeRecord(c.table, c.Change, c.origin))
 }
 
 func modelID(r *inflight.Row) string {

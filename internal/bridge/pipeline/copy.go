@@ -34,7 +34,7 @@ func (s *Session) NewOldRow(ctx context.Context, rec inflight.Record) (*inflight
 	if err := s.budget.Wait(ctx, s.in); err != nil {
 		return nil, err
 	}
-	return s.Resources.NewRow(rec), nil
+	return s.Resources.Pool.Row(rec), nil
 }
 
 // PublishOld passes a row from NewOldRow to the transformer.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 )
 
 // publishLoop is the main loop of a session. Only its goroutine uses the publisher, the tracker and the checkpoint, so they need
@@ -72,7 +73,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 //
 // Nothing is confirmed while NATS may have lost messages (Suspected).
 func (s *Session) confirm() {
-	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.Resources.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
+	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.o.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
 		s.replication.Confirm(lsn)
 	}
 }
@@ -124,9 +125,6 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	return true
 }
 
-// ParkingFull explains that there is no room to park more rows.
-const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
-
 // retryBlocked continues with what waits in s.blocked or at a barrier, and reports the problem while there is no room.
 func (s *Session) retryBlocked(now time.Time) {
 	for len(s.blocked) > 0 && s.dispatch(s.blocked[0], now) {
@@ -144,7 +142,7 @@ func (s *Session) retryBlocked(now time.Time) {
 	if !s.Resources.Health.Reported(problemParking) {
 		s.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", s.Resources.Config.Park.MaxRows)
 	}
-	s.Resources.Health.Report(problemParking, ParkingFull)
+	s.Resources.Health.Report(problemParking, instance.ParkingFull)
 }
 
 // FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not.
@@ -159,7 +157,7 @@ func (s *Session) FinishRow(r *inflight.Row) {
 		copied.Finished(r)
 	}
 	s.budget.Finish(r.Pub.Size)
-	s.Resources.pool.Put(r)
+	s.Resources.Pool.Put(r)
 }
 
 // enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -22,7 +23,7 @@ func TestReceiverResumesOnceRowsAreStored(t *testing.T) {
 		cfg.Publish.MaxInFlight = window
 		b := &broker{answers: make(chan *nats.Msg, 1000)}
 		s := &Session{
-			Resources: &Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
+			Resources: &instance.Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
 			Publisher: ordered.New(b, "inbox", ordered.Options{MaxInFlight: window}),
 		}
 		stream, now := &publish.Stream{Name: "S"}, time.Now()
@@ -63,7 +64,7 @@ func TestReceiverPausesBehindABusyAggregateOnlyWhileManyMessagesAreInFlight(t *t
 		cfg.Publish.MaxInFlight = 4096
 		b := &broker{answers: make(chan *nats.Msg, cfg.Publish.MaxInFlight)}
 		s := &Session{
-			Resources: &Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
+			Resources: &instance.Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
 			Publisher: ordered.New(b, "inbox", ordered.Options{}),
 		}
 		stream, now := &publish.Stream{Name: "S", AtomicBatches: batches}, time.Now()

@@ -41,8 +41,8 @@ func (s *Session) observe(now time.Time) {
 	if s.receiver.rolledBack.Load() {
 		h.Degrade(problemRollback, rollbackWhy+"; "+rollbackHint)
 	}
-	if s.Resources.lookup != nil {
-		if why, waiting := s.Resources.lookup.Waiting(); waiting {
+	if l := s.transformer.Lookup; l != nil {
+		if why, waiting := l.Waiting(); waiting {
 			h.Report(problemLookup, why)
 		} else {
 			h.Clear(problemLookup)
@@ -58,7 +58,7 @@ func (s *Session) stage() string {
 		return slotmonitor.StageCheckpoint
 	case sent > 0:
 		return slotmonitor.StagePublish
-	case s.transformer.lookingUp.Load():
+	case s.transformer.LookingUp():
 		return slotmonitor.StageLookup
 	case s.tracker.rows == 0:
 		return slotmonitor.StageDecode

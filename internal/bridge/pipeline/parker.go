@@ -38,21 +38,12 @@ type Parker interface {
 	Show()
 }
 
-// ParkedStats counts unresolved rows: Parked those that cannot be published, Rows also those that wait behind them.
-type ParkedStats struct {
-	Rows, Parked int
-	Oldest       time.Time // when the oldest was parked; zero if there is none
-}
-
 // A Parker uses the methods below.
-
-// NewRow returns the row of a record.
-func (r *Resources) NewRow(rec inflight.Record) *inflight.Row { return r.pool.Row(rec) }
 
 // ReserveBucketWrite returns a row for writing to the bucket of parked rows. No checkpoint covers what is published after it
 // until it is sent and stored. Writes with the same lane are stored in order.
 func (s *Session) ReserveBucketWrite(lane []byte) *inflight.Row {
-	r := s.Resources.pool.Get()
+	r := s.Resources.Pool.Get()
 	r.Pub.OutOfOrder, r.Pub.Stream, r.Pub.Varies = true, s.bucket, true
 	r.Pub.Aggregate = append(r.Pub.Aggregate[:0], lane...)
 	s.budget.AddInLoop([]inflight.Item{{Row: r}})
@@ -76,8 +67,8 @@ func (s *Session) PublishOutOfOrder(r *inflight.Row) {
 
 // IsStored reports whether the row's event is in its stream, in the part that the session has read.
 func (s *Session) IsStored(r *inflight.Row) bool {
-	s.transformer.identify(r)
-	return s.transformer.skipStored(r)
+	s.transformer.Identify(r)
+	return s.transformer.SkipStored(r)
 }
 
 // Saved returns the last checkpoint that was written to NATS.

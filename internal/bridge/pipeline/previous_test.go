@@ -260,8 +260,9 @@ const (
 func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	t.Helper()
 	l, s := newTestPipeline(t), newFeatureReceiver(t)
+	l.transformer = newTestTransformer(s.testReceiver, l.out)
 	var err error
-	if l.transformer.lookup, err = lookup.New("postgres://nobody@127.0.0.1:1/nowhere", "", discard); err != nil { // points need no server
+	if l.transformer.Lookup, err = lookup.New("postgres://nobody@127.0.0.1:1/nowhere", "", discard); err != nil { // points need no server
 		t.Fatal(err)
 	}
 	o := s.outboxes["public.events"]
@@ -270,7 +271,7 @@ func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	}
 	o.Table.Columns.PreviousRoutingKey = "previous_routing_key"
 	o.Stream, o.Features.MaxBytes = l.outboxes["public.outbox"].Stream, maxBytes
-	l.testReceiver, l.transformer.budget = s.testReceiver, s.budget
+	l.testReceiver = s.testReceiver
 	l.begin()
 	s.change("a 1 "+berlinPoint, "a 2 "+parisPoint)
 	s.emit("a", "2")

@@ -3,8 +3,8 @@ package pipeline
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
@@ -14,19 +14,13 @@ import (
 // dropped. Its outbox rows cannot have their old positions, and with lower ones they would count as stored.
 const renumberedIndex = 1 << 31
 
-// commitRow identifies a row of such a transaction.
-type commitRow struct {
-	commit decoder.LSN
-	msgID  string
-}
-
 // readRenumbered reads which rows of such transactions are stored.
 func (s *Session) readRenumbered(ctx context.Context) error {
 	if s.ledger.Renumbered == 0 {
 		return nil
 	}
 	commits := changes.Range{From: s.saved.Confirmable, To: s.ledger.Renumbered}
-	s.receiver.renumbered, s.transformer.renumbered = &commits, map[commitRow]uint64{}
+	s.receiver.renumbered, s.transformer.Renumbered = &commits, map[instance.CommitRow]uint64{}
 	for _, st := range s.o.Streams {
 		if st == s.bucket {
 			continue
@@ -44,7 +38,7 @@ func (s *Session) readRenumbered(ctx context.Context) error {
 				return errorpolicy.FromNATS(err)
 			}
 			if commit := m.Position().Commit; commits.Has(commit) {
-				s.transformer.renumbered[commitRow{commit, m.MsgID()}] = m.Seq
+				s.transformer.Renumbered[instance.CommitRow{Commit: commit, MsgID: m.MsgID()}] = m.Seq
 			}
 		}
 	}

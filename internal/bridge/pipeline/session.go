@@ -11,10 +11,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
@@ -37,6 +39,9 @@ type Options struct {
 	FeaturesFrom decoder.LSN
 	Tables       TablePlan
 
+	Drift        *drift.Monitor
+	TableWatcher *drift.TableWatcher
+
 	Parker     func(*Session) Parker
 	Copy       Copy // publishes rows that are older than the slot, in the modes that read tables
 	ReplayOnly bool // end with ErrReplayed once all rows older than the slot are stored
@@ -45,7 +50,7 @@ type Options struct {
 // Session publishes rows for as long as this process holds the slot. Only the goroutine of publishLoop uses the publisher, the
 // tracker and the checkpoint.
 type Session struct {
-	Resources *Resources
+	Resources *instance.Resources
 	Log       *slog.Logger
 	o         Options
 	snapshot  *slot.Created // if set, rows older than the slot are published first, from its snapshot
@@ -62,7 +67,7 @@ type Session struct {
 	tableProblems map[string]string // by table: the problem that was last logged
 
 	receiver    *receiver
-	transformer *Transformer
+	transformer *transformer
 	in          *inflight.Queue // receiver -> transformer
 	routed      *inflight.Queue // transformer -> loop
 	budget      *inflight.Budget
@@ -107,7 +112,7 @@ const (
 	tick = 20 * time.Millisecond
 )
 
-func NewSession(b *Resources, o Options) *Session {
+func NewSession(b *instance.Resources, o Options) *Session {
 	s := &Session{
 		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o,
 		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
@@ -118,14 +123,13 @@ func NewSession(b *Resources, o Options) *Session {
 	}
 	s.bucket, s.parker = b.Bucket, o.Parker(s)
 	s.receiver = &receiver{
-		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.pool,
+		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.Pool,
 		metrics: b.Metrics, log: s.Log, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
 	}
 	for _, o := range b.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o
 	}
-	s.transformer = b.NewTransformer(s.budget, nil)
-	s.transformer.in, s.transformer.out = s.in, s.routed
+	s.transformer = newTransformer(b.NewPreparer(s.budget, nil, b.Conn.MaxPayload()), s.in, s.routed, s.budget)
 	s.drops = b.Link.State().Drops
 	return s
 }
@@ -166,6 +170,9 @@ func (s *Session) Run(ctx context.Context) error {
 	defer func() {
 		halt()
 		parts.Wait()
+		if l := s.transformer.Lookup; l != nil {
+			l.Close()
+		}
 	}()
 
 	shutdown := make(chan struct{}, 1)
@@ -245,13 +252,10 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	b := s.Resources
-	if b.lookup != nil { // another server may be the primary now
-		b.lookup.Close()
-	}
-	if b.lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
+	if s.transformer.Lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	s.transformer.lookup, s.receiver.storedUpTo, s.receiver.storedBefore = b.lookup, s.saved.Position, coveredBefore(&s.saved)
+	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, coveredBefore(&s.saved)
 	return s.parker.Load(ctx)
 }
 
@@ -302,15 +306,15 @@ func (s *Session) clearStatus() {
 	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
-	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking, problemConsumers} {
+	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking, slotmonitor.ProblemConsumers} {
 		h.Clear(what)
 	}
-	h.Degrade(ProblemParked, "")
+	h.Degrade(instance.ProblemParked, "")
 	h.Degrade(problemMapping, "")
 	h.Degrade(ProblemTables, "")
 	h.Degrade(problemTableCheck, "")
 	m.SetParked(0, time.Time{})
-	s.Resources.Parked.Store(&ParkedStats{})
+	s.Resources.Parked.Store(&instance.ParkedStats{})
 }
 
 // The problems that a session reports.
@@ -322,7 +326,6 @@ const (
 	problemDrift      = "drift"
 	problemParking    = "parking" // there is no room to park more rows
 	problemMapping    = "mapping"
-	ProblemParked     = "parked" // there are parked rows; the bridge itself works
 )
 
 // openGate lets the receiver take rows.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
@@ -12,7 +13,7 @@ func newRow() *inflight.Row { return new(inflight.Pool).Get() }
 
 // Nothing clears what a session has reported after it has ended, and an instance that is now a standby must be ready.
 func TestEndedSessionClearsItsProblems(t *testing.T) {
-	b := &Resources{Metrics: metrics.New("s"), Health: health.NewHealth(0), Stats: metrics.NewStats()}
+	b := &instance.Resources{Metrics: metrics.New("s"), Health: health.NewHealth(0), Stats: metrics.NewStats()}
 	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint} {
 		b.Health.Report(what, "why")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -37,7 +38,7 @@ func TestSessionWithoutItsSlotSendsNothingMore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := &broker{answers: make(chan *nats.Msg, rows)}
 			s := &Session{
-				Log: discard, Resources: &Resources{Metrics: metrics.New("s"), Link: liveness.NewLink()}, budget: inflight.NewBudget(1 << 20),
+				Log: discard, Resources: &instance.Resources{Metrics: metrics.New("s"), Link: liveness.NewLink()}, budget: inflight.NewBudget(1 << 20),
 				acks: &publish.Acks{C: b.answers}, Publisher: ordered.New(b, "inbox", ordered.Options{}), disconnected: make(chan struct{}),
 			}
 			s.Resources.Link.Back()

@@ -95,7 +95,7 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 		return nil
 	}
 	for _, st := range s.o.Streams {
-		why := srv.Lacks(s.transformer.tails[st].Newest)
+		why := srv.Lacks(s.transformer.Tail(st).Newest)
 		if why != "" && st == s.Resources.Bucket { // the rows that accept has had discarded keep their positions
 			rows, err := parking.List(ctx, s.Resources.Conn, cp.Source)
 			if err != nil {
@@ -118,7 +118,7 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 // slot's start counts as done.
 func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, me publish.Identity) (*publish.Checkpoint, error) {
 	if cp == nil {
-		if err := s.Resources.SavePhase(ctx, nil, ModeAdopt, s.o.Streams); err != nil {
+		if err := SavePhase(ctx, s.Resources, nil, ModeAdopt, s.o.Streams); err != nil {
 			return nil, err
 		}
 		var err error
@@ -132,7 +132,7 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 	if s.o.Mode != ModeCopy {
 		first.Phase = ""
 	}
-	if p := s.Resources.Drift.Verified(); p != nil {
+	if p := s.o.Drift.Verified(); p != nil {
 		first.Catalog = p.JSON
 	}
 	return &first, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &first))
@@ -152,7 +152,7 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	}
 	next := *cp
 	next.Confirmable, next.WrittenAt = s.confirmed, time.Now()
-	if p := s.Resources.Drift.Verified(); p != nil {
+	if p := s.o.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON
 	}
 	return &next, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &next))
@@ -176,7 +176,7 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	s.transformer.tails[st] = tail
+	s.transformer.SetTail(st, tail)
 	s.Publisher.Open(&cp, tail)
 	if tail.Count > 0 {
 		s.Log.Info("read stored messages after the checkpoint", "stream", st.Name, "messages", tail.Count, "sequence", tail.Last)

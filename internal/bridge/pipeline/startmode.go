@@ -1,5 +1,14 @@
 package pipeline
 
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
 // The phases of a start that creates a slot. The checkpoint records them, so that an interrupted start is resumed.
 const (
 	PhaseCreating = "creating" // the slot is being created; older rows are not published
@@ -34,4 +43,23 @@ func (s StartMode) Phase() string {
 	default:
 		return PhaseCreating
 	}
+}
+
+// SavePhase saves the phase of a start before the slot is created, so that an interrupted start is resumed and not mistaken
+// for a dropped slot. cp is the checkpoint on which the start was decided, nil if there is none. It keeps the stream sequences at
+// which an interrupted copy began. If another instance has written the checkpoint since, SavePhase fails.
+func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoint, next StartMode, streams []*publish.Stream) error {
+	if cp == nil {
+		cp = &publish.Checkpoint{Source: r.Config.Source.Name, InitialFrom: map[string]publish.Mark{}, Streams: map[string]publish.Mark{}}
+		for _, st := range streams {
+			info, err := st.Info(ctx)
+			if err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+			cp.InitialFrom[st.Name] = publish.Mark{Seq: info.Last}
+			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
+		}
+	}
+	cp.Phase, cp.WrittenAt = next.Phase(), time.Now()
+	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, cp))
 }

@@ -5,23 +5,20 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-const (
-	// watchEvery is the interval at which the streams and the checkpoint are checked.
-	watchEvery = 1500 * time.Millisecond
-	// checkTimeout bounds one check. A check without an answer is ignored: while NATS does not answer, no checkpoint can be
-	// saved, so nothing is confirmed.
-	checkTimeout = 5 * time.Second
-)
+// checkTimeout bounds one check of the streams and the checkpoint. A check without an answer is ignored: while NATS does not answer,
+// no checkpoint can be saved, so nothing is confirmed.
+const checkTimeout = 5 * time.Second
 
 // watchStreams ends the session if NATS has lost what it acknowledged, if a stream no longer covers its subjects or has other
 // settings, or if another instance has written the checkpoint.
 func (s *Session) watchStreams(work context.Context) error {
-	ticker := time.NewTicker(watchEvery)
+	ticker := time.NewTicker(instance.CheckEvery)
 	defer ticker.Stop()
 	for {
 		select {
@@ -45,7 +42,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		if err != nil {
 			continue
 		}
-		if err := s.Resources.followStreams(work); err != nil {
+		if err := s.Resources.CheckSettings(work); err != nil {
 			return err
 		}
 	}

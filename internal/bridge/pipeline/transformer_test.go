@@ -12,6 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
@@ -20,7 +23,7 @@ import (
 // testPipeline is a receiver followed by a transformer. Their stream has the subjects "outbox.>" and accepts at most 4 KiB per message.
 type testPipeline struct {
 	*testReceiver
-	transformer *Transformer
+	transformer *transformer
 	out         *inflight.Queue
 }
 
@@ -34,17 +37,16 @@ func newTestPipeline(t *testing.T) *testPipeline {
 	}
 	o.Stream = &publish.Stream{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 4096}
 	out := inflight.NewQueue()
-	g := &Transformer{
-		in: f.receiver.out, outOfOrder: inflight.NewQueue(), out: out, budget: f.budget, tails: map[*publish.Stream]*publish.Tail{},
-		source: "app", metrics: f.metrics,
+	return &testPipeline{f, newTestTransformer(f, out), out}
+}
+
+func newTestTransformer(f *testReceiver, out *inflight.Queue) *transformer {
+	r := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}}, Metrics: f.metrics}
+	p := r.NewPreparer(f.budget, nil, 1<<20)
+	p.Builder.ReadLimits = func(_ context.Context, known inflight.Limits) inflight.Limits {
+		return inflight.Limits{Stream: known.Stream, MaxPayload: 1 << 20}
 	}
-	g.builder = inflight.Builder{
-		LookUp: g.lookUpBatch, MaxPayload: 1 << 20,
-		ReadLimits: func(_ context.Context, known inflight.Limits) inflight.Limits {
-			return inflight.Limits{Stream: known.Stream, MaxPayload: 1 << 20}
-		},
-	}
-	return &testPipeline{f, g, out}
+	return newTransformer(p, f.receiver.out, out, f.budget)
 }
 
 // transform sends the rows that the receiver passed on through the transformer.
@@ -66,7 +68,8 @@ func TestRowAllocatesOnlyTheTextOfItsMessage(t *testing.T) {
 	l := newTestPipeline(t)
 	l.begin()
 	rec := l.record(l.bind(outboxRelation(1, "outbox")), l.at, tuple("1", "order", "o", "placed", "{}", someTime))
-	items := make([]inflight.Item, chunk)
+	const rows = 256
+	items := make([]inflight.Item, rows)
 	allocations := testing.AllocsPerRun(20, func() {
 		for i := range items {
 			items[i].Row = l.pool.Row(rec)
@@ -78,14 +81,14 @@ func TestRowAllocatesOnlyTheTextOfItsMessage(t *testing.T) {
 			l.pool.Put(it.Row)
 		}
 	})
-	if allocations >= 2*chunk {
-		t.Errorf("%v allocations for %d rows", allocations, chunk)
+	if allocations >= 2*rows {
+		t.Errorf("%v allocations for %d rows", allocations, rows)
 	}
 }
 
 func TestFinishedRowsReturnTheirMemoryToTheBudget(t *testing.T) {
 	l := newTestPipeline(t)
-	s := &Session{Resources: &Resources{}, budget: l.budget}
+	s := &Session{Resources: &instance.Resources{}, budget: l.budget}
 	for round := range 50 {
 		l.begin()
 		for i := range 20 {
@@ -120,7 +123,7 @@ func TestFinishedRowsReturnTheirMemoryToTheBudget(t *testing.T) {
 
 func TestRaisedMaxPayloadAppliesDuringASession(t *testing.T) {
 	l := newTestPipeline(t)
-	l.transformer.builder.MaxPayload = 1000
+	l.transformer.Builder.MaxPayload = 1000
 	l.begin()
 	l.row("a", "o", `"`+strings.Repeat("x", 2000)+`"`)
 	l.commit()
@@ -246,9 +249,11 @@ func (l *testPipeline) storeInStream(id string, p event.Position) {
 	}
 	stream.MaxMsgSize = 4096
 	l.outboxes["public.outbox"].Stream = stream
-	if l.transformer.tails[stream], err = stream.ReadTail(l.t.Context(), 0, "app"); err != nil {
+	tail, err := stream.ReadTail(l.t.Context(), 0, "app")
+	if err != nil {
 		l.t.Fatal(err)
 	}
+	l.transformer.SetTail(stream, tail)
 }
 
 // A later outbox position in the stream does not prove that a row was stored: another client may have written it, or the commit that

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -29,7 +29,7 @@ func (p *Poller) showBacklog(ctx context.Context) error {
 
 // Unpublished counts the unpublished rows of a source's outboxes. It needs no running bridge. Errors are *exitcode.Error.
 func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backlog, err error) {
-	p := &Poller{Resources: pipeline.NewResources(src)}
+	p := &Poller{Resources: instance.NewResources(src)}
 	defer func() { err = errorpolicy.ToExit(err) }()
 	defer p.close()
 	if p.sql, err = slot.ConnectSQL(ctx, src.Slot, "status"); err != nil {

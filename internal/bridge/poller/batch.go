@@ -33,7 +33,7 @@ const (
 type batch struct {
 	*table
 	rows  []*row
-	items []inflight.Item // the same rows, for the transformer
+	items []inflight.Item // the same rows, for the Preparer
 	read  map[int32]*unpublished
 	more  bool // there may be more rows in these partitions
 
@@ -306,7 +306,7 @@ func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 	p.sendUntil = time.Now().Add(sendTime)
 	defer func() { p.sendUntil = time.Time{} }()
 	for begin := 0; begin < len(b.rows); {
-		n, _ := p.transformer.ChunkSize(b.items[begin:]) // geometries may be large
+		n, _ := p.preparer.ChunkSize(b.items[begin:]) // geometries may be large
 		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {
 			return err
 		}
@@ -323,7 +323,7 @@ func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 // enqueue passes some rows of a batch to the publisher, and parks those that cannot be published.
 func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 	p.skipStored(b, b.rows[from:to])
-	if err := p.transformer.Prepare(ctx, b.items[from:to]); err != nil {
+	if err := p.preparer.Prepare(ctx, b.items[from:to]); err != nil {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -360,7 +360,7 @@ func (p *Poller) free(rows []*row) {
 		}
 		p.budget.Finish(r.Pub.Size)
 		r.begun = r.Pub.Begun
-		p.pool.Put(r.Row)
+		p.Pool.Put(r.Row)
 		r.Row = nil
 	}
 }

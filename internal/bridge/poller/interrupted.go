@@ -24,7 +24,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	p.transformer.SetTail(b.Stream, nil) // it would believe an id
+	p.preparer.SetTail(b.Stream, nil) // it would believe an id
 	p.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil

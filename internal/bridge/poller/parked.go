@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -190,7 +190,7 @@ func (p *Poller) park(r *row, now time.Time) {
 
 // write writes the state of a parked row through the publisher, so send waits until it is stored.
 func (p *Poller) write(entry *parking.Row, now time.Time) {
-	w := p.pool.Get()
+	w := p.Pool.Get()
 	p.fillEntry(entry, &w.Pub.Msg)
 	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.Bucket, true, true
 	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
@@ -250,7 +250,7 @@ func (p *Poller) isFull() bool {
 
 // showParked updates metrics and health.
 func (p *Poller) showParked() {
-	stats := pipeline.ParkedStats{}
+	stats := instance.ParkedStats{}
 	for _, r := range p.parked.rows {
 		if !r.State.Unresolved() {
 			continue
@@ -267,7 +267,7 @@ func (p *Poller) showParked() {
 	if stats.Rows > 0 {
 		why = "rows are parked, and later rows of their aggregates wait in the table: tidegate parked list"
 	}
-	p.Health.Degrade(pipeline.ProblemParked, why)
+	p.Health.Degrade(instance.ProblemParked, why)
 	if !p.isFull() {
 		p.Health.Clear(slotmonitor.ProblemParking)
 		return
@@ -275,5 +275,5 @@ func (p *Poller) showParked() {
 	if !p.Health.Reported(slotmonitor.ProblemParking) {
 		p.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", p.Config.Park.MaxRows)
 	}
-	p.Health.Report(slotmonitor.ProblemParking, pipeline.ParkingFull)
+	p.Health.Report(slotmonitor.ProblemParking, instance.ParkingFull)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -33,7 +33,7 @@ import (
 
 // Poller publishes the outboxes of a source, one batch after the other. Only one goroutine may call its methods.
 type Poller struct {
-	*pipeline.Resources
+	*instance.Resources
 	first  bool        // the first poller of an instance also carries out requests, and reports health, parked rows and the backlog
 	counts *sync.Mutex // held while an event type is counted, which only one goroutine may do
 	sql    *pgx.Conn
@@ -54,17 +54,16 @@ type Poller struct {
 	room    *parker.Room
 	proven  *atomic.Int32 // the pollers of the session that have been through all outboxes
 
-	pool        inflight.Pool
-	budget      *inflight.Budget
-	transformer *pipeline.Transformer
-	lookup      *lookup.Lookup // nil if no outbox looks geometries up
-	acks        *publish.Acks
-	publisher   *ordered.Publisher
-	sender      *atomicSender
-	single      bool              // the publisher sends no atomic batches
-	retries     map[string]uint64 // by reason, as counted in the metrics
-	drops       uint64            // disconnections of NATS when the publisher was created
-	countedAt   time.Time
+	budget    *inflight.Budget
+	preparer  *instance.Preparer
+	lookup    *lookup.Lookup // nil if no outbox looks geometries up
+	acks      *publish.Acks
+	publisher *ordered.Publisher
+	sender    *atomicSender
+	single    bool              // the publisher sends no atomic batches
+	retries   map[string]uint64 // by reason, as counted in the metrics
+	drops     uint64            // disconnections of NATS when the publisher was created
+	countedAt time.Time
 }
 
 // pollers is the number of pollers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On
@@ -73,7 +72,7 @@ const pollers = 3
 
 // Run publishes until ctx ends or something fails. The caller then runs it again, unless the error is permanent. The streams and
 // the bucket of parked rows must be open, and streams loaded.
-func Run(ctx context.Context, r *pipeline.Resources, streams *Streams) error {
+func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
@@ -232,7 +231,7 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	if p.lookup, err = p.NewLookup(p.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	p.transformer = p.NewTransformer(p.budget, p.lookup)
+	p.preparer = p.NewPreparer(p.budget, p.lookup, p.Conn.MaxPayload())
 	p.drops = p.Link.State().Drops
 	if p.acks, err = p.Conn.Acks(2 * p.maxInFlight()); err != nil {
 		return errorpolicy.FromNATS(err)

@@ -42,8 +42,8 @@ func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 		}
 	}
 	for len(items) > 0 {
-		n, _ := p.transformer.ChunkSize(items)
-		if err := p.transformer.Prepare(ctx, items[:n]); err != nil {
+		n, _ := p.preparer.ChunkSize(items)
+		if err := p.preparer.Prepare(ctx, items[:n]); err != nil {
 			return err
 		}
 		all, ctx := errgroup.WithContext(ctx)

@@ -73,7 +73,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		end := sqltable.ColValues + len(t.described.Binding.Columns())
 		values = sqltable.Tuple(values[:0], raw[sqltable.ColValues:end])
 		r := &row{
-			Row:  p.pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
+			Row:  p.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
 			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
 			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
 			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),

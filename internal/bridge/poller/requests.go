@@ -282,8 +282,8 @@ func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream 
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	p.transformer.SetTail(stream, tail)
-	if err := p.transformer.Prepare(ctx, items); err != nil {
+	p.preparer.SetTail(stream, tail)
+	if err := p.preparer.Prepare(ctx, items); err != nil {
 		return err
 	}
 	now := time.Now()

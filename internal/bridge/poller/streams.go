@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -92,7 +92,7 @@ type watched struct {
 const checkEvery = 2 * time.Second
 
 // Load reads the receipts before a session. It returns them as a checkpoint, whose streams must not be created again.
-func (s *Streams) Load(ctx context.Context, r *pipeline.Resources) (*publish.Checkpoint, error) {
+func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
 	if err := r.CheckPolledFormat(ctx, r.Conn); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (s *Streams) Load(ctx context.Context, r *pipeline.Resources) (*publish.Che
 
 // Save writes the receipts after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
 // With its receipts, the next start and tidegate accept find the loss too.
-func (s *Streams) Save(ctx context.Context, r *pipeline.Resources, cause error) {
+func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) {
 	if !r.Link.State().Up {
 		return
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
@@ -27,7 +29,10 @@ import (
 
 // Relay publishes the outboxes of one source.
 type Relay struct {
-	*pipeline.Resources
+	*instance.Resources
+	Drift        *drift.Monitor
+	TableWatcher *drift.TableWatcher
+
 	lastReport slotReport
 	polled     poller.Streams
 
@@ -47,7 +52,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Relay{Resources: pipeline.NewResources(src), lastReport: newLastReport()}
+	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src), lastReport: newLastReport()}
 	b.Began = b.lastReport.outdated
 	return b, nil
 }
@@ -112,7 +117,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if errors.Is(err, pipeline.ErrReplayed) {
 			return nil
 		}
-		if errors.Is(err, errStartAgain) || (errors.Is(err, pipeline.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)) && stopped(err) == nil {
+		if errors.Is(err, errStartAgain) || (errors.Is(err, instance.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)) && stopped(err) == nil {
 			delay = retryMin
 			continue
 		}

@@ -120,7 +120,7 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, sql *pgx.Conn, srv *slot.Server, streams []*publish.Stream, schemaErr error) error {
 	o := pipeline.Options{
 		Mode: next, DatabaseOID: srv.DatabaseOID, Streams: streams, Found: srv.Slot, Unreadable: schemaErr, FeaturesFrom: b.featuresFrom,
-		Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
+		Drift: b.Drift, TableWatcher: b.TableWatcher, Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
 	}
 	if next == pipeline.ModeReplay {
 		o.Copy = b.replayOptions().CopyMissing
@@ -133,7 +133,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		return err
 	}
 	if next.MakesSlot() {
-		if err := b.SavePhase(ctx, cp, next, streams); err != nil {
+		if err := pipeline.SavePhase(ctx, b.Resources, cp, next, streams); err != nil {
 			return err
 		}
 		created, err := b.createSlot(ctx, next, sql, srv)

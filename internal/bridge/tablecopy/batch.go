@@ -28,7 +28,7 @@ func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 			schema, name, _ := strings.Cut(j.outbox.Table.Name, ".")
 			c.TooLarge = &slot.TooLargeError{Relation: &decoder.Relation{Namespace: schema, Name: name}, LSN: b.at, Size: size, Max: limit}
 		}
-		r := j.Resources.NewRow(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
+		r := j.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
 		if !j.stored[string(r.Event.Key)] {
 			r.Owner = b
 			b.open++

@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -163,7 +164,7 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 			all = append(all, finding{bad, "The bridge cannot publish: " + p.What, p.Why, hints("", runDoctor)})
 		}
 		for _, p := range b.Degraded {
-			if p.What == pipeline.ProblemParked || p.What == pipeline.ProblemTables { // they have findings of their own
+			if p.What == instance.ProblemParked || p.What == pipeline.ProblemTables { // they have findings of their own
 				continue
 			}
 			all = append(all, finding{warn, "The bridge works with a restriction: " + p.What, p.Why, hints("", runDoctor)})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -80,7 +81,7 @@ func (s *Summary) addBridge(b *slotmonitor.Bridge) {
 		s.raise(slotmonitor.Critical, "the bridge is not connected to NATS")
 	}
 	for _, p := range b.Degraded {
-		if p.What != pipeline.ProblemTables && (p.What != pipeline.ProblemParked || b.Parked == 0) {
+		if p.What != pipeline.ProblemTables && (p.What != instance.ProblemParked || b.Parked == 0) {
 			s.raise(slotmonitor.Warn, "the bridge works with a restriction: "+p.What)
 		}
 	}

@@ -1,10 +1,11 @@
-package pipeline
+package instance
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
@@ -15,21 +16,24 @@ import (
 // ErrStreamChanged ends a session so that the next one works with the new settings of a stream.
 var ErrStreamChanged = errors.New("settings of a stream changed")
 
+// CheckEvery is the interval at which the streams are checked.
+const CheckEvery = 1500 * time.Millisecond
+
 const problemConsumers = slotmonitor.ProblemConsumers
 
 // FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
 // error when ctx ends.
 func (r *Resources) FollowStreams(ctx context.Context) (err error) {
 	for err == nil {
-		if err = retry.Sleep(ctx, watchEvery); err == nil {
-			err = r.followStreams(ctx)
+		if err = retry.Sleep(ctx, CheckEvery); err == nil {
+			err = r.CheckSettings(ctx)
 		}
 	}
 	return err
 }
 
-// followStreams returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer.
-func (r *Resources) followStreams(ctx context.Context) error {
+// CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer.
+func (r *Resources) CheckSettings(ctx context.Context) error {
 	var (
 		seen    []*publish.Stream
 		problem string
@@ -68,7 +72,7 @@ func readInterest(ctx context.Context, items []inflight.Item) {
 	for _, it := range items {
 		if r := it.Row; r != nil && r.Outbox != nil && r.Outbox.Stream != nil && !slices.Contains(seen, r.Outbox.Stream) {
 			seen = append(seen, r.Outbox.Stream)
-			_, _ = r.Outbox.Stream.ReadInterest(ctx) // after an error the rows wait, and followStreams tries again and reports it
+			_, _ = r.Outbox.Stream.ReadInterest(ctx) // after an error the rows wait, and CheckSettings tries again and reports it
 		}
 	}
 }

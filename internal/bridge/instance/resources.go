@@ -1,0 +1,75 @@
+// Package instance holds what a running bridge needs with a slot and with polling alike: its connections, metrics and health, and the
+// step that turns rows into messages.
+package instance
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Resources holds what outlives a session: the source, the connections, metrics and health.
+type Resources struct {
+	*source.Source
+	Conn        *publish.Conn
+	Checkpoints *publish.Checkpoints
+	Bucket      *publish.Stream // the KV bucket of parked rows
+	Link        *liveness.Link
+	Stall       *liveness.StallDetector
+
+	Health  *health.Health
+	Metrics *metrics.Metrics
+	Stats   *metrics.Stats
+	Parked  atomic.Pointer[ParkedStats]
+	Began   func() // called when a session begins to publish
+
+	Pool inflight.Pool
+}
+
+// NewResources returns the resources of a source. Nothing is connected yet.
+func NewResources(src *source.Source) *Resources {
+	r := &Resources{
+		Source: src, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
+		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
+	}
+	r.Parked.Store(&ParkedStats{})
+	return r
+}
+
+// Fork returns resources for another session at the same time. It shares all but the source, because a route cannot be used by two
+// sessions.
+func (r *Resources) Fork() (*Resources, error) {
+	src, err := source.New(r.Config, r.Log)
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range src.Outboxes {
+		o.Stream = r.Outboxes[i].Stream
+	}
+	return &Resources{
+		Source: src, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
+		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began,
+	}, nil
+}
+
+// Close closes the connection to NATS.
+func (r *Resources) Close() {
+	if r.Conn != nil {
+		r.Conn.Close()
+	}
+}
+
+// readLimits reads the current limits. If NATS does not answer it returns known.
+func (r *Resources) readLimits(ctx context.Context, known inflight.Limits) inflight.Limits {
+	now, err := known.Stream.Reopen(ctx)
+	if err != nil {
+		return known
+	}
+	return inflight.Limits{Stream: now, MaxPayload: r.Conn.MaxPayload()}
+}
