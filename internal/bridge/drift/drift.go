@@ -31,7 +31,7 @@ type Monitor struct {
 	source *source.Source
 
 	lock             chan struct{}     // held during a check; guards the fields below
-	sql              *pgx.Conn         // connection of Check, open while a session streams
+	sql              source.LazySQL    // connection of Check, open while a session streams
 	server           string            // the database to which the fields below belong
 	baseline         *slot.Catalog     // the last catalog that yielded every row
 	last             *slot.Catalog     // the last catalog that was read
@@ -58,7 +58,9 @@ const checkTimeout = 5 * time.Second
 var errAltering = errors.New("a transaction that alters publication or tables has not ended")
 
 // New returns a monitor for a source.
-func New(src *source.Source) *Monitor { return &Monitor{source: src, lock: make(chan struct{}, 1)} }
+func New(src *source.Source) *Monitor {
+	return &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1)}
+}
 
 // acquire takes the lock; release returns it.
 func (m *Monitor) acquire(ctx context.Context) error {
@@ -179,26 +181,24 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 }
 
 // Check runs a check on the monitor's own connection.
-func (m *Monitor) Check(ctx context.Context) (err error) {
+func (m *Monitor) Check(ctx context.Context) error {
 	if err := m.acquire(ctx); err != nil {
 		return err
 	}
 	defer m.release()
-	if m.sql == nil || m.sql.IsClosed() {
-		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-		defer cancel()
-		if m.sql, err = slot.ConnectSQL(ctx, m.source.Slot, "drift"); err != nil {
-			m.sql = nil
-			return err
-		}
-	}
-	if err := m.check(ctx, m.sql); err != nil {
+	connecting, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	sql, err := m.sql.Conn(connecting)
+	if err != nil {
 		return err
 	}
-	if err := m.warnUnsent(ctx, m.sql); err != nil {
+	if err := m.check(ctx, sql); err != nil {
 		return err
 	}
-	return m.checkFeatures(ctx, m.sql)
+	if err := m.warnUnsent(ctx, sql); err != nil {
+		return err
+	}
+	return m.checkFeatures(ctx, sql)
 }
 
 // watchEvery is the interval of checks in Watch.
@@ -259,10 +259,5 @@ func (m *Monitor) checkFeatures(ctx context.Context, sql *pgx.Conn) error {
 func (m *Monitor) Disconnect() {
 	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
 	defer m.release()
-	if m.sql != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = m.sql.Close(ctx)
-		m.sql = nil
-	}
+	m.sql.Close(context.Background())
 }

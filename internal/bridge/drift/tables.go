@@ -21,7 +21,7 @@ type TableWatcher struct {
 	Extended bool // it has created or extended the publication
 
 	source  *source.Source
-	sql     *pgx.Conn
+	sql     source.LazySQL
 	members map[string]*member // by table
 }
 
@@ -37,7 +37,7 @@ type member struct {
 
 // NewTableWatcher returns a watcher that is not connected yet.
 func NewTableWatcher(src *source.Source) *TableWatcher {
-	return &TableWatcher{source: src, members: map[string]*member{}}
+	return &TableWatcher{source: src, sql: src.LazySQL("tables"), members: map[string]*member{}}
 }
 
 // Survey surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
@@ -47,10 +47,11 @@ func (w *TableWatcher) Survey(ctx context.Context, sql *pgx.Conn, strict bool) (
 
 // Again surveys the tables as they are now, on the watcher's own connection.
 func (w *TableWatcher) Again(ctx context.Context) (changes.Survey, error) {
-	if err := w.connect(ctx); err != nil {
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
 		return changes.Survey{}, err
 	}
-	return w.survey(ctx, w.sql, false, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, w.sql, o.Changes) })
+	return w.survey(ctx, sql, false, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
 }
 
 func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, shapeOf func(*source.Outbox) (*changes.Shape, error)) (changes.Survey, error) {
@@ -133,10 +134,11 @@ func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) erro
 
 // Position returns an LSN after every commit so far. The stream passes it soon, even on an idle server.
 func (w *TableWatcher) Position(ctx context.Context) (decoder.LSN, error) {
-	if err := w.connect(ctx); err != nil {
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
 		return 0, err
 	}
-	return position(ctx, w.sql)
+	return position(ctx, sql)
 }
 
 // position takes a transaction ID, so that a commit record follows the LSN.
@@ -150,18 +152,5 @@ func position(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
 	return decoder.ParseLSN(lsn)
 }
 
-func (w *TableWatcher) connect(ctx context.Context) (err error) {
-	if w.sql == nil || w.sql.IsClosed() {
-		ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-		defer cancel()
-		w.sql, err = slot.ConnectSQL(ctx, w.source.Slot, "tables")
-	}
-	return err
-}
-
 // Disconnect closes the watcher's connection.
-func (w *TableWatcher) Disconnect(ctx context.Context) {
-	if w.sql != nil {
-		source.CloseSQL(ctx, w.sql)
-	}
-}
+func (w *TableWatcher) Disconnect(ctx context.Context) { w.sql.Close(ctx) }

@@ -1,11 +1,44 @@
 package instance
 
-import "time"
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
 
 // ParkedStats counts unresolved rows: Parked those that cannot be published, Rows also those that wait behind them.
 type ParkedStats struct {
 	Rows, Parked int
 	Oldest       time.Time // when the oldest was parked; zero if there is none
+}
+
+// Add counts a row that was parked at a time. waits is true if it only waits behind another.
+func (s *ParkedStats) Add(at time.Time, waits bool) {
+	if s.Rows++; !waits {
+		s.Parked++
+	}
+	if s.Oldest.IsZero() || at.Before(s.Oldest) {
+		s.Oldest = at
+	}
+}
+
+// ShowParked updates metrics and health. why is empty if no row is parked.
+func (r *Resources) ShowParked(stats ParkedStats, why string) {
+	r.Metrics.SetParked(stats.Rows, stats.Oldest)
+	r.Parked.Store(&stats)
+	r.Health.Degrade(ProblemParked, why)
+}
+
+// ShowParkingFull reports that there is no room to park more rows, or withdraws that.
+func (r *Resources) ShowParkingFull(full bool) {
+	if !full {
+		r.Health.Clear(slotmonitor.ProblemParking)
+		return
+	}
+	if !r.Health.Reported(slotmonitor.ProblemParking) {
+		r.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", r.Config.Park.MaxRows)
+	}
+	r.Health.Report(slotmonitor.ProblemParking, ParkingFull)
 }
 
 // ProblemParked is the restriction of a bridge that has parked rows. The bridge itself works.

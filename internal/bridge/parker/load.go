@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -23,7 +24,7 @@ func (s *Parker) Load(ctx context.Context) error {
 		return errorpolicy.FromNATS(err)
 	}
 	for _, r := range rows {
-		if r.State == parking.Released && (s.mayHaveLost(r) || isOld(r, &saved)) {
+		if r.State == parking.Released && (s.mayHaveLost(r) || bucket.IsPassed(r, &saved)) {
 			continue
 		}
 		kept := &parkedRow{Row: r}
@@ -53,7 +54,7 @@ func (s *Parker) Load(ctx context.Context) error {
 	}
 	if saved.Phase == "" {
 		s.Spawn(func(ctx context.Context) {
-			if err := (resources{s.Resources}).removeOld(ctx, &saved, time.Now()); err != nil && ctx.Err() == nil {
+			if err := bucket.RemoveOld(ctx, s.Resources, &saved, time.Now()); err != nil && ctx.Err() == nil {
 				s.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)
 			}
 		})
@@ -86,12 +87,6 @@ func (s *Parker) reopen(kept *parkedRow) {
 	}
 	kept.queue, q.rows = q, append(q.rows, kept)
 	s.count++
-}
-
-// isOld reports whether the slot does not send a released row again. During an initial copy the tables are read again, and all released rows
-// must be recognized.
-func isOld(r *parking.Row, saved *publish.Checkpoint) bool {
-	return saved.Phase == "" && r.Position.Compare(saved.Position) <= 0
 }
 
 // mayHaveLost reports whether the stream may have lost the event of a released row. If so, only reading the stream shows whether

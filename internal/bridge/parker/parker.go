@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
@@ -82,7 +83,7 @@ func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || 
 
 // IsFull reports whether there is no room to park another row.
 func (s *Parker) IsFull() bool {
-	return s.count >= s.Resources.Config.Park.MaxRows || s.room.exceeds(3, s.unstored)
+	return s.count >= s.Resources.Config.Park.MaxRows || s.room.IsFull(s.unstored)
 }
 
 // Park parks a reserved row that cannot be published or has to wait.
@@ -130,7 +131,7 @@ func (s *Parker) IsParked(r *inflight.Row) bool {
 	if len(s.rows) == 0 || r.Pub.Position.Compare(s.resentUpTo) > 0 {
 		return false
 	}
-	at := s.rows[nameOf(r)]
+	at := s.rows[bucket.NameOf(r)]
 	return at != nil && (at.Key == "" || r.Event.Key == nil || at.Key == string(r.Event.Key))
 }
 
@@ -138,7 +139,7 @@ func (s *Parker) IsParked(r *inflight.Row) bool {
 // the row waits in memory.
 func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	s.refuseRequested(r, now)
-	name := nameOf(r)
+	name := bucket.NameOf(r)
 	switch at := s.rows[name]; {
 	case at != nil && at.State.Unresolved(): // a command has requested a row that is parked already
 		s.finishReserved(r)
@@ -233,12 +234,9 @@ func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 
 // describe returns the bucket's entry for a row.
 func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
-	p := &parking.Row{
-		Source: s.Resources.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), Position: r.Pub.Position, Run: r.Event.Run,
-		Late: event.LateParked, State: parking.Waiting, Name: nameOf(r), ID: string(r.Event.ID),
-		AggregateType: string(r.Event.AggregateType), AggregateID: string(r.Event.AggregateID), EventType: string(r.Event.EventType),
-		Marker: r.IsMarker(), ParkedAt: time.Now(), Content: parking.Content{CommittedAt: r.Event.CommittedAt},
-	}
+	p := bucket.EntryOf(s.Resources.Config.Source.Name, r, time.Now())
+	p.Position, p.Run, p.Late, p.State = r.Pub.Position, r.Event.Run, event.LateParked, parking.Waiting
+	p.Marker, p.Content.CommittedAt = r.IsMarker(), r.Event.CommittedAt
 	if q.key != p.Name {
 		p.Aggregate = q.key
 	}
@@ -268,27 +266,18 @@ func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
 		p := s.ReserveBucketWrite(r.Pub.Aggregate)
 		p.Pub.Msg = part
-		size += sizeOf(&part)
+		size += bucket.SizeOf(&part)
 		s.Send(p, now)
 	}
 	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
-	size += sizeOf(&r.Pub.Msg)
+	size += bucket.SizeOf(&r.Pub.Msg)
 	s.unstored += size
 	r.Stored = func(seq uint64, now time.Time) {
 		s.unstored -= size
-		s.room.used.Add(size)
+		s.room.Add(size)
 		done(seq, now)
 	}
 	s.Send(r, now)
-}
-
-// nameOf returns the name of a row in the bucket.
-func nameOf(r *inflight.Row) string {
-	key := string(r.Event.Key)
-	if r.Event.Key == nil {
-		key = r.Unnamed
-	}
-	return parking.NameOf(r.Outbox.Table.Name, key, r.Event.Run, r.Pub.Position)
 }
 
 // Show updates metrics and health.
@@ -304,19 +293,11 @@ func (s *Parker) Show() {
 			unreadable = append(unreadable, q.rows[0].Table)
 		}
 		for _, r := range q.rows {
-			stats.Rows++
-			if r.State == parking.Parked {
-				stats.Parked++
-			}
-			if stats.Oldest.IsZero() || r.ParkedAt.Before(stats.Oldest) {
-				stats.Oldest = r.ParkedAt
-			}
+			stats.Add(r.ParkedAt, r.State != parking.Parked)
 		}
 	}
 	slices.Sort(unreadable)
-	s.Resources.Metrics.SetParked(stats.Rows, stats.Oldest)
-	s.Resources.Parked.Store(&stats)
-	s.Resources.Health.Degrade(instance.ProblemParked, text(stats, unreadable))
+	s.Resources.ShowParked(stats, text(stats, unreadable))
 }
 
 func text(p instance.ParkedStats, unreadable []string) string {

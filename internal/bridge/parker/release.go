@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
@@ -17,10 +18,9 @@ import (
 )
 
 const (
-	// releaseRows, releaseBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
+	// releaseRows, bucket.ReadBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
 	// Without releaseTime, slow reads would reach fetchTimeout in every attempt, and no row would be released.
 	releaseRows  = 256
-	releaseBytes = 8 << 20
 	releaseTime  = time.Second
 	fetchTimeout = 30 * time.Second
 	// loadBytes bounds the answers that are under way, well below the 64 MiB at which a server disconnects a slow client.
@@ -122,13 +122,13 @@ func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
 	s.advanceQueue(kept.queue, now)
 }
 
-// fetch reads the content of parked rows, up to releaseBytes and releaseTime. It leaves out the rest of the batch.
+// fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch.
 func (b resources) fetch(ctx context.Context, batch []*fetched) error {
-	table := lazySQL{res: b.Resources}
-	defer table.close()
+	reader := bucket.NewReader(b.Resources)
+	defer reader.SQL.Close(ctx)
 	size, began := 0, time.Now()
 	for i, f := range batch {
-		if size > releaseBytes || time.Since(began) > releaseTime {
+		if size > bucket.ReadBytes || time.Since(began) > releaseTime {
 			return nil
 		}
 		if f.loaded == nil {
@@ -142,12 +142,12 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 			})
 		}
 		f.kept.Content = f.loaded.Content
-		f.row, f.err = b.fromBucket(ctx, &table, f.kept.Row)
-		if f.err != nil && !isUnpublishable(f.err) {
+		f.row, f.err = reader.Parked(ctx, f.kept.Row)
+		if f.err != nil && !bucket.IsUnpublishable(f.err) {
 			return f.err
 		}
 		if f.row != nil && f.kept.Content.Incomplete() != "" {
-			b.repair(ctx, &table, f)
+			b.repair(ctx, &reader.SQL, f)
 		}
 		if f.row != nil {
 			size += f.row.Event.Size()
@@ -188,7 +188,7 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 			continue
 		}
 		f.kept.stateWrite = s.ReserveBucketWrite([]byte(f.kept.Name))
-		if errors.Is(f.err, errExcluded) {
+		if errors.Is(f.err, bucket.ErrExcluded) {
 			s.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
 			s.Resources.Metrics.Filtered.Inc()
 			f.kept.Reason = f.err.Error()

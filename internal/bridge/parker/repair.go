@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -26,7 +27,7 @@ func markIncomplete(c *parking.Content, why error) {
 }
 
 // repair replaces the row of an incomplete change, or makes it Unpublishable. It never fails the batch, which has rows of other tables.
-func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
+func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched) {
 	lost, p := f.row, f.kept.Row
 	if !f.requested { // it has only waited behind a marker
 		lost.Unpublishable = errors.New(p.Content.Incomplete())
@@ -34,10 +35,7 @@ func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
 	}
 	key, present, err := b.readPresent(ctx, sql, lost)
 	if err == nil {
-		f.readAt, err = table.InsertLSN(ctx, sql.conn)
-	}
-	if err == nil {
-		err = table.FlushWAL(ctx, sql.conn, f.readAt)
+		f.readAt, err = flushedEnd(ctx, sql)
 	}
 	if lost.Unpublishable = err; err != nil {
 		return
@@ -48,8 +46,21 @@ func (b resources) repair(ctx context.Context, sql *lazySQL, f *fetched) {
 	f.row.Pub.OutOfOrder = true
 }
 
+// flushedEnd returns the end of the WAL, once it is flushed.
+func flushedEnd(ctx context.Context, sql *source.LazySQL) (decoder.LSN, error) {
+	conn, err := sql.Conn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	end, err := table.InsertLSN(ctx, conn)
+	if err != nil {
+		return 0, err
+	}
+	return end, table.FlushWAL(ctx, conn, end)
+}
+
 // readPresent returns the key of a change, and the table's row with that key; nil if there is none.
-func (b resources) readPresent(ctx context.Context, sql *lazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
+func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
 	shape, most := r.Outbox.Shape, int(b.Config.Publish.MaxRow)
 	if shape == nil {
 		return nil, nil, fmt.Errorf("table %s is not published at present: see tidegate doctor", r.Outbox.Table.Name)
@@ -57,7 +68,7 @@ func (b resources) readPresent(ctx context.Context, sql *lazySQL, r *inflight.Ro
 	if key, err = shape.ParseKey(r.Event.AggregateID); err != nil {
 		return nil, nil, err
 	}
-	conn, err := sql.connect(ctx)
+	conn, err := sql.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

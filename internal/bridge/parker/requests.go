@@ -2,11 +2,10 @@ package parker
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -229,51 +228,9 @@ func (s *Parker) publishNext(now time.Time) {
 	s.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		rows, refused, err := resources{s.Resources}.readRequested(bounded, &a.Request, keys)
+		rows, refused, err := bucket.ReadRequested(bounded, s.Resources, &a.Request, keys)
 		s.Post(ctx, func(now time.Time) error { return s.publishRequested(a, rows, refused, err, now) })
 	})
-}
-
-// readRequested reads rows from their table, until ctx expires or they exceed releaseBytes: at least one, and not always all. If a row is
-// nil, refused has the reason.
-func (b resources) readRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	o := b.Outbox(a.Table)
-	table := lazySQL{res: b.Resources}
-	defer table.close()
-	size, began := 0, time.Now()
-	refuse := func(why string) { rows, refused = append(rows, nil), append(refused, why) }
-	for _, key := range keys {
-		if size > releaseBytes {
-			break
-		}
-		if o == nil {
-			refuse("not configured as an outbox: table " + a.Table)
-			continue
-		}
-		conn, err := table.connect(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		binding, values, err := b.fromTable(ctx, conn, o, &parking.Row{Key: key}, "was requested")
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			if len(rows) == 0 {
-				refuse(fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second)))
-			}
-			break
-		}
-		if isUnpublishable(err) {
-			refuse(err.Error())
-			continue
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		r := b.Pool.Row(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
-		r.Pub.OutOfOrder, r.Pub.Missing = true, a.Run == ""
-		size += r.Event.Size()
-		rows, refused = append(rows, r), append(refused, "")
-	}
-	return rows, refused, nil
 }
 
 func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, err error, now time.Time) error {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 )
 
 // publishLoop is the main loop of a session. Only its goroutine uses the publisher, the tracker and the checkpoint, so they need
@@ -133,16 +132,9 @@ func (s *Session) retryBlocked(now time.Time) {
 		}
 	}
 	wasFull := s.parkingFull
-	if s.parkingFull = s.admitWaiting(now) || len(s.blocked) > 0; !s.parkingFull {
-		if wasFull {
-			s.Resources.Health.Clear(problemParking)
-		}
-		return
+	if s.parkingFull = s.admitWaiting(now) || len(s.blocked) > 0; s.parkingFull || wasFull {
+		s.Resources.ShowParkingFull(s.parkingFull)
 	}
-	if !s.Resources.Health.Reported(problemParking) {
-		s.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", s.Resources.Config.Park.MaxRows)
-	}
-	s.Resources.Health.Report(problemParking, instance.ParkingFull)
 }
 
 // FinishRow frees the memory of a row that is stored or parked, even if earlier ones are not.

@@ -91,7 +91,7 @@ type Session struct {
 	spare                          []inflight.Item
 
 	barriers    map[*source.Outbox]*barrier
-	parkingFull bool // problemParking is reported
+	parkingFull bool // that there is no room to park rows is reported
 	// Discarded is called when a parked row of a table is discarded, and again by Parker.Load if no checkpoint was saved since.
 	Discarded func(table string)
 
@@ -306,15 +306,13 @@ func (s *Session) clearStatus() {
 	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
-	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, problemParking, slotmonitor.ProblemConsumers} {
+	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, slotmonitor.ProblemParking, slotmonitor.ProblemConsumers} {
 		h.Clear(what)
 	}
-	h.Degrade(instance.ProblemParked, "")
 	h.Degrade(problemMapping, "")
 	h.Degrade(ProblemTables, "")
 	h.Degrade(problemTableCheck, "")
-	m.SetParked(0, time.Time{})
-	s.Resources.Parked.Store(&instance.ParkedStats{})
+	s.Resources.ShowParked(instance.ParkedStats{}, "")
 }
 
 // The problems that a session reports.
@@ -324,7 +322,6 @@ const (
 	problemLookup     = "lookup"
 	problemCheckpoint = "checkpoint"
 	problemDrift      = "drift"
-	problemParking    = "parking" // there is no room to park more rows
 	problemMapping    = "mapping"
 )
 

@@ -6,11 +6,10 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
 // parkedRows holds the source's rows in the bucket of parked rows, by name, except released ones. A parked row stays
@@ -142,20 +141,11 @@ func (k *parkedRows) find(r *row) *parking.Row {
 	if len(k.rows) == 0 {
 		return nil
 	}
-	entry := k.rows[nameOf(r.Row)]
+	entry := k.rows[bucket.NameOf(r.Row)]
 	if entry != nil && entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.stamp {
 		return nil
 	}
 	return entry
-}
-
-// nameOf returns the name of a row in the bucket.
-func nameOf(r *inflight.Row) string {
-	key := string(r.Event.Key)
-	if r.Event.Key == nil {
-		key = r.Unnamed
-	}
-	return parking.NameOf(r.Outbox.Table.Name, key, "", r.Event.Position)
 }
 
 // park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place, or at any
@@ -165,15 +155,13 @@ func (p *Poller) park(r *row, now time.Time) {
 	if first >= 0 && p.batch.rows[first] != r {
 		return
 	}
-	if r.parked == nil && p.room.IsFull() && p.isFull() { // the row stays in its table
+	if r.parked == nil && p.room.IsFull(0) && p.isFull() { // the row stays in its table
 		return
 	}
 	log := p.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
-	entry := &parking.Row{
-		Source: p.Config.Source.Name, Table: r.Outbox.Table.Name, Key: string(r.Event.Key), State: parking.Parked, Reason: r.Unpublishable.Error(),
-		Name: nameOf(r.Row), ID: string(r.Event.ID), AggregateType: string(r.Event.AggregateType), AggregateID: string(r.Event.AggregateID),
-		EventType: string(r.Event.EventType), Aggregate: parking.AggregateOf(r.Pub.Aggregate), Hash: r.aggregate, Place: r.stamp, ParkedAt: now,
-	}
+	entry := bucket.EntryOf(p.Config.Source.Name, r.Row, now)
+	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
+	entry.Aggregate, entry.Hash, entry.Place = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.stamp
 	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
 		entry.Late = event.LateRepair
 	}
@@ -211,7 +199,7 @@ func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
 		entry.Parts, entry.Content = 0, parking.Content{}
 		entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxPayload())
 	}
-	p.room.Add(m)
+	p.room.Add(bucket.SizeOf(m))
 }
 
 // recordReleased records that parked rows which were to be published again are stored. It happens before the rows are marked: if the
@@ -245,35 +233,21 @@ func (p *Poller) isFull() bool {
 			rows++
 		}
 	}
-	return rows >= p.Config.Park.MaxRows || rows > 0 && p.room.IsFull()
+	return rows >= p.Config.Park.MaxRows || rows > 0 && p.room.IsFull(0)
 }
 
 // showParked updates metrics and health.
 func (p *Poller) showParked() {
 	stats := instance.ParkedStats{}
 	for _, r := range p.parked.rows {
-		if !r.State.Unresolved() {
-			continue
-		}
-		stats.Rows++
-		stats.Parked++
-		if stats.Oldest.IsZero() || r.ParkedAt.Before(stats.Oldest) {
-			stats.Oldest = r.ParkedAt
+		if r.State.Unresolved() {
+			stats.Add(r.ParkedAt, false)
 		}
 	}
-	p.Metrics.SetParked(stats.Rows, stats.Oldest)
-	p.Parked.Store(&stats)
 	why := ""
 	if stats.Rows > 0 {
 		why = "rows are parked, and later rows of their aggregates wait in the table: tidegate parked list"
 	}
-	p.Health.Degrade(instance.ProblemParked, why)
-	if !p.isFull() {
-		p.Health.Clear(slotmonitor.ProblemParking)
-		return
-	}
-	if !p.Health.Reported(slotmonitor.ProblemParking) {
-		p.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", p.Config.Park.MaxRows)
-	}
-	p.Health.Report(slotmonitor.ProblemParking, instance.ParkingFull)
+	p.ShowParked(stats, why)
+	p.ShowParkingFull(p.isFull())
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -51,7 +51,7 @@ type Poller struct {
 
 	streams *Streams
 	full    *fullStreams
-	room    *parker.Room
+	room    *bucket.Room
 	proven  *atomic.Int32 // the pollers of the session that have been through all outboxes
 
 	budget    *inflight.Budget
@@ -82,7 +82,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		running sync.WaitGroup
 		counts  sync.Mutex
 		proven  atomic.Int32
-		room    parker.Room
+		room    bucket.Room
 		shared  sync.Map
 	)
 	room.Refresh(ctx, r, nil)
@@ -107,7 +107,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	running.Go(func() { leave(r.FollowStreams(ctx)) })
 	running.Go(func() {
 		for retry.Sleep(ctx, time.Second) == nil {
-			room.Refresh(ctx, r, parker.RemoveOld)
+			room.Refresh(ctx, r, bucket.RemoveOldPolled)
 		}
 	})
 	running.Wait()
@@ -251,7 +251,7 @@ func (p *Poller) prepareBucket(ctx context.Context) error {
 	if err := p.MarkPolled(ctx, p.Conn); err != nil {
 		return err
 	}
-	return errorpolicy.FromNATS(parker.RemoveOld(ctx, p.Resources))
+	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.Resources))
 }
 
 func (p *Poller) openTables(ctx context.Context) error {

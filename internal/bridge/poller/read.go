@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
@@ -121,7 +122,7 @@ func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (
 		ids[i] = event.KeyID(entry.Key)
 	}
 	return found, p.query(ctx, t, t.sql.Named(), []any{ids}, func(r *row) bool {
-		if name := nameOf(r.Row); found[name] == nil {
+		if name := bucket.NameOf(r.Row); found[name] == nil {
 			found[name] = r
 		}
 		r.Row = nil
@@ -140,7 +141,7 @@ func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found
 		found = rows[entry.Name] != nil
 	} else {
 		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.Place}, func(r *row) bool {
-			found = r.Event.Key == nil && entry.Key == "" || nameOf(r.Row) == entry.Name
+			found = r.Event.Key == nil && entry.Key == "" || bucket.NameOf(r.Row) == entry.Name
 			return !found
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -225,7 +225,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	keys = keys[:min(len(keys), publishRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	rows, refused, err := parker.ReadRequested(reading, p.Resources, r.Request, keys)
+	rows, refused, err := bucket.ReadRequested(reading, p.Resources, r.Request, keys)
 	if err != nil {
 		return false, false, err
 	}

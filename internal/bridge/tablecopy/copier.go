@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nuid"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -27,7 +26,7 @@ type Copier struct {
 
 	turn  chan struct{} // held from reading a chunk until it is stored, so that many tables load the pipeline like one
 	sqlMu sync.Mutex
-	sql   *pgx.Conn // of all jobs; nil until needed
+	sql   source.LazySQL // of all jobs
 
 	mu      sync.Mutex // between the receiver and the others
 	batches []*batch
@@ -42,7 +41,7 @@ func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run
 
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
-	c := &Copier{Session: s, tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, 1), keys: map[*source.Outbox][][]string{}}
+	c := &Copier{Session: s, sql: s.Resources.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, 1), keys: map[*source.Outbox][][]string{}}
 	for _, o := range s.Resources.Tables {
 		c.tables[o] = &copied{}
 	}

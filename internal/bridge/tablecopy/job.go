@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -275,19 +274,17 @@ func (j *job) publish(ctx context.Context) (bool, error) {
 }
 
 // withSQL lends the connection.
-func (c *Copier) withSQL(ctx context.Context, use func(context.Context, *pgx.Conn) error) (err error) {
+func (c *Copier) withSQL(ctx context.Context, use func(context.Context, *pgx.Conn) error) error {
 	c.sqlMu.Lock()
 	defer c.sqlMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
 	defer cancel()
-	if c.sql == nil {
-		if c.sql, err = slot.ConnectSQL(ctx, c.Resources.Slot, "copy"); err != nil {
-			return err
-		}
+	sql, err := c.sql.Conn(ctx)
+	if err != nil {
+		return err
 	}
-	if err = use(ctx, c.sql); err != nil {
-		source.CloseSQL(ctx, c.sql)
-		c.sql = nil
+	if err = use(ctx, sql); err != nil {
+		c.sql.Close(ctx)
 	}
 	return err
 }
@@ -296,8 +293,5 @@ func (c *Copier) withSQL(ctx context.Context, use func(context.Context, *pgx.Con
 func (c *Copier) closeSQL(ctx context.Context) {
 	c.sqlMu.Lock()
 	defer c.sqlMu.Unlock()
-	if c.sql != nil {
-		source.CloseSQL(ctx, c.sql)
-		c.sql = nil
-	}
+	c.sql.Close(ctx)
 }

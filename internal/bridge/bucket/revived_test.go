@@ -1,4 +1,4 @@
-package parker
+package bucket
 
 import (
 	"math"
@@ -17,7 +17,7 @@ import (
 func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 	t.Parallel()
 	ctx, server := t.Context(), testkit.NATS(t)
-	b := resources{&instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}}}
+	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -61,7 +61,7 @@ func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 		}
 	}
 	for range 3 { // each crash revives an older revision
-		check(b.removeOld(ctx, &publish.Checkpoint{Parked: publish.Parked{Upto: math.MaxUint64}}, time.Now().Add(2*answeredFor)))
+		check(RemoveOld(ctx, b, &publish.Checkpoint{Parked: publish.Parked{Upto: math.MaxUint64}}, time.Now().Add(2*answeredFor)))
 		if state, err := b.Bucket.Info(ctx); err != nil || state.Messages != 3 {
 			t.Errorf("%d entries, want the parked row, the open request and the record; error %v", state.Messages, err)
 		}

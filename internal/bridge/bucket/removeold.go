@@ -1,11 +1,13 @@
-package parker
+package bucket
 
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -13,10 +15,10 @@ import (
 // answeredFor is how long an answer stays in the bucket, so that the command can read it.
 const answeredFor = time.Hour
 
-// removeOld removes entries from the bucket that are not needed any more: released rows that the slot does not send again, parts
+// RemoveOld removes entries from the bucket that are not needed any more: released rows that the slot does not send again, parts
 // of rows that are resolved, old requests with their answers, and revived entries (see parking.Settled). If it is interrupted, the
 // next session removes the rest.
-func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now time.Time) error {
+func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, now time.Time) error {
 	source := b.Config.Source.Name
 	settled, err := parking.ReadSettled(ctx, b.Conn, source)
 	if err != nil {
@@ -26,7 +28,7 @@ func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now
 	if err != nil {
 		return err
 	}
-	s := sweep{resources: b, source: source, saved: saved, settled: settled, now: now, unresolved: map[string]bool{}, answered: map[uint64]time.Time{}}
+	s := sweep{Resources: b, source: source, saved: saved, settled: settled, now: now, unresolved: map[string]bool{}, answered: map[uint64]time.Time{}}
 	old, err := s.findOld(ctx)
 	if err != nil || len(old) == 0 && state.Messages == state.Last { // nothing was ever removed, so nothing can be revived
 		return err
@@ -49,6 +51,17 @@ func (b resources) removeOld(ctx context.Context, saved *publish.Checkpoint, now
 		}
 	}
 	return nil
+}
+
+// RemoveOldPolled is RemoveOld for a polling source. Instances follow the bucket, so released rows stay for a while.
+func RemoveOldPolled(ctx context.Context, b *instance.Resources) error {
+	return RemoveOld(ctx, b, &publish.Checkpoint{Parked: publish.Parked{Upto: math.MaxUint64}}, time.Now())
+}
+
+// IsPassed reports whether the slot does not send a released row again. During an initial copy the tables are read again, and all released rows
+// must be recognized.
+func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
+	return saved.Phase == "" && r.Position.Compare(saved.Position) <= 0
 }
 
 // settle saves the record of what is settled. If the bucket is too full for it, it purges old entries first, and no more than are
@@ -76,7 +89,7 @@ func isFull(err error) bool {
 
 // sweep is one pass over the entries of a source.
 type sweep struct {
-	resources
+	*instance.Resources
 	source  string
 	saved   *publish.Checkpoint
 	settled *parking.Settled
@@ -124,7 +137,7 @@ func (s *sweep) visitRow(e *publish.Message) (old bool) {
 	case r.State.Unresolved():
 		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
 	}
-	return r.State == parking.Released && isOld(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
+	return r.State == parking.Released && IsPassed(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
 }
 
 // visitPart reads the part's row again, because the pass misses a row that is overwritten during it. If that fails, the part stays.

@@ -1,4 +1,4 @@
-package parker
+package bucket
 
 import (
 	"fmt"
@@ -104,7 +104,7 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		{0, "answer.done answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.done request.open row.discarded row.newest row.parked row.resent"},
 		{2 * answeredFor, "answer.open answer.settled part.newest.0 part.newest.1 part.parked.0 part.parked.1 request.open row.discarded row.newest row.parked row.resent"},
 	} {
-		if err := (resources{b}).removeOld(t.Context(), &saved, time.Now().Add(tc.after)); err != nil {
+		if err := RemoveOld(t.Context(), b, &saved, time.Now().Add(tc.after)); err != nil {
 			t.Fatal(err)
 		}
 		if got := keys(); got != tc.want {

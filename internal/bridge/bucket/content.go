@@ -1,4 +1,4 @@
-package parker
+package bucket
 
 import (
 	"bytes"
@@ -26,39 +26,37 @@ type UnpublishableError struct{ why string }
 
 func (e *UnpublishableError) Error() string { return e.why }
 
-// errExcluded means that the values with which a row was parked show that it is no event.
-var errExcluded = &UnpublishableError{"outboxes[].only excludes it, so it was discarded"}
+// ErrExcluded means that the values with which a row was parked show that it is no event.
+var ErrExcluded = &UnpublishableError{"outboxes[].only excludes it, so it was discarded"}
 
-func isUnpublishable(err error) bool {
+// IsUnpublishable reports whether err is an *UnpublishableError.
+func IsUnpublishable(err error) bool {
 	var own *UnpublishableError
 	return errors.As(err, &own)
 }
 
-// lazySQL connects to PostgreSQL when a row has to be read from its table, which is rare.
-type lazySQL struct {
-	res    *instance.Resources
-	conn   *pgx.Conn
+// Reader turns parked and requested rows into rows that can be published. It connects to PostgreSQL only when a row has to be read from
+// its table, which is rare. One goroutine may use it at a time.
+type Reader struct {
+	*instance.Resources
+	SQL    source.LazySQL
 	tables map[*event.Table]*event.Binding // bound to the columns in the catalog
 }
 
-func (l *lazySQL) connect(ctx context.Context) (*pgx.Conn, error) {
-	var err error
-	if l.conn == nil {
-		l.tables = map[*event.Table]*event.Binding{}
-		l.conn, err = slot.ConnectSQL(ctx, l.res.Slot, "parked")
-	}
-	return l.conn, err
+// NewReader returns a Reader. The caller closes its SQL.
+func NewReader(r *instance.Resources) *Reader {
+	return &Reader{Resources: r, SQL: r.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
 }
 
 // missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would
 // get a constant in its place.
-func (l *lazySQL) missingDefault(ctx context.Context, parked *event.Binding) (string, error) {
+func (b *Reader) missingDefault(ctx context.Context, parked *event.Binding) (string, error) {
 	t := parked.Table()
 	for _, key := range t.Optional {
 		if parked.Field(key).Column != "" {
 			continue
 		}
-		whole, err := l.bind(ctx, t)
+		whole, err := b.bind(ctx, t)
 		if err != nil {
 			return "", err
 		}
@@ -69,11 +67,11 @@ func (l *lazySQL) missingDefault(ctx context.Context, parked *event.Binding) (st
 	return "", nil
 }
 
-func (l *lazySQL) bind(ctx context.Context, t *event.Table) (*event.Binding, error) {
-	if b := l.tables[t]; b != nil {
-		return b, nil
+func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, error) {
+	if bound := b.tables[t]; bound != nil {
+		return bound, nil
 	}
-	conn, err := l.connect(ctx)
+	conn, err := b.SQL.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,23 +79,17 @@ func (l *lazySQL) bind(ctx context.Context, t *event.Table) (*event.Binding, err
 	if err != nil {
 		return nil, err
 	}
-	l.tables[t], _ = t.BindColumns(columns) // it has the columns that exist
-	return l.tables[t], nil
+	b.tables[t], _ = t.BindColumns(columns) // it has the columns that exist
+	return b.tables[t], nil
 }
 
-func (l *lazySQL) close() {
-	if l.conn != nil {
-		source.CloseSQL(context.Background(), l.conn)
-	}
-}
-
-// fromBucket turns a parked row into one that can be published, with the current configuration.
-func (b resources) fromBucket(ctx context.Context, sql *lazySQL, p *parking.Row) (*inflight.Row, error) {
+// Parked turns a parked row into one that can be published, with the current configuration.
+func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
 	o := b.Outbox(p.Table)
 	if o == nil {
 		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
 	}
-	binding, values, err := b.contentOf(ctx, sql, o, p)
+	binding, values, err := b.contentOf(ctx, o, p)
 	if err != nil {
 		return nil, err
 	}
@@ -121,26 +113,26 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 
 // contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
 // column is mapped now that was not parked.
-func (b resources) contentOf(ctx context.Context, sql *lazySQL, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
+func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
 		binding, err := o.Table.BindColumns(p.Content.Columns)
 		switch selected := binding.Selects(p.Content.Values); {
 		case !selected && !mayHaveLostType(o.Table, &p.Content):
-			return nil, nil, errExcluded
+			return nil, nil, ErrExcluded
 		case !selected:
 			why = "was parked with a value that outboxes[].only may exclude"
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
 		default:
-			missing, err := sql.missingDefault(ctx, binding)
+			missing, err := b.missingDefault(ctx, binding)
 			if err != nil || missing == "" {
 				return binding, p.Content.Values, err
 			}
 			why = "was parked without column " + missing
 		}
 	}
-	conn, err := sql.connect(ctx)
+	conn, err := b.SQL.Conn(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -163,7 +155,7 @@ func mayHaveLostType(t *event.Table, parked *parking.Content) bool {
 
 // fromTable reads the row of p from its table, by its id. Values that were parked replace those of the table, which may have been
 // updated. why is the reason for reading it, for error messages.
-func (b resources) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
 	var parked event.Event
 	partial, _ := o.Table.BindColumns(p.Content.Columns) // it reads the columns that were parked
 	_ = partial.Fill(&parked, p.Content.Values)

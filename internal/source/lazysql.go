@@ -1,0 +1,42 @@
+package source
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// LazySQL is a connection to PostgreSQL that is opened at its first use, and again after it was closed. One goroutine may use it at a time.
+type LazySQL struct {
+	source  *Source
+	purpose string
+	conn    *pgx.Conn
+}
+
+// LazySQL returns a connection that is not open yet. purpose becomes a part of its application_name.
+func (s *Source) LazySQL(purpose string) LazySQL { return LazySQL{source: s, purpose: purpose} }
+
+// Conn returns the open connection.
+func (l *LazySQL) Conn(ctx context.Context) (*pgx.Conn, error) {
+	if l.conn != nil && !l.conn.IsClosed() {
+		return l.conn, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
+	defer cancel()
+	var err error
+	l.conn, err = slot.ConnectSQL(ctx, l.source.Slot, l.purpose)
+	return l.conn, err
+}
+
+// Close closes the connection if it is open.
+func (l *LazySQL) Close(ctx context.Context) {
+	if l.conn != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = l.conn.Close(ctx)
+		l.conn = nil
+	}
+}
