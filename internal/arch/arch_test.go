@@ -88,10 +88,9 @@ var banned = map[string][]ban{
 		{module + "/slot", "it handles only decoded messages"},
 		{module + "/publish", "it handles only decoded messages"},
 	},
-	"internal/bridge/pipeline": {
-		{module + "/internal/bridge/parker", "the pipeline declares the interface that it needs"},
-		{module + "/internal/bridge/snapshot", "the pipeline declares the interface that it needs"},
-		{module + "/internal/bridge/relay", "the import must go the other way"},
+	"internal/bridge/poller": {
+		{module + "/internal/bridge/pipeline", "package instance has what slot and polling share"},
+		{module + "/internal/bridge/parker", "package bucket has what slot and polling share"},
 	},
 	"internal/table": {
 		{"github.com/nats-io", "it knows only a table"},
