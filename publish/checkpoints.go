@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nuid"
@@ -22,7 +21,7 @@ type Checkpoints struct {
 	kv     jetstream.KeyValue
 	writer string // identifies this process
 
-	mu       sync.Mutex // held during the requests of Save and Verify
+	lock     chan struct{} // held during the requests of Save and Verify; unlike a mutex, it lets a fake clock advance meanwhile
 	source   string
 	revision uint64      // of the entry that was last read or written
 	known    *Checkpoint // the entry that was last read or written; an older one means that NATS has lost writes
@@ -46,7 +45,7 @@ func OpenCheckpoints(ctx context.Context, c *Conn, replicas int, storage jetstre
 	if err != nil {
 		return nil, streamError("KV_"+Bucket, c.explainSilence(err))
 	}
-	return &Checkpoints{conn: c, kv: kv, writer: nuid.Next()}, nil
+	return &Checkpoints{conn: c, kv: kv, writer: nuid.Next(), lock: make(chan struct{}, 1)}, nil
 }
 
 // Load returns the checkpoint of a source as the bucket's leader has it, nil if there is none. From then on, Save treats every
@@ -93,8 +92,8 @@ func (k *Checkpoints) load(ctx context.Context) (*Checkpoint, error) {
 // Verify checks that the entry is still the one that was last read or written. The error is a *LostCheckpointError if it was
 // deleted or set back, and a *ConflictError if another process has written it. Verify changes nothing.
 func (k *Checkpoints) Verify(ctx context.Context) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	k.lock <- struct{}{}
+	defer func() { <-k.lock }()
 	if k.known == nil {
 		return nil
 	}
@@ -147,8 +146,8 @@ func (k *Checkpoints) Save(ctx context.Context, cp *Checkpoint) error {
 	if err != nil {
 		return err
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	k.lock <- struct{}{}
+	defer func() { <-k.lock }()
 	// A second attempt is needed if an earlier write of this process was applied late: the entry's revision is then a newer one.
 	for range 2 {
 		revision, writeErr := k.update(ctx, data)

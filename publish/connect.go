@@ -16,6 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/natscontext"
+
+	"github.com/tidegate-cdc/tidegate/internal/natsdial"
 )
 
 // Config holds how to connect to NATS. Set at most one way to authenticate, and none with a context, which brings its own.
@@ -152,6 +154,9 @@ func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option,
 		writeTimeout = 4 * time.Second
 	}
 	c.dialer = newDialer(dialTimeout(ctx), writeTimeout, cfg.Fence)
+	if open := natsdial.From(ctx); open != nil {
+		c.dialer.open = open
+	}
 	opts := []nats.Option{
 		nats.Name(cfg.Name),
 		nats.ReconnectBufSize(-1),

@@ -5,11 +5,13 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/natsdial"
 )
 
 // dialer opens connections whose writes must pass the fence, and fail when they make no progress, however large the message is.
 type dialer struct {
-	net.Dialer
+	open  natsdial.Func
 	stall time.Duration
 	fence func() error // may be nil
 
@@ -19,15 +21,13 @@ type dialer struct {
 }
 
 func newDialer(timeout, stall time.Duration, fence func() error) *dialer {
-	d := &dialer{stall: stall, fence: fence}
-	d.Timeout = timeout
-	d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
-	return d
+	tcp := &net.Dialer{Timeout: timeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
+	return &dialer{open: tcp.Dial, stall: stall, fence: fence}
 }
 
 // Dial implements nats.CustomDialer.
 func (d *dialer) Dial(network, address string) (net.Conn, error) {
-	conn, err := d.Dialer.Dial(network, address)
+	conn, err := d.open(network, address)
 	if err != nil {
 		return nil, err
 	}

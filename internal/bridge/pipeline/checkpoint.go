@@ -102,7 +102,7 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 		point.Phase = ""
 	}
 	point.Parked, point.Tables = s.parker.Checkpoint(), s.ledger.Encode()
-	seen := s.o.Drift.Verified()
+	seen := s.o.Postgres.Drift.Verified()
 	if seen != nil {
 		point.Catalog = seen.JSON
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -24,7 +25,7 @@ func TestCheckpointAfterTheInitialCopyIsWrittenAtOnce(t *testing.T) {
 	for _, finished := range []bool{false, true} {
 		s := unconnectedSession()
 		now := time.Now()
-		s.Resources.Link, s.o.Drift = liveness.NewLink(), drift.New(s.Resources.Source)
+		s.Resources.Link, s.o.Postgres.Drift = liveness.NewLink(), drift.New(s.Resources.Source)
 		s.saved.Phase, s.savedAt, s.snapshot = "copying", now, &slot.Created{ConsistentPoint: 7}
 		s.Resources.Link.Back()
 		s.Spawn = func(func(context.Context)) {}
@@ -41,7 +42,7 @@ func TestCheckpointAfterTheInitialCopyIsWrittenAtOnce(t *testing.T) {
 // unconnectedSession returns a session without connections.
 func unconnectedSession() *Session {
 	b := &instance.Resources{Source: &source.Source{Config: &config.Config{}, Log: discard}, Metrics: metrics.New("s"), Health: health.NewHealth(0)}
-	s := &Session{Resources: b, receiver: &receiver{}, Log: discard, parker: noParkedRows{}, budget: inflight.NewBudget(1 << 20)}
+	s := &Session{Resources: b, receiver: &receiver{}, Log: discard, streamChecker: streamcheck.New(), parker: noParkedRows{}, budget: inflight.NewBudget(1 << 20)}
 	s.Publisher = ordered.New(nil, "inbox", ordered.Options{})
 	return s
 }

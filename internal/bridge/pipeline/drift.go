@@ -18,7 +18,7 @@ func (s *Session) explainDrift(err error) error {
 	if s.replication != nil {
 		received = s.replication.Progress().Received
 	}
-	return s.o.Drift.Explain(err, received, s.o.PreviousEnd)
+	return s.o.Postgres.Drift.Explain(err, received, s.o.PreviousEnd)
 }
 
 // watchDrift checks for drift during the session, and ends the session if there is any. It checks while WAL arrives, and while
@@ -31,7 +31,7 @@ func (s *Session) watchDrift(work context.Context) error {
 		}
 		return s.unverified(), nil
 	}
-	return s.o.Drift.Watch(work, due, func(err error) {
+	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
 		if err == nil {
 			s.Resources.Health.Clear(problemDrift)
 			return
@@ -42,18 +42,18 @@ func (s *Session) watchDrift(work context.Context) error {
 
 // unverified reports whether there may be WAL after the last successful drift check.
 func (s *Session) unverified() bool {
-	return s.replication.Progress().Received > s.o.Drift.SafeLSN() || s.receiver.Full()
+	return s.replication.Progress().Received > s.o.Postgres.Drift.SafeLSN() || s.receiver.Full()
 }
 
 // checkDriftLast checks for drift once more, so that a session that is stopped can confirm everything that it has finished. After
 // other errors it does nothing: a PostgreSQL that shuts down accepts no queries.
 func (s *Session) checkDriftLast(why error) error {
-	if !errors.Is(why, context.Canceled) || s.replication.Progress().Received <= s.o.Drift.SafeLSN() {
+	if !errors.Is(why, context.Canceled) || s.replication.Progress().Received <= s.o.Postgres.Drift.SafeLSN() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastDriftCheck)
 	defer cancel()
-	if err := s.o.Drift.Check(ctx); errorpolicy.IsDrift(err) {
+	if err := s.o.Postgres.Drift.Check(ctx); errorpolicy.IsDrift(err) {
 		return err
 	}
 	return nil

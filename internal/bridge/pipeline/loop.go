@@ -72,7 +72,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 //
 // Nothing is confirmed while NATS may have lost messages (Suspected).
 func (s *Session) confirm() {
-	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.o.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
+	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.o.Postgres.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
 		s.replication.Confirm(lsn)
 	}
 }

@@ -39,9 +39,7 @@ type Options struct {
 	FeaturesFrom decoder.LSN
 	Tables       TablePlan
 
-	Drift        *drift.Monitor
-	TableWatcher *drift.TableWatcher
-
+	Postgres   Postgres
 	Parker     func(*Session) Parker
 	Copy       Copy // publishes rows that are older than the slot, in the modes that read tables
 	ReplayOnly bool // end with ErrReplayed once all rows older than the slot are stored
@@ -57,7 +55,7 @@ type Session struct {
 
 	slot            slot.Config // as this session reads it: maybe without the features' publication
 	withoutFeatures bool        // see Options.FeaturesFrom
-	replication     *slot.Stream
+	replication     Replication
 	Walsender       slot.Walsender // the server process of this session, once it holds the slot
 	disconnected    chan struct{}  // closed when the replication connection has ended: then another instance may hold the slot
 	history         slot.History
@@ -81,7 +79,7 @@ type Session struct {
 	parker        Parker
 	bucket        *publish.Stream // the KV bucket of parked rows
 	blocked       []inflight.Item // rows and marks that wait because the first of them has to be parked and there is no room
-	streamChecker streamcheck.Checker
+	streamChecker *streamcheck.Checker
 	unanswered    bool // NATS stopped answering during the shutdown
 	// duplicateSince is when a row first had to wait until its stream forgets a message id: see sendLater. The wait is reported as a
 	// problem until duplicateUntil.
@@ -114,7 +112,7 @@ const (
 
 func NewSession(b *instance.Resources, o Options) *Session {
 	s := &Session{
-		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o,
+		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o, streamChecker: streamcheck.New(),
 		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
 		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes), barriers: map[*source.Outbox]*barrier{}, Discarded: func(string) {},
 	}
@@ -177,7 +175,7 @@ func (s *Session) Run(ctx context.Context) error {
 
 	shutdown := make(chan struct{}, 1)
 	start(func(work context.Context) error {
-		return slot.Watch(work, s.Resources.Slot, func() {
+		return s.o.Postgres.WatchShutdown(work, s.Resources.Slot, func() {
 			leave(errorpolicy.ErrShutdown)
 			select {
 			case shutdown <- struct{}{}:

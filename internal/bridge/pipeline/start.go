@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // acquireSlot connects and starts replication from the slot. The slot is the lock: from here on no other instance publishes for
@@ -25,7 +24,7 @@ import (
 func (s *Session) acquireSlot(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*source.AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(ctx, s.slot)
+	stream, err := s.o.Postgres.Connect(ctx, s.slot)
 	if err != nil {
 		return err
 	}
@@ -132,7 +131,7 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 	if s.o.Mode != ModeCopy {
 		first.Phase = ""
 	}
-	if p := s.o.Drift.Verified(); p != nil {
+	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		first.Catalog = p.JSON
 	}
 	return &first, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &first))
@@ -152,7 +151,7 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	}
 	next := *cp
 	next.Confirmable, next.WrittenAt = s.confirmed, time.Now()
-	if p := s.o.Drift.Verified(); p != nil {
+	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON
 	}
 	return &next, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &next))

@@ -119,7 +119,7 @@ func (s *Session) suspendMisread() {
 // watchTables compares the tables with the ledger until ctx ends. If they need a new session, it ends this one, but only when the slot has
 // passed the change: older WAL is best read with the older columns. Confirming never waits for it, because the ledger keeps the signatures.
 func (s *Session) watchTables(ctx context.Context) error {
-	watcher := s.o.TableWatcher
+	watcher := s.o.Postgres.Tables
 	defer watcher.Disconnect(ctx)
 	var passed decoder.LSN // 0 unless a new session is due
 	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)

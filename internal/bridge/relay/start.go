@@ -120,7 +120,8 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, sql *pgx.Conn, srv *slot.Server, streams []*publish.Stream, schemaErr error) error {
 	o := pipeline.Options{
 		Mode: next, DatabaseOID: srv.DatabaseOID, Streams: streams, Found: srv.Slot, Unreadable: schemaErr, FeaturesFrom: b.featuresFrom,
-		Drift: b.Drift, TableWatcher: b.TableWatcher, Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
+		Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
+		Postgres: pipeline.Postgres{Connect: connectSlot, WatchShutdown: slot.Watch, Drift: b.Drift, Tables: b.TableWatcher},
 	}
 	if next == pipeline.ModeReplay {
 		o.Copy = b.replayOptions().CopyMissing
@@ -175,6 +176,10 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		b.featuresFrom = s.WALEnd() // the publication was checked before this LSN was read
 	}
 	return err
+}
+
+func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, error) {
+	return slot.Connect(ctx, c)
 }
 
 // createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy was

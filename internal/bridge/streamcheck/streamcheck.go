@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,9 +16,14 @@ import (
 type Checker struct {
 	suspected atomic.Bool // a loss was seen once: nothing is confirmed until a second check has decided
 
-	mu        sync.Mutex
+	lock      chan struct{} // held during requests to NATS; unlike a mutex, it lets a fake clock advance meanwhile
 	verifiers []*publish.Verifier
 }
+
+// New returns a Checker without streams.
+func New() *Checker { return &Checker{lock: make(chan struct{}, 1)} }
+
+func (c *Checker) unlock() { <-c.lock }
 
 // Marks holds the newest message that each stream has acknowledged.
 type Marks map[*publish.Stream]publish.Mark
@@ -33,8 +37,8 @@ func (c *Checker) Add(ctx context.Context, st *publish.Stream, seen publish.Fing
 
 // Fingerprints returns the last fingerprint of each stream.
 func (c *Checker) Fingerprints() map[string]publish.Fingerprint {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.lock <- struct{}{}
+	defer c.unlock()
 	seen := make(map[string]publish.Fingerprint, len(c.verifiers))
 	for _, v := range c.verifiers {
 		seen[v.Stream().Name] = v.Fingerprint()
@@ -64,8 +68,8 @@ func (c *Checker) QuickCheck(ctx context.Context, marks Marks) error {
 }
 
 func (c *Checker) each(check func(*publish.Verifier) error) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.lock <- struct{}{}
+	defer c.unlock()
 	for _, v := range c.verifiers {
 		if err := check(v); err != nil {
 			return err

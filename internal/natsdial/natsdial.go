@@ -1,0 +1,21 @@
+// Package natsdial lets a test replace TCP for the connections of publish.Connect, without adding to that package's API.
+package natsdial
+
+import (
+	"context"
+	"net"
+)
+
+// Func opens a connection to a NATS server.
+type Func func(network, address string) (net.Conn, error)
+
+type key struct{}
+
+// With returns a context with which publish.Connect uses dial, also to reconnect.
+func With(ctx context.Context, dial Func) context.Context { return context.WithValue(ctx, key{}, dial) }
+
+// From returns the function of With, or nil.
+func From(ctx context.Context) Func {
+	dial, _ := ctx.Value(key{}).(Func)
+	return dial
+}
