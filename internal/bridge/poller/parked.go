@@ -2,6 +2,7 @@ package poller
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,6 +23,8 @@ import (
 type parkedRows struct {
 	rows map[string]*parking.Row
 	seen uint64 // the revision up to which the bucket was read
+
+	settledAt time.Time // when parking.Settled was read
 }
 
 // loadParked reads the bucket.
@@ -48,6 +51,32 @@ func (p *Poller) loadParked(ctx context.Context) error {
 
 // readParked reads what instances have changed since. It reports whether rows that waited may be published now.
 func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
+	var settled *parking.Settled
+	if len(p.parked.rows) > 0 && time.Since(p.parked.settledAt) > settledEvery {
+		if settled, err = parking.ReadSettled(ctx, p.Conn, p.Config.Source.Name); err != nil {
+			return false, errorpolicy.FromNATS(err)
+		}
+		p.parked.settledAt = time.Now()
+	}
+	if released, err = p.readChanges(ctx); err == nil && settled != nil {
+		known := len(p.parked.rows)
+		// A row may have been discarded and forgotten since the last call. Only the record shows that.
+		maps.DeleteFunc(p.parked.rows, func(_ string, r *parking.Row) bool { return settled.IsRevived(r) })
+		released = released || len(p.parked.rows) < known
+	}
+	if released {
+		for _, t := range p.tables {
+			t.floor.reset()
+		}
+	}
+	return released, err
+}
+
+// settledEvery is how often a poller looks for rows that were removed from the bucket.
+const settledEvery = time.Second
+
+// readChanges reads the rows that were written since the last call. It reports whether any is no longer parked.
+func (p *Poller) readChanges(ctx context.Context) (released bool, err error) {
 	for {
 		e, err := p.Conn.Next(ctx, parking.Rows(p.Config.Source.Name), p.parked.seen)
 		if err != nil || e == nil {
@@ -62,12 +91,7 @@ func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 			return released, err
 		}
 		p.parked.seen = r.Revision
-		if p.parked.add(r) {
-			released = true
-			for _, t := range p.tables {
-				t.floor.reset()
-			}
-		}
+		released = p.parked.add(r) || released
 	}
 }
 
@@ -142,10 +166,15 @@ func (k *parkedRows) find(r *row) *parking.Row {
 		return nil
 	}
 	entry := k.rows[bucket.NameOf(r.Row)]
-	if entry != nil && entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.stamp {
+	if entry != nil && isDiscardOfAnother(entry, r) {
 		return nil
 	}
 	return entry
+}
+
+// isDiscardOfAnother reports whether an entry with the name of r belongs to an earlier row, which was discarded.
+func isDiscardOfAnother(entry *parking.Row, r *row) bool {
+	return entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.stamp
 }
 
 // park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place, or at any
@@ -225,7 +254,8 @@ func (k *parkedRows) retries() bool {
 	return false
 }
 
-// isFull reports whether park.max_rows or the bucket's size is reached. No batch is published then until rows are retried or discarded.
+// isFull reports whether park.max_rows or the bucket's size is reached. No batch is published then until rows are retried,
+// discarded or forgotten.
 func (p *Poller) isFull() bool {
 	rows := 0
 	for _, r := range p.parked.rows {
