@@ -24,6 +24,7 @@ type Action string
 const (
 	Retry   Action = "retry"   // publish parked rows, and the rows that wait behind them
 	Discard Action = "discard" // never publish parked rows
+	Forget  Action = "forget"  // remove discarded rows from the bucket
 	Publish Action = "publish" // publish rows of a table again, or for the first time
 	Copy    Action = "copy"    // begin to copy the existing rows of a published table
 )
@@ -32,7 +33,7 @@ const (
 // overwrites the other. Both survive restarts.
 type Request struct {
 	Action Action `json:"action"`
-	// Rows are the rows to retry or to discard. A row that has changed since the command read it is refused.
+	// Rows are the rows to retry, discard or forget. A row that has changed since the command read it is refused.
 	Rows []Ref `json:"rows,omitempty"`
 
 	// For Publish: the rows of Table with these keys (event.AppendKey), in this order. The bridge waits until its saved
@@ -97,7 +98,7 @@ func ReadRequest(e *publish.Message) (*Request, error) {
 	if err := json.Unmarshal(e.Data, &r); err != nil {
 		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
 	}
-	if r.Action != Retry && r.Action != Discard && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
+	if r.Action != Retry && r.Action != Discard && r.Action != Forget && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
 		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
 	}
 	return &r, nil
@@ -167,7 +168,7 @@ type Asked struct {
 // refuses every row.
 const RowsOfRequest = 1000
 
-// Ask writes requests to retry or to discard parked rows, with up to RowsOfRequest rows in each.
+// Ask writes requests to retry, discard or forget rows, with up to RowsOfRequest rows in each.
 func Ask(ctx context.Context, c *publish.Conn, source string, action Action, rows []Ref) ([]*Asked, error) {
 	var requests []*Asked
 	for part := range slices.Chunk(rows, RowsOfRequest) {

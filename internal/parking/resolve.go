@@ -8,13 +8,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Outcome is the result of a request to retry or to discard rows.
+// Outcome is the result of a request to retry, discard or forget rows.
 type Outcome struct {
 	Answered bool              // false if no bridge has finished the request yet; the running or the next one will
 	Refused  map[uint64]string // why rows were refused, by their number (Queue)
 }
 
-// Resolve asks the bridge to retry or to discard rows, and waits at most timeout for its answer.
+// Resolve asks the bridge to retry, discard or forget rows, and waits at most timeout for its answer.
 func Resolve(ctx context.Context, c *publish.Conn, source string, action Action, rows []*Row, timeout time.Duration) (*Outcome, error) {
 	refs := make([]Ref, len(rows))
 	for i, r := range rows {

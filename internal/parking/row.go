@@ -1,5 +1,5 @@
 // Package parking defines how parked rows are stored in the KV bucket tidegate_parked, and how commands request the bridge to
-// retry, discard or publish rows. A parked row cannot be published. Later rows of its aggregate wait behind it in the same
+// retry, discard, forget or publish rows. A parked row cannot be published. Later rows of its aggregate wait behind it in the same
 // bucket. Only the bridge writes rows; commands write requests.
 package parking
 

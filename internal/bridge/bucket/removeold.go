@@ -19,22 +19,25 @@ const answeredFor = time.Hour
 // of rows that are resolved, old requests with their answers, and revived entries (see parking.Settled). If it is interrupted, the
 // next session removes the rest.
 func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, now time.Time) error {
-	source := b.Config.Source.Name
-	settled, err := parking.ReadSettled(ctx, b.Conn, source)
+	s := sweep{Resources: b, saved: saved, now: now, progress: func() {}}
+	return s.run(ctx)
+}
+
+func (s *sweep) run(ctx context.Context) (err error) {
+	s.source, s.unresolved, s.answered = s.Config.Source.Name, map[string]bool{}, map[uint64]time.Time{}
+	if s.settled, err = parking.ReadSettled(ctx, s.Conn, s.source); err != nil {
+		return err
+	}
+	state, err := s.Bucket.Info(ctx)
 	if err != nil {
 		return err
 	}
-	state, err := b.Bucket.Info(ctx)
-	if err != nil {
-		return err
-	}
-	s := sweep{Resources: b, source: source, saved: saved, settled: settled, now: now, unresolved: map[string]bool{}, answered: map[uint64]time.Time{}}
 	old, err := s.findOld(ctx)
 	if err != nil || len(old) == 0 && state.Messages == state.Last { // nothing was ever removed, so nothing can be revived
 		return err
 	}
 	// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
-	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= saved.Parked.Upto })
+	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= s.saved.Parked.Upto })
 	slices.Reverse(old) // a request before its answer: without the answer an older bridge would carry it out again
 	if err := s.settle(ctx, state.Last, old); err != nil {
 		if errors.Is(err, publish.ErrChanged) || isFull(err) { // another instance removes them, or none is left
@@ -43,19 +46,33 @@ func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkp
 		return err
 	}
 	for _, e := range old {
-		if !settled.Covers(e.Seq) {
+		if !s.settled.Covers(e.Seq) {
 			continue
 		}
-		if err := b.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
+		if err := s.purge(ctx, e); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+func (s *sweep) purge(ctx context.Context, e *publish.Message) error {
+	if err := s.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
+		return err
+	}
+	delete(s.forget, e.Seq)
+	s.progress()
+	return nil
+}
+
 // RemoveOldPolled is RemoveOld for a polling source. Instances follow the bucket, so released rows stay for a while.
 func RemoveOldPolled(ctx context.Context, b *instance.Resources) error {
-	return RemoveOld(ctx, b, &publish.Checkpoint{Parked: publish.Parked{Upto: math.MaxUint64}}, time.Now())
+	return RemoveOld(ctx, b, Polled(), time.Now())
+}
+
+// Polled returns the checkpoint to use for a polling source, which saves none. It covers every revision.
+func Polled() *publish.Checkpoint {
+	return &publish.Checkpoint{Parked: publish.Parked{Upto: math.MaxUint64}}
 }
 
 // IsPassed reports whether the slot does not send a released row again. During an initial copy the tables are read again, and all released rows
@@ -65,17 +82,18 @@ func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
 }
 
 // settle saves the record of what is settled. If the bucket is too full for it, it purges old entries first, and no more than are
-// needed. Rows come last in old: only they do harm if NATS crashes and revives them before the record is saved.
+// needed. Rows come last in old: only they do harm if NATS crashes and revives them before the record is saved. Discarded rows
+// are never purged before a record covers them.
 func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message) error {
 	err := s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
 	for _, e := range old {
 		if !isFull(err) {
 			break
 		}
-		if e.Seq >= last {
+		if _, discarded := s.forget[e.Seq]; e.Seq >= last || discarded && !s.settled.Covers(e.Seq) {
 			continue
 		}
-		if err = s.Conn.Purge(ctx, e.Key(), e.Seq); err == nil {
+		if err = s.purge(ctx, e); err == nil {
 			err = s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
 		}
 	}
@@ -94,6 +112,9 @@ type sweep struct {
 	saved   *publish.Checkpoint
 	settled *parking.Settled
 	now     time.Time
+
+	forget   map[uint64]int // has the revisions of discarded rows to remove, until they are removed
+	progress func()         // called for each removed entry
 
 	open       []uint64             // revisions of unresolved rows and unfinished requests
 	unresolved map[string]bool      // by the name of the row
@@ -137,7 +158,8 @@ func (s *sweep) visitRow(e *publish.Message) (old bool) {
 	case r.State.Unresolved():
 		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
 	}
-	return r.State == parking.Released && IsPassed(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
+	_, forget := s.forget[e.Seq]
+	return forget || r.State == parking.Released && IsPassed(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
 }
 
 // visitPart reads the part's row again, because the pass misses a row that is overwritten during it. If that fails, the part stays.

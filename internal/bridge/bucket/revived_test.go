@@ -52,6 +52,17 @@ func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 	open := put("request.app.open", &event.Message{Body: []byte(`{"action":"retry"}`)})
 	row("released", parking.Parked, parking.Waiting, parking.Released)
 	check(b.Conn.Purge(ctx, "row.app.earlier", row("earlier", parking.Parked, parking.Released))) // as an older bridge does
+	forgotten := []parking.Ref{{Name: "forgotten", Revision: row("forgotten", parking.Parked, parking.Discarded)}}
+	refused := map[int]string{}
+	if check(Forget(ctx, b, Polled(), forgotten, refused, func() {})); len(refused) > 0 {
+		t.Errorf("refused: %v", refused)
+	}
+	server.Kill9(t)
+	server.Start(t)
+	connect()
+	if rows, err := parking.List(ctx, b.Conn, "app"); err != nil || len(rows) != 1 {
+		t.Errorf("%d rows after one was forgotten, want only the parked one; error %v", len(rows), err)
+	}
 	for range 3 {
 		request := put(parking.PublishingKey("app"), &event.Message{Body: []byte(`{"action":"publish"}`)})
 		for _, done := range []bool{false, true} {

@@ -45,4 +45,4 @@ func (r *Resources) ShowParkingFull(full bool) {
 const ProblemParked = "parked"
 
 // ParkingFull explains that there is no room to park more rows.
-const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), or the limit is raised"
+const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), discarded rows are removed from the bucket (tidegate parked forget), or the limit is raised"

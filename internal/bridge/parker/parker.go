@@ -94,6 +94,7 @@ func (s *Parker) Step(now time.Time) {
 	s.startRelease(now)
 	s.startRequest(now)
 	s.startRefresh(now)
+	s.startForget(now)
 }
 
 // queueOf returns the queue in which r has to wait; nil if there is none.

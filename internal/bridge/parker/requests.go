@@ -15,8 +15,9 @@ import (
 
 // requests is the state of requests that commands have written.
 type requests struct {
-	publishing *activeRequest // the request to publish rows that is being carried out; nil if there is none
-	asking     bool           // the next request is being read
+	publishing *activeRequest   // the request to publish rows that is being carried out; nil if there is none
+	forgets    []*forgetRequest // unanswered requests to forget rows, the oldest first
+	asking     bool             // the next request is being read
 	after      uint64
 	askAt      time.Time
 }
@@ -99,6 +100,10 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 	s.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
 	if request.Action == parking.Copy {
 		s.beginCopy(a)
+		return true
+	}
+	if request.Action == parking.Forget {
+		s.beginForget(a, now)
 		return true
 	}
 	if request.Action != parking.Publish {

@@ -6,14 +6,24 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // space is what a session knows about the room in the bucket.
 type space struct {
 	room       bucket.Room
-	refreshing bool
+	refreshing bool   // the room is being read, or entries are being removed
 	unstored   int64  // bytes of rows that are being written
 	storedUpTo uint64 // the highest revision when no row was being written
+}
+
+// removable returns the checkpoint up to which entries may be removed.
+func (s *Parker) removable() publish.Checkpoint {
+	saved := s.Saved()
+	if s.unstored > 0 { // parts are stored before their row, and look abandoned until then
+		saved.Parked.Upto = min(saved.Parked.Upto, s.storedUpTo)
+	}
+	return saved
 }
 
 // startRefresh refreshes the room in the background.
@@ -22,10 +32,7 @@ func (s *Parker) startRefresh(now time.Time) {
 		return
 	}
 	s.refreshing = true
-	saved := s.Saved()
-	if s.unstored > 0 { // parts are stored before their row, and look abandoned until then
-		saved.Parked.Upto = min(saved.Parked.Upto, s.storedUpTo)
-	}
+	saved := s.removable()
 	s.Spawn(func(ctx context.Context) {
 		s.room.Refresh(ctx, s.Resources, func(ctx context.Context, r *instance.Resources) error {
 			if saved.Phase != "" {

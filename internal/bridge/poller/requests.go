@@ -57,6 +57,8 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		case r.Action == parking.Publish && slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == r.Table && !t.agreed }):
 		case r.Action == parking.Publish:
 			did, done, err = p.publishRequested(ctx, r)
+		case r.Action == parking.Forget:
+			done, err = p.forget(ctx, r)
 		default:
 			did, done, err = p.decide(ctx, r)
 		}

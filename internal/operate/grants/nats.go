@@ -69,7 +69,7 @@ func OperatorInbox(bridge string) string {
 
 func operator(c *config.Config, api string) User {
 	u := User{Name: DefaultName + "_operator"}
-	u.publish(parkedKey(c, api, parking.RequestPrefix(c.Source.Name)), "requests to retry or discard rows")
+	u.publish(parkedKey(c, api, parking.RequestPrefix(c.Source.Name)), "requests to retry, discard or forget rows")
 	u.publish(api+"STREAM.INFO."+publish.ParkedStream, "finds the bucket of parked rows")
 	u.publish(api+"STREAM.MSG.GET."+publish.ParkedStream, "reads parked rows, and replies to requests")
 	u.publish(api+"CONSUMER.CREATE."+publish.ParkedStream+".>", "lists parked rows")

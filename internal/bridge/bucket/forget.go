@@ -1,0 +1,66 @@
+package bucket
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// forgetPasses is how often Forget passes over the bucket at most. A pass removes nothing if another one saves parking.Settled first.
+const forgetPasses = 3
+
+// Forget is RemoveOld that also removes the discarded rows that refs names, except those whose index is in refused. It adds to refused
+// why other rows stay. A row that is gone already counts as forgotten, so Forget may be repeated. With polling, the caller must refuse
+// rows that are unpublished in their tables. progress is called after each entry.
+func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, refs []parking.Ref, refused map[int]string, progress func()) error {
+	source, left := b.Config.Source.Name, map[uint64]int{} // indexes in refs, by revision
+	for i, ref := range refs {
+		if refused[i] != "" {
+			continue
+		}
+		e, err := b.Conn.Get(ctx, parking.BucketKey(source, ref.Name))
+		if err != nil {
+			return err
+		}
+		if progress(); e == nil {
+			continue
+		}
+		if r, ok := parking.Read(source, e); ok {
+			if why := whyNeeded(r, ref, saved, b.Polls()); why != "" {
+				refused[i] = why
+			} else {
+				left[e.Seq] = i
+			}
+		}
+	}
+	for pass := 0; pass < forgetPasses && len(left) > 0; pass++ {
+		s := sweep{Resources: b, saved: saved, now: time.Now(), forget: left, progress: progress}
+		if err := s.run(ctx); err != nil {
+			return err
+		}
+	}
+	for _, i := range left {
+		refused[i] = "the bucket is too full or too busy to record its removal; try again"
+	}
+	return nil
+}
+
+// whyNeeded returns why the entry of a row must not be forgotten, or "".
+func whyNeeded(r *parking.Row, ref parking.Ref, saved *publish.Checkpoint, polls bool) string {
+	switch {
+	case r.State != parking.Discarded:
+		return "it is " + string(r.State) + ", not discarded"
+	case r.Revision != ref.Revision:
+		return "it has changed since the request was made; check it again"
+	case polls:
+		return ""
+	case saved.Phase != "":
+		return "the initial copy or a replay may read it again; wait for its end, or raise the bucket's max_bytes"
+	case !IsPassed(r, saved) || r.Revision >= saved.Parked.Upto:
+		return "the checkpoint does not cover it yet; try again"
+	}
+	return ""
+}

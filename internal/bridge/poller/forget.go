@@ -1,0 +1,83 @@
+package poller
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+)
+
+// forget carries out a request to forget discarded rows, once they are marked or deleted in their tables. Any number of instances may
+// do this, also repeatedly.
+func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) {
+	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
+	entries := map[*table][]*parking.Row{}
+	for i, ref := range r.Rows {
+		entry := p.parked.rows[ref.Name]
+		if entry == nil || entry.State != parking.Discarded { // it is gone, or bucket.Forget refuses it
+			continue
+		}
+		if t := p.tableOf(entry); t != nil {
+			entries[t] = append(entries[t], entry)
+		} else {
+			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
+		}
+	}
+	reused := map[string]bool{}
+	for t, discarded := range entries {
+		if finished, err := p.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
+			return false, err
+		}
+	}
+	for i, ref := range r.Rows {
+		if reused[ref.Name] {
+			answer.Refused[i] = "an unpublished row has its id; try again when that is published"
+		}
+	}
+	if err := bucket.Forget(ctx, p.Resources, bucket.Polled(), r.Rows, answer.Refused, p.Health.Beat); err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	return true, p.answer(ctx, r, &answer, 0)
+}
+
+// finishDiscarded reports whether no discarded row is unpublished in its table. Otherwise it marks or deletes them if no batch is running,
+// as is the case while the bucket is full. It adds to reused the names of the entries whose id another row has now.
+func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
+	defer cancel()
+	if err := p.begin(ctx); err != nil {
+		return false, err
+	}
+	if locked, err := p.lockTable(ctx, t); !locked {
+		return false, err
+	}
+	parts, err := p.lockAll(ctx, t)
+	if err != nil {
+		return false, err
+	}
+	if _, err := p.getMapping(ctx, t); err != nil {
+		return false, err
+	}
+	found, err := p.locate(ctx, t, entries)
+	if err != nil {
+		return false, err
+	}
+	var rows []*row
+	for _, entry := range entries {
+		switch r := found[entry.Name]; {
+		case r == nil:
+		case isDiscardOfAnother(entry, r):
+			reused[entry.Name] = true
+		default:
+			rows = append(rows, r)
+		}
+	}
+	if len(rows) > 0 && len(parts) == partitions && t.agreed {
+		if _, err := p.finishRows(ctx, t.sql.Finish(), finishArgs(rows)...); err != nil {
+			return false, err
+		}
+	}
+	_, err = p.sql.Exec(ctx, "commit")
+	return len(rows) == 0 && t.agreed, err
+}
