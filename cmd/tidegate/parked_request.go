@@ -13,9 +13,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
-// parkedRequest is what retry and discard have in common: flags that select rows, and a request that the bridge answers.
+// parkedRequest is what retry, discard and forget have in common: flags that select rows, and a request that the bridge answers.
 type parkedRequest struct {
 	action  parking.Action
+	state   parking.State // of the rows that the flags select
 	filter  parkedFilter
 	all     bool
 	yes     bool // carry out the request, instead of only printing the rows
@@ -27,7 +28,7 @@ const requestHelp = "\nThe running bridge carries out the request, and the comma
 	"Exit code 3: the bridge refused rows (the reason for each is printed), or did not answer in time."
 
 func newParkedRetryCmd(s *settings) *cobra.Command {
-	q := &parkedRequest{action: parking.Retry, yes: true}
+	q := &parkedRequest{action: parking.Retry, state: parking.Parked, yes: true}
 	return q.addTo(s, &cobra.Command{
 		Use:   "retry ID... | --aggregate TYPE/ID | --table SCHEMA.TABLE | --all",
 		Short: "Publish parked rows",
@@ -40,12 +41,13 @@ func newParkedRetryCmd(s *settings) *cobra.Command {
 }
 
 func newParkedDiscardCmd(s *settings) *cobra.Command {
-	q := &parkedRequest{action: parking.Discard}
+	q := &parkedRequest{action: parking.Discard, state: parking.Parked}
 	cmd := q.addTo(s, &cobra.Command{
 		Use:   "discard ID... | --aggregate TYPE/ID | --table SCHEMA.TABLE | --all",
 		Short: "Discard parked rows: they are never published",
 		Long: "Discards parked rows: they are never published, and the rows that wait behind them are. Without --yes it prints the rows and\n" +
-			"does nothing. ID is a number in the list, or schema.table:id. A discarded row stays in the list, without its values." + requestHelp,
+			"does nothing. ID is a number in the list, or schema.table:id. A discarded row stays in the list, without its values,\n" +
+			"until tidegate parked forget removes it." + requestHelp,
 		Example: "  tidegate parked discard 17\n" +
 			"  tidegate parked discard 17 --yes",
 	})
@@ -53,11 +55,28 @@ func newParkedDiscardCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+func newParkedForgetCmd(s *settings) *cobra.Command {
+	q := &parkedRequest{action: parking.Forget, state: parking.Discarded}
+	cmd := q.addTo(s, &cobra.Command{
+		Use:   "forget ID... | --aggregate TYPE/ID | --table SCHEMA.TABLE | --all",
+		Short: "Remove discarded rows from the bucket, to make room",
+		Long: "Removes discarded rows from the bucket of parked rows, to make room. No record of the discard remains: while such a row is in its\n" +
+			"table, tidegate verify reports it as missing, and a repair or a replay may publish it. To avoid that, delete it from its table.\n" +
+			"Without --yes it prints the rows and does nothing. ID is a number in tidegate parked list --state discarded, or schema.table:id." + requestHelp,
+		Example: "  tidegate parked forget --all\n" +
+			"  tidegate parked forget --table public.outbox --yes",
+	})
+	cmd.Flags().BoolVar(&q.yes, "yes", false, "forget the rows")
+	return cmd
+}
+
 func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	q.filter.addFlags(cmd)
-	cmd.Flags().BoolVar(&q.all, "all", false, "every parked row")
+	cmd.Flags().BoolVar(&q.all, "all", false, "every "+string(q.state)+" row")
 	cmd.Flags().DurationVar(&q.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
-	q.addNoWait(cmd)
+	if q.action != parking.Forget {
+		q.addNoWait(cmd)
+	}
 	q.json = addJSON(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if chosen := q.all || q.filter != (parkedFilter{}); chosen == (len(args) > 0) {
@@ -73,6 +92,10 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 			}
 			if !q.yes {
 				err := usage("discard parked rows: nothing was done without --yes", "tidegate parked show prints what is in a row; --yes discards these rows")
+				if q.action == parking.Forget {
+					err = usage("forget discarded rows: nothing was done without --yes",
+						"--yes forgets these rows; tidegate verify then reports them as missing, and a repair or a replay may publish them")
+				}
 				return errors.Join(printParked(cmd.OutOrStdout(), rows, 0, *q.json), err)
 			}
 			return q.send(ctx, cmd, p, rows)
@@ -81,10 +104,10 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// choose returns the named rows, or the parked rows that the flags select. Rows waiting behind them need no request.
+// choose returns the named rows, or those in q.state that the flags select. Rows waiting behind parked ones need no request.
 func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, err error) {
 	if len(args) == 0 {
-		rows = q.filter.choose(p.rows, "parked")
+		rows = q.filter.choose(p.rows, string(q.state))
 	}
 	for _, ref := range args {
 		r, err := p.find(ref)
@@ -94,6 +117,9 @@ func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, e
 		if !slices.Contains(rows, r) {
 			rows = append(rows, r)
 		}
+	}
+	if len(rows) == 0 && q.action == parking.Forget {
+		return nil, usage("no such row is discarded", "tidegate parked list --state discarded lists them")
 	}
 	if len(rows) == 0 {
 		return nil, usage("no such row is parked", "tidegate parked lists them")
@@ -120,6 +146,8 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 		}
 	}
 	switch done := count(len(rows)-len(refused), "row", "rows"); {
+	case *q.json && q.action == parking.Forget:
+		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})
 	case *q.json:
 		err = printJSON(w, map[string]any{
 			"rows": len(rows), "refused": refused, "answered": answered,
@@ -129,20 +157,28 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 		_, err = fmt.Fprintf(w, "requested: %s %s. No bridge has finished it yet; the running or the next one will\n", q.action, done)
 	case q.action == parking.Retry:
 		_, err = fmt.Fprintf(w, "published %s\n", done)
+	case q.action == parking.Forget:
+		_, err = fmt.Fprintf(w, "forgot %s\n", done)
 	default:
 		_, err = fmt.Fprintf(w, "discarded %s\n", done)
+	}
+	unanswered := "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows"
+	fix := "fix the cause and retry, or discard the rows; after a change of the configuration, restart the bridge first"
+	if q.action == parking.Forget {
+		unanswered = "the request is stored: start the bridge, upgrade it if it is older than this command, or read its log"
+		fix = "these rows stay in the bucket for the reasons printed; tidegate parked list --state discarded lists what is left"
 	}
 	switch {
 	case err != nil:
 	case !answered && q.timeout > 0:
 		err = &exitcode.Error{
 			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: no answer from a bridge within %s", q.action, q.timeout),
-			Hint: "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows",
+			Hint: unanswered,
 		}
 	case len(refused) > 0:
 		err = &exitcode.Error{
 			Code: exitcode.Found, Err: fmt.Errorf("%s parked rows: %d of %d refused", q.action, len(refused), len(rows)),
-			Hint: "fix the cause and retry, or discard the rows; after a change of the configuration, restart the bridge first",
+			Hint: fix,
 		}
 	}
 	return err
