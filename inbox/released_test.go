@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -34,4 +35,28 @@ func TestConsumerContinuesWithTablesOfFormat2(t *testing.T) {
 		t.Fatalf("retried %d events: %v", n, err)
 	}
 	e.waitApplied(t, "a", 2, 3, 4)
+}
+
+// testdata/format3.sql is the Schema of format 3. Never edit it. test/upgrade fills it with the rows of a partitioned consumer.
+func TestSchemaBringsReleasedTablesUpToDate(t *testing.T) {
+	t.Parallel()
+	describe := func(scripts ...string) []string {
+		url := testkit.SharedPostgres(t).PlainDatabase(t)
+		for _, script := range scripts {
+			testkit.Exec(t, url, script)
+		}
+		return testkit.Column[string](t, url, `SELECT concat_ws(' ', table_name, column_name, data_type, is_nullable, column_default)
+			FROM information_schema.columns WHERE table_schema = 'tidegate_inbox'
+			UNION SELECT indexdef FROM pg_indexes WHERE schemaname = 'tidegate_inbox' ORDER BY 1`)
+	}
+	want := describe(inbox.Schema)
+	for _, name := range []string{"format2", "format3"} {
+		fixture, err := os.ReadFile("testdata/" + name + ".sql")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := describe(string(fixture), inbox.Schema); !slices.Equal(got, want) {
+			t.Errorf("%s becomes\n%q\nwant\n%q", name, got, want)
+		}
+	}
 }

@@ -240,8 +240,8 @@ func describe(t *testing.T, conn *pgx.Conn) string {
 			              pg_get_expr(d.adbin, d.adrelid)) AS line
 			  FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 			  LEFT JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum
-			 WHERE c.relname IN ('outbox', 'features', 'feature_outbox', 'schema_version') AND c.relkind = 'r'
-			UNION ALL SELECT indexdef FROM pg_indexes WHERE tablename IN ('outbox', 'features', 'feature_outbox', 'schema_version')
+			 WHERE c.relname IN ('outbox', 'features', 'feature_outbox', 'schema_version', 'uncaptured_rows') AND c.relkind = 'r'
+			UNION ALL SELECT indexdef FROM pg_indexes WHERE tablename IN ('outbox', 'features', 'feature_outbox', 'schema_version', 'uncaptured_rows')
 			UNION ALL SELECT format('%s %s', relname, reloptions) FROM pg_class WHERE relname IN ('outbox', 'features', 'feature_outbox')
 			UNION ALL SELECT pg_get_functiondef(oid) FROM pg_proc WHERE pronamespace = 'tidegate'::regnamespace
 		) lines`)
