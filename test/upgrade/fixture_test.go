@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -27,6 +28,7 @@ type fixture struct {
 
 type savedStream struct {
 	Config   jetstream.StreamConfig
+	Created  time.Time `json:",omitzero"`
 	Messages []*jetstream.RawStreamMsg
 }
 
@@ -50,9 +52,8 @@ func TestStateOfFormat2OpensWhole(t *testing.T) {
 func checkFixture(t *testing.T, kind string, text []byte) {
 	var f fixture
 	must(t, json.Unmarshal(text, &f))
-	today, server := testkit.Binary(t), testkit.NATS(t)
-	s := &system{T: t, url: testkit.Postgres(t).PlainDatabase(t), nats: server, js: server.JetStream(t), tables: []audit.Table{serialOutbox}}
-	s.configure(kind, s.url, fixtureConfig)
+	today, s := testkit.Binary(t), newSystem(t, kind, fixtureConfig)
+	s.tables = []audit.Table{serialOutbox}
 	s.exec(serialTable)
 	s.exec("INSERT INTO serial_outbox SELECT * FROM json_populate_recordset(NULL::serial_outbox, $1::text::json)", string(f.Rows))
 	for _, saved := range f.Streams {

@@ -24,6 +24,7 @@ type release struct {
 	features audit.Table // the feature outbox of its migrations
 	waiting  string      // the state of rows behind a parked row
 	noWait   string      // the flag with which parked retry and discard only leave a request
+	subjects []string    // of its consumer
 }
 
 var format1 = release{
@@ -47,6 +48,23 @@ outboxes:
   - {table: public.serial_outbox, order_by: id, subject: "serial.{aggregate_type}.{aggregate_id}"}
   - {table: public.feature_outbox, kind: feature, feature: {table: public.features}}
 `,
+}
+
+var format3 = release{
+	commit: "8e3129e8", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
+// sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
+func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {
+	for _, from := range []release{format2, format3} {
+		for _, kind := range []string{"wal", "poll"} {
+			t.Run(from.commit+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				test(t, from, kind)
+			})
+		}
+	}
 }
 
 func (r release) program(t testing.TB, name string) *testkit.Program {

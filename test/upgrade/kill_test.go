@@ -19,7 +19,7 @@ import (
 func (s *installation) kill(bridge *testkit.Process) {
 	s.Helper()
 	if s.kind == "poll" {
-		s.killBeforeMarking(bridge, func() {})
+		s.killBeforeMarking(bridge, "serial_outbox", func() {})
 		return
 	}
 	testkit.Eventually(s, timeout, func() bool {
@@ -47,9 +47,9 @@ func (s *installation) isAheadOfCheckpoint() bool {
 }
 
 // killBeforeMarking kills a polling bridge that has stored a batch of the rows that cause writes, and is about to mark them.
-func (s *installation) killBeforeMarking(bridge *testkit.Process, cause func()) {
+func (s *installation) killBeforeMarking(bridge *testkit.Process, table string, cause func()) {
 	s.Helper()
-	unblock := s.block("UPDATE ON serial_outbox FOR EACH ROW", cause)
+	unblock := s.block("UPDATE ON "+table+" FOR EACH ROW", cause)
 	bridge.Kill(s)
 	// The bridge may have sent COMMIT together with the UPDATE.
 	s.exec("SELECT pg_terminate_backend(pid) " + blocked)

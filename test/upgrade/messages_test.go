@@ -54,29 +54,26 @@ INSERT INTO feature_outbox (feature_id, feature_version, event_type, previous_pl
 // Both programs publish the same rows, each to a server of its own. With a slot, half of the rows are in the first copy.
 func TestExistingConfigurationsGiveTheSameMessages(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"wal", "poll"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			url := testkit.Postgres(t).Database(t)
-			old, today := newTwin(t, format2.program(t, "tidegate"), "old", kind, url), newTwin(t, testkit.Binary(t), "today", kind, url)
-			old.command(old.program, "migrate", "up")
-			old.exec(existingTables)
-			for round := 1; round <= 2; round++ {
-				old.exec(insertSamples)
-				since := testkit.Value[string](t, url, "SELECT now()::text")
-				want := old.publish(round * sampleMessages)
-				for _, table := range []string{"outbox", "outboxevent", `"Renamed"`, "feature_outbox"} {
-					old.exec("UPDATE "+table+" SET published_at = NULL WHERE published_at > $1::text::timestamptz", since)
-				}
-				got := today.publish(round * sampleMessages)
-				for id := range want {
-					if got[id] != want[id] {
-						t.Errorf("%s differs\n  today: %s\n%s: %s", id, got[id], format2.commit, want[id])
-					}
+	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+		url := testkit.Postgres(t).Database(t)
+		old, today := newTwin(t, from.program(t, "tidegate"), "old", kind, url), newTwin(t, testkit.Binary(t), "today", kind, url)
+		old.command(old.program, "migrate", "up")
+		old.exec(existingTables)
+		for round := 1; round <= 2; round++ {
+			old.exec(insertSamples)
+			since := testkit.Value[string](t, url, "SELECT now()::text")
+			want := old.publish(round * sampleMessages)
+			for _, table := range []string{"outbox", "outboxevent", `"Renamed"`, "feature_outbox"} {
+				old.exec("UPDATE "+table+" SET published_at = NULL WHERE published_at > $1::text::timestamptz", since)
+			}
+			got := today.publish(round * sampleMessages)
+			for id := range want {
+				if got[id] != want[id] {
+					t.Errorf("%s differs\n  today: %s\n%s: %s", id, got[id], from.commit, want[id])
 				}
 			}
-		})
-	}
+		}
+	})
 }
 
 // twin is one of two programs that read the same tables.

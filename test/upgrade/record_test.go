@@ -14,9 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-// TestRecord writes the fixtures with the released program: make test-upgrade FLAGS='-tags upgrade,record -run TestRecord'. They can be opened
-// a minute later, because accept refuses a checkpoint whose bridge may still be running.
-func TestRecord(t *testing.T) {
+// TestRecordFormat2 writes the fixtures with the released program: make test-upgrade FLAGS='-tags upgrade,record -run TestRecordFormat2'. They
+// can be opened a minute later, because accept refuses a checkpoint whose bridge may still be running.
+func TestRecordFormat2(t *testing.T) {
 	for _, kind := range []string{"wal", "poll"} {
 		t.Run(kind, func(t *testing.T) {
 			from := format2
@@ -30,7 +30,7 @@ func TestRecord(t *testing.T) {
 			testkit.Eventually(t, timeout, func() bool { return s.lastSequence() == 2 }, "the row behind the discarded one is stored")
 			if kind == "poll" {
 				s.awaitTrue("SELECT count(published_at) = 3 FROM serial_outbox")
-				s.killBeforeMarking(bridge, func() { s.insert("interrupted", "created", 1) })
+				s.killBeforeMarking(bridge, "serial_outbox", func() { s.insert("interrupted", "created", 1) })
 			} else {
 				s.command(s.old, "verify") // waits for the checkpoint
 				env.Stop(t, bridge)
@@ -48,9 +48,15 @@ func (s *installation) fixture() (f fixture) {
 	s.Helper()
 	f.Rows = testkit.Value[json.RawMessage](s, s.url, "SELECT json_agg(o ORDER BY id) FROM serial_outbox o")
 	f.Parked = s.shown(s.old)
+	f.Streams = s.savedStreams()
+	return f
+}
+
+func (s *system) savedStreams() (all []savedStream) {
+	s.Helper()
 	streams := s.js.ListStreams(s.Context())
 	for info := range streams.Info() {
-		st, saved := s.stream(info.Config.Name), savedStream{Config: info.Config}
+		st, saved := s.stream(info.Config.Name), savedStream{Config: info.Config, Created: info.Created}
 		for seq := uint64(1); seq <= info.State.LastSeq; seq++ {
 			m, err := st.GetMsg(s.Context(), seq)
 			if !errors.Is(err, jetstream.ErrMsgNotFound) {
@@ -58,8 +64,8 @@ func (s *installation) fixture() (f fixture) {
 				saved.Messages = append(saved.Messages, m)
 			}
 		}
-		f.Streams = append(f.Streams, saved)
+		all = append(all, saved)
 	}
 	must(s, streams.Err())
-	return f
+	return all
 }

@@ -58,6 +58,15 @@ var serialOutbox = audit.Table{
 	AggregateType: "aggregate_type", AggregateID: "aggregate_id", OrderBy: "id",
 }
 
+// newSystem starts empty servers.
+func newSystem(t *testing.T, kind, config string) *system {
+	t.Helper()
+	server := testkit.NATS(t)
+	s := &system{T: t, url: testkit.Postgres(t).PlainDatabase(t), nats: server, js: server.JetStream(t)}
+	s.configure(kind, s.url, config)
+	return s
+}
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -96,6 +105,24 @@ func (s *system) stream(name string) jetstream.Stream {
 	st, err := s.js.Stream(s.Context(), name)
 	must(s, err)
 	return st
+}
+
+// appliedTable creates the table to which the consumer writes.
+const appliedTable = "CREATE TABLE applied (seq bigserial, msg_id text, aggregate_type text, aggregate_id text)"
+
+// partitioned is the subject with which the consumer applies all messages in four partitions.
+const partitioned = "{partition:4}.>"
+
+func (s *system) consume(consumer *testkit.Program, subjects ...string) *testkit.Process {
+	s.Helper()
+	return consumer.Start(s, testkit.Call{Args: append([]string{s.url, s.nats.URL()}, subjects...)})
+}
+
+// applied returns the events that the consumer has applied, in that order.
+func (s *system) applied() []audit.Message {
+	s.Helper()
+	return testkit.Column[audit.Message](s, s.url, `SELECT json_build_object('Sequence', seq, 'ID', msg_id,
+		'AggregateType', aggregate_type, 'AggregateID', aggregate_id) FROM applied ORDER BY seq`)
 }
 
 // limitMessages sets the stream's max_msg_size; -1 is no limit.

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
@@ -56,4 +58,49 @@ func TestTableIsAddedAfterTheUpgrade(t *testing.T) {
 		t.Errorf("the table was copied %d times", n)
 	}
 	s.finish()
+}
+
+// Unlike the fixture of tables, this keeps the slot and the whole checkpoint.
+func TestCopyContinuesBetweenFormat3AndToday(t *testing.T) {
+	t.Parallel()
+	released, today := format3.program(t, "tidegate"), testkit.Binary(t)
+	for name, programs := range map[string][2]*testkit.Program{"upgrade": {released, today}, "back": {today, released}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSystem(t, "wal", tablesConfig)
+			s.killDuringCopy(programs[0])
+			s.checkCopyContinues(programs[1])
+		})
+	}
+}
+
+// killDuringCopy creates the tables of tablesConfig, and lets a program copy prices. It kills the bridge when the stream has the first
+// chunk of carts and a part of the second.
+func (s *system) killDuringCopy(p *testkit.Program) {
+	s.Helper()
+	s.exec(publishedTables + `; INSERT INTO carts SELECT 'shop ' || n % 2, n, n FROM generate_series(1, 60) n;
+		INSERT INTO prices VALUES (1, 100), (2, 200)`)
+	bridge := s.start(p, "run")
+	bridge.WaitLog(s, timeout, `"msg":"streaming"`)
+	s.command(p, "snapshot", "public.prices")
+	bridge.WaitLog(s, timeout, "existing rows copied")
+	s.exec("UPDATE prices SET cents = 101 WHERE id = 1")
+	awaitStored := func(n uint64) {
+		testkit.Eventually(s, timeout, func() bool { return s.stream(stream).CachedInfo().State.Msgs == n }, "%d messages are stored", n)
+	}
+	const ofPrices, ofCarts = 5, 1 + 16 + 5
+	awaitStored(ofPrices)
+	limit := func(messages int64, discard jetstream.DiscardPolicy) {
+		config := s.stream(stream).CachedInfo().Config
+		config.MaxMsgs, config.Discard = messages, discard
+		_, err := s.js.UpdateStream(s.Context(), config)
+		must(s, err)
+	}
+	before := s.stream(stream).CachedInfo().Config
+	limit(ofPrices+ofCarts, jetstream.DiscardNew)
+	request := s.start(p, "snapshot", "public.carts")
+	awaitStored(ofPrices + ofCarts)
+	request.Kill(s)
+	bridge.Kill(s)
+	limit(before.MaxMsgs, before.Discard)
 }

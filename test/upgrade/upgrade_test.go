@@ -5,7 +5,6 @@ package upgrade_test
 import (
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
@@ -66,91 +65,99 @@ func TestStandbyTakesOverFromFormat1(t *testing.T) {
 	s.finish()
 }
 
-// The release's capture triggers write events throughout. A consumer with the release's inbox is killed too, with events parked.
-func TestUpgradeFromFormat2LosesNothing(t *testing.T) {
+func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
+	t.Parallel()
+	consumer := testkit.Build(t, "/test/upgrade/consumer")
+	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+		install(t, from, kind).replaceUnderLoad(from.program(t, "consumer"), consumer)
+	})
+}
+
+// The programs swap roles: today's writes all state, and the release continues with it.
+func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
 	for _, kind := range []string{"wal", "poll"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			s := install(t, format2, kind)
-			s.exec(`CREATE TABLE carts (id int PRIMARY KEY, total int NOT NULL DEFAULT 0);
-				INSERT INTO carts SELECT generate_series(0, 4);
-				CREATE TABLE applied (seq bigserial, msg_id text, aggregate_type text, aggregate_id text,
-					CONSTRAINT fails CHECK ((aggregate_type, aggregate_id) <> ('carts', '0')))`)
-			capture := func(p *testkit.Program) {
-				s.migrate(p, "capture", "public.features")
-				s.migrate(p, "capture", "public.carts", "--columns", "total")
-			}
-			capture(s.old)
-			bridge := s.runWithParkedRows()
-			consume := testkit.Call{Args: []string{s.url, s.nats.URL()}}
-			oldConsumer := format2.program(t, "consumer").Start(t, consume)
-			end := s.write(moveFeature, "UPDATE carts SET total = total + 1 WHERE id = $1::int % 5")
-			s.awaitTrue("SELECT count(*) > 500 FROM applied")
-			s.awaitTrue("SELECT count(*) > 2 FROM tidegate_inbox.parked")
-			oldConsumer.Kill(t)
-			s.kill(bridge)
-
-			s.exec("ALTER TABLE applied DROP CONSTRAINT fails")
-			consumer.Start(t, consume)
-			s.upgrade()
-			capture(s.today)
-			s.awaitProgress()
-			end()
-			s.finish()
-			s.awaitTrue("SELECT count(*) = (SELECT sum(total) FROM carts) FROM outbox WHERE aggregate_type = 'carts'")
-			s.awaitTrue("SELECT count(*) = (SELECT sum(version - 1) FROM features) FROM feature_outbox WHERE event_type = 'changed'")
-			s.awaitAll("inbox", func() []audit.Message {
-				return testkit.Column[audit.Message](t, s.url, `SELECT json_build_object('Sequence', seq, 'ID', msg_id,
-					'AggregateType', aggregate_type, 'AggregateID', aggregate_id) FROM applied ORDER BY seq`)
-			})
+			s := install(t, format3, kind)
+			s.migrate(s.today, "up")
+			s.grant(s.today)
+			s.old, s.today = s.today, s.old
+			s.replaceUnderLoad(consumer, format3.program(t, "consumer"))
 		})
 	}
+}
+
+// replaceUnderLoad replaces s.old by s.today, and one consumer by another. Both are killed with events parked. The capture triggers of s.old
+// write events throughout.
+func (s *installation) replaceUnderLoad(oldConsumer, newConsumer *testkit.Program) {
+	s.exec("CREATE TABLE carts (id int PRIMARY KEY, total int NOT NULL DEFAULT 0); INSERT INTO carts SELECT generate_series(0, 4)")
+	s.exec(appliedTable + "; ALTER TABLE applied ADD CONSTRAINT fails CHECK ((aggregate_type, aggregate_id) <> ('carts', '0'))")
+	capture := func(p *testkit.Program) {
+		s.migrate(p, "capture", "public.features")
+		s.migrate(p, "capture", "public.carts", "--columns", "total")
+	}
+	capture(s.old)
+	bridge := s.runWithParkedRows()
+	consumer := s.consume(oldConsumer, s.from.subjects...)
+	end := s.write(moveFeature, "UPDATE carts SET total = total + 1 WHERE id = $1::int % 5")
+	s.awaitTrue("SELECT count(*) > 500 FROM applied")
+	s.awaitTrue("SELECT count(*) > 2 FROM tidegate_inbox.parked")
+	consumer.Kill(s)
+	s.kill(bridge)
+
+	s.exec("ALTER TABLE applied DROP CONSTRAINT fails")
+	s.consume(newConsumer, s.from.subjects...)
+	s.upgrade()
+	capture(s.today)
+	s.awaitProgress()
+	end()
+	s.finish()
+	s.awaitTrue("SELECT count(*) = (SELECT sum(total) FROM carts) FROM outbox WHERE aggregate_type = 'carts'")
+	s.awaitTrue("SELECT count(*) = (SELECT sum(version - 1) FROM features) FROM feature_outbox WHERE event_type = 'changed'")
+	s.awaitAll("inbox", s.applied)
 }
 
 // The release and today's program take over from each other, after a kill and after a clean stop. Each resolves rows that the other has
 // parked, at the request of the other's command. With polling, both publish at the same time.
 func TestRollingUpgradeLosesNothing(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"wal", "poll"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			s := install(t, format2, kind)
-			active := s.run(s.old)
-			s.park(retried, discarded)
-			end := s.write(announceMove)
-			takeOver := func(next *testkit.Program, stop func(*testkit.Process)) {
-				standby := s.start(next, "run")
-				standby.WaitReady(t, timeout)
-				s.awaitProgress()
-				stop(active)
-				active = standby
-				s.awaitActive(active)
-				s.awaitProgress()
-			}
-			cleanly := func(p *testkit.Process) { env.Stop(t, p) }
+	sinceFormat2(t, func(t *testing.T, from release, kind string) {
+		s := install(t, from, kind)
+		active := s.run(s.old)
+		s.park(retried, discarded)
+		end := s.write(announceMove)
+		takeOver := func(next *testkit.Program, stop func(*testkit.Process)) {
+			standby := s.start(next, "run")
+			standby.WaitReady(t, timeout)
+			s.awaitProgress()
+			stop(active)
+			active = standby
+			s.awaitActive(active)
+			s.awaitProgress()
+		}
+		cleanly := func(p *testkit.Process) { env.Stop(t, p) }
 
-			s.migrate(s.today, "up")
-			s.grant(s.today)
-			takeOver(s.today, s.kill)
-			s.discard(s.old, discarded)
-			s.park("retried-by-release", "discarded-by-release")
+		s.migrate(s.today, "up")
+		s.grant(s.today)
+		takeOver(s.today, s.kill)
+		s.discard(s.old, discarded)
+		s.park("retried-by-release", "discarded-by-release")
 
-			takeOver(s.old, s.kill)
-			s.limitMessages(-1)
-			s.retry(s.today, "retried-by-release")
-			s.discard(s.today, "discarded-by-release")
+		takeOver(s.old, s.kill)
+		s.limitMessages(-1)
+		s.retry(s.today, "retried-by-release")
+		s.discard(s.today, "discarded-by-release")
 
-			takeOver(s.today, cleanly)
-			takeOver(s.old, cleanly)
-			takeOver(s.today, cleanly)
-			s.retry(s.old, retried)
-			end()
-			s.finish()
-			s.command(s.old, "verify", "--all")
-		})
-	}
+		takeOver(s.today, cleanly)
+		takeOver(s.old, cleanly)
+		takeOver(s.today, cleanly)
+		s.retry(s.old, retried)
+		end()
+		s.finish()
+		s.command(s.old, "verify", "--all")
+	})
 }
 
 // runWithParkedRows starts the release's bridge, and returns when it has parked and discarded rows.

@@ -1,5 +1,5 @@
-// Command consumer applies the stream OUTBOX with the package inbox: consumer POSTGRES_URL NATS_URL. It records each event in the table
-// applied. The upgrade tests build it with a released inbox and with today's.
+// Command consumer applies the stream OUTBOX with the package inbox: consumer POSTGRES_URL NATS_URL [SUBJECT...]. It records each event in
+// the table applied. The upgrade tests build it with a released inbox and with today's.
 package main
 
 import (
@@ -16,17 +16,17 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: consumer POSTGRES_URL NATS_URL")
+	if len(os.Args) < 3 {
+		fmt.Fprintln(os.Stderr, "usage: consumer POSTGRES_URL NATS_URL [SUBJECT...]")
 		os.Exit(2)
 	}
-	if err := run(context.Background(), os.Args[1], os.Args[2]); err != nil {
+	if err := run(context.Background(), os.Args[1], os.Args[2], os.Args[3:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, postgresURL, natsURL string) error {
+func run(ctx context.Context, postgresURL, natsURL string, subjects []string) error {
 	pool, err := pgxpool.New(ctx, postgresURL)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func run(ctx context.Context, postgresURL, natsURL string) error {
 	if err != nil {
 		return err
 	}
-	consumer, err := inbox.New(js, inbox.Pgx(pool, apply), inbox.Config{Name: "ledger", Stream: "OUTBOX"})
+	consumer, err := inbox.New(js, inbox.Pgx(pool, apply), inbox.Config{Name: "ledger", Stream: "OUTBOX", Subjects: subjects})
 	if err != nil {
 		return err
 	}
