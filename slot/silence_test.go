@@ -38,17 +38,18 @@ func TestIdleServerThatAnswersIsNotSilent(t *testing.T) {
 	r.stop(t)
 }
 
-// TestSilenceOfADecodingWalsenderIsTolerated stops the walsender while it decodes a transaction of which it sends nothing.
-func TestSilenceOfADecodingWalsenderIsTolerated(t *testing.T) {
-	c := newSlot(t, testkit.SharedPostgres(t))
+// stopWhileDecoding returns a stream whose walsender is stopped while it decodes a transaction of which it sends nothing.
+func stopWhileDecoding(t *testing.T) (s *Stream, resume func()) {
+	t.Helper()
+	c := newSlot(t, testkit.Postgres(t))
 	testkit.Exec(t, c.URL, `CREATE TABLE noise AS SELECT i FROM generate_series(1, 1000000) i`)
-	s := startStream(t, c)
+	s = startStream(t, c)
 	signal := func(sig syscall.Signal) {
 		if err := syscall.Kill(s.PID(), sig); err != nil {
 			t.Error(err)
 		}
 	}
-	defer signal(syscall.SIGCONT)
+	t.Cleanup(func() { _ = syscall.Kill(s.PID(), syscall.SIGCONT) })
 	testkit.Eventually(t, patience, func() bool {
 		signal(syscall.SIGSTOP)
 		if s.busy(t.Context()) {
@@ -57,6 +58,30 @@ func TestSilenceOfADecodingWalsenderIsTolerated(t *testing.T) {
 		signal(syscall.SIGCONT)
 		return false
 	}, "the walsender is stopped while it decodes")
+	return s, func() { signal(syscall.SIGCONT) }
+}
+
+// Traffic in other databases keeps a walsender busy for a moment. That says nothing about its connection.
+func TestWalsenderThatIsBusyForAMomentDoesNotProlongASilence(t *testing.T) {
+	s, resume := stopWhileDecoding(t)
+	now := time.Now()
+	s.clock.last, s.clock.asked = now.Add(-silenceLimit), now.Add(-silenceLimit/2)
+	if err := s.tickSilence(t.Context(), now); err != nil {
+		t.Fatal(err)
+	}
+	resume()
+	var err error
+	testkit.Eventually(t, patience, func() bool { return !s.busy(t.Context()) }, "the walsender waits")
+	for later := now; err == nil && later.Before(now.Add(time.Second)); later = later.Add(10 * time.Millisecond) {
+		err = s.tickSilence(t.Context(), later)
+	}
+	if !errors.Is(err, ErrSilent) {
+		t.Errorf("a second after the limit: %v, want %v", err, ErrSilent)
+	}
+}
+
+func TestSilenceOfADecodingWalsenderIsTolerated(t *testing.T) {
+	s, _ := stopWhileDecoding(t)
 	s.clock.limit = 400 * time.Millisecond
 	r := launch(t, s, &recorder{})
 	// The first status is sent at the start, the second requests an answer, and the third comes only after that was not given in time.

@@ -30,6 +30,9 @@ type timers struct {
 	paused bool
 	last   time.Time // when the server was last heard, or was not being read
 	asked  time.Time // when a reply was requested; zero if none is outstanding
+	// samples counts how often the walsender was busy since that reply is overdue, last at sampled.
+	samples int
+	sampled time.Time
 }
 
 func (t *timers) start(now time.Time, walSenderTimeout time.Duration) {
@@ -40,12 +43,15 @@ func (t *timers) start(now time.Time, walSenderTimeout time.Duration) {
 	t.heard(now)
 }
 
-func (t *timers) heard(now time.Time) { t.last, t.asked = now, time.Time{} }
+func (t *timers) heard(now time.Time) { t.last, t.asked, t.samples = now, time.Time{}, 0 }
 
 // watch returns when the server's silence must be checked next.
 func (t *timers) watch() time.Time {
 	if t.asked.IsZero() {
 		return t.last.Add(t.limit / 2)
+	}
+	if t.samples > 0 {
+		return t.sampled.Add(sampleEvery)
 	}
 	return t.asked.Add(t.limit / 2)
 }
@@ -171,11 +177,16 @@ func (s *Stream) tickSilence(ctx context.Context, now time.Time) error {
 		s.clock.asked = now
 		return s.status(now, true)
 	}
-	if s.busy(ctx) {
-		s.clock.heard(now)
-		return nil
+	if !s.busy(ctx) {
+		return ErrSilent
 	}
-	return ErrSilent
+	if s.clock.samples++; s.clock.samples == busySamples {
+		s.log.Warn("walsender is still decoding and sends no data")
+		s.clock.heard(now)
+	} else {
+		s.clock.sampled = now
+	}
+	return nil
 }
 
 // status sends a standby status update with the latest confirmed LSN.

@@ -11,7 +11,7 @@ import (
 // The replication connection breaks without notice, and the server would keep the old walsender for 60 s.
 func TestHalfOpenReplicationConnectionReleasesTheSlot(t *testing.T) {
 	t.Parallel()
-	url := testkit.SharedPostgres(t).Database(t)
+	url := testkit.Postgres(t).Database(t) // its own, because the test bounds seconds
 	nats := testkit.NATS(t)
 	testkit.Exec(t, url, outboxTable)
 	slot := "of_" + url[strings.LastIndexByte(url, '/')+1:strings.IndexByte(url, '?')]
