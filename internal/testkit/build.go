@@ -2,8 +2,11 @@ package testkit
 
 import (
 	"fmt"
+	"io/fs"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -21,9 +24,35 @@ var builds = sync.OnceValues(func() (*reaper.Leash, error) {
 	return temp, err
 })
 
-// build compiles a program of this module and returns its path. Thanks to Go's build cache, it is fast from the second
-// test binary on.
+// programsEnv is the environment variable that names a folder of programs which are built already. The Makefile sets it.
+const programsEnv = "TEST_PROGRAMS"
+
+// listSources opens every folder of the module. Go's test cache then notices a change in any of their files. It cannot see which of
+// them `go build` reads, and would repeat an earlier pass for a broken program.
+func listSources() error {
+	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module).Output()
+	if err != nil {
+		return fmt.Errorf("find module %s: %w", module, err)
+	}
+	root := strings.TrimSpace(string(out))
+	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && path != root && entry.IsDir() && slices.Contains([]string{".git", "bin", "node_modules"}, entry.Name()) {
+			return filepath.SkipDir
+		}
+		return err
+	})
+}
+
+// build returns the path of a program of this module, and compiles it unless the folder of programsEnv has it.
 func build(name, pkg string, flags ...string) (string, error) {
+	if err := listSources(); err != nil {
+		return "", err
+	}
+	if dir := os.Getenv(programsEnv); dir != "" {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
+			return path, nil
+		}
+	}
 	temp, err := builds()
 	if err != nil {
 		return "", err

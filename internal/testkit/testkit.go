@@ -24,7 +24,7 @@ const (
 	shownLines = 60
 )
 
-// Long marks a test that `make test` leaves out, because it takes long and a quicker test checks the same promise. `make test-long` runs it.
+// Long marks a test that only `make test-long` runs, because it takes long and a quicker test checks the same promise.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
