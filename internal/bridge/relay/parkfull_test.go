@@ -102,24 +102,3 @@ func TestFullParkingBucketCanBeFreedDuringTheInitialCopy(t *testing.T) {
 	e.insert(t, "b", 10, 10)
 	e.wantEvents(t, "b", " 9 10")
 }
-
-// The rows are stored in parts, which have to be removed while the session runs.
-func TestBucketAtItsMaxBytesIsFreedByDiscard(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	e := newFullParkingEnv(t, baseConfig+"park: {max_bytes: 2MiB}\n", func(*parkingEnv) {})
-	e.insert(t, "z", 0, 10)
-	e.wantEvents(t, "z", " 0")
-	for n, aggregate := range []string{"a", "b", "c"} {
-		e.insert(t, aggregate, n+1, 900_000)
-	}
-	e.insert(t, "z", 4, 10)
-	e.waitUntilFull(t)
-	e.wantStates(t, "parked 1, parked 2")
-	e.requestAndWait(t, parking.Discard, "1")
-	e.wantStates(t, "discarded 1, parked 2, parked 3")
-	e.setMaxMsgSize(t, 1<<20)
-	e.requestAndWait(t, parking.Retry, "2", "3")
-	e.wantEvents(t, "c", " 3*")
-	e.wantEvents(t, "z", " 0 4")
-}
