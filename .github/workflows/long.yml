@@ -21,6 +21,10 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2 # other versions of PostgreSQL come from conda-forge
+        if: contains(fromJSON('["test-versions", "incidents"]'), matrix.target)
+        with:
+          init-shell: none
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 # Chromium's sandbox needs user namespaces
         if: matrix.target == 'test-console'
       # One of the faults fills a disk that only root can mount.
