@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release test test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -41,17 +41,35 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 	@scripts/setup.sh release
 	scripts/release.sh
 
-# The race detector watches the packages whose goroutines share memory. Several packages run at once, and tests of each: they mostly
-# wait. Those that take longest come first. `make lint` vets.
-CONCURRENT := (internal/(bridge/(pipeline|parker|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)|inbox|slot|publish|publish/ordered)
+# Tests are never taken from Go's cache, which sees neither the servers nor their versions. Several packages run at once, and tests
+# of each. `make lint` vets.
+GOTEST = TEST_PROGRAMS=$(CURDIR)/bin/test go test $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
+packages = $$(go list ./... | grep -v /examples$$ | grep $(1) '/($(2))$$')
+# `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own.
+SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|outboxes|repair|upgrade)|internal/(slotmonitor|lookup|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
+# The race detector watches the packages whose goroutines share memory.
+CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(sim|pipeline|bucket|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)
+# It compiles the bridge a second time.
+MUTANTS := TestTheSimulationNeedsEveryRule
 
-test: ## run the quick tests: each promise once (FLAGS='-run Name -v')
-test: FORM := -short
-test-long: RACE := ./internal/bridge/relay
-test-long: ## run every test in its long form, also those that make test leaves out
-test test-long: setup $(PROMTOOL)
-	go test $(FORM) -vet=off -race -p 3 -parallel 3 -timeout 15m $(FLAGS) ./slot $(RACE) $$(go list ./... | grep -E '/$(CONCURRENT)$$')
-	go test $(FORM) -vet=off -p 4 -parallel 3 -timeout 15m $(FLAGS) ./test/acceptance ./internal/bridge/relay ./internal/operate/doctor ./test/... $$(go list ./... | grep -vE '/($(CONCURRENT)|examples)$$')
+test test-all: FORM := -short
+
+test: programs ## run the quick tests, and publish from end to end with a slot and with polling (FLAGS='-run Name -v')
+	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(call packages,-vE,$(SLOW))
+	$(GOTEST) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance
+
+test-all: programs $(PROMTOOL) ## run the tests that make test leaves out, and the race detector
+	$(GOTEST) -race -skip $(MUTANTS) $(FLAGS) $(call packages,-E,$(CONCURRENT))
+	$(GOTEST) $(FLAGS) ./internal/bridge/relay ./test/acceptance $$(echo "$(call packages,-E,$(SLOW))" | grep -vE '/($(CONCURRENT))$$')
+	$(GOTEST) -run $(MUTANTS) ./internal/bridge/sim
+
+test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 simulated histories
+	$(GOTEST) -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) ./internal/bridge/relay $(call packages,-E,$(CONCURRENT))
+	$(GOTEST) $(FLAGS) ./internal/bridge/sim ./test/acceptance ./internal/bridge/relay $(call packages,-vE,$(CONCURRENT))
+
+# Without these, each package's tests would link their own.
+programs: setup
+	go build -ldflags=-s -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd
 
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
 	go -C test/chart mod tidy -diff
