@@ -65,7 +65,12 @@ func (h *history) run() {
 		}, func() string { return "rows of buoys are not stored" })
 	}
 	h.setLimit(2 * large)
+	askedAt := map[*row]time.Time{}
 	h.awaitEnd(func(e entry) { // a waiting row is never discarded here: that would hide one that waits for nothing
+		if time.Since(askedAt[e.row]) < 3*time.Second { // a session begins only when it has read all requests
+			return
+		}
+		askedAt[e.row] = time.Now()
 		action := parking.Retry
 		if e.row.size >= 2*large {
 			action = parking.Discard
