@@ -1,6 +1,6 @@
 // Package faults_test breaks the built program, PostgreSQL and NATS in many ways under load, and counts events that are lost,
 // invented, duplicated or out of order. `make faults` runs all of them with a slot and in both modes of polling,
-// `make test-long` a short form, and `make test` a few.
+// `make test-long` a short form, and `make test-all` a few.
 package faults_test
 
 import (
@@ -36,7 +36,7 @@ type fault struct {
 	description string // one sentence for the reader of the log
 	// short is the number of rounds in `make test-long`; 0: this fault is only part of `make faults`.
 	short int
-	// quick holds the modes in which `make test` runs the fault too.
+	// quick holds the modes in which `make test-all` runs the fault too.
 	quick []env.Mode
 	// except holds the modes to which the fault cannot apply, with the reason.
 	except map[env.Mode]string

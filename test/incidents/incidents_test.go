@@ -19,7 +19,7 @@ type incident struct {
 	options env.Options
 	version string // of PostgreSQL, as installed for `make test-versions`; empty: the installed one
 	standby bool   // the source has a streaming standby
-	short   bool   // part of `make test`, with a slot
+	short   bool   // part of `make test-all`, with a slot
 	tables  bool   // also followed with a published table
 	cause   func(*system)
 	check   func(*system) // checks more than that every row is stored once; may be nil
