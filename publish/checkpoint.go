@@ -41,7 +41,10 @@ type Checkpoint struct {
 	Catalog json.RawMessage
 	// Tables is the state of published tables, as JSON that is opaque to this package. Unless it is nil, programs that do not know tables
 	// refuse the checkpoint, because they would confirm changes that they have not read.
-	Tables    json.RawMessage
+	Tables json.RawMessage
+	// Horizon records which transactions are known to be published, as JSON that is opaque to this package. It is nil if that is not
+	// known, or if an older version wrote the checkpoint.
+	Horizon   json.RawMessage
 	WrittenAt time.Time
 
 	format1 bool // see Format1
@@ -132,6 +135,7 @@ type checkpointEntry struct {
 	Parked       Parked                 `json:"parked,omitzero"`
 	Catalog      json.RawMessage        `json:"catalog,omitempty"`
 	Tables       json.RawMessage        `json:"tables,omitempty"`
+	Horizon      json.RawMessage        `json:"horizon,omitempty"`
 	WrittenAt    time.Time              `json:"written_at"`
 	Writer       string                 `json:"writer"` // identifies the process that wrote the entry
 }
@@ -151,7 +155,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Phase:        cp.Phase,
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints, ForeignUpTo: cp.ForeignUpTo, Lost: cp.Lost, AcceptedAt: cp.AcceptedAt, Parked: cp.Parked,
-		Catalog: cp.Catalog, WrittenAt: cp.WrittenAt,
+		Catalog: cp.Catalog, Horizon: cp.Horizon, WrittenAt: cp.WrittenAt,
 		Writer: writer,
 	}
 	if cp.Tables != nil {
@@ -184,7 +188,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	cp = &Checkpoint{
 		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
 		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
-		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, WrittenAt: e.WrittenAt,
+		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, Horizon: e.Horizon, WrittenAt: e.WrittenAt,
 	}
 	if e.Version == 1 {
 		if err := cp.decodeFormat1(data); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // acceptFlags holds the flags of accept.
@@ -28,7 +29,8 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			"\n" +
 			"Without --yes it prints what has diverged, and what would be lost by resuming. It writes nothing, and exits with code 3 if it found\n" +
 			"something. With --yes it writes a new checkpoint for the present state. tidegate run then resumes from the slot, and publishes every\n" +
-			"later row unless a stream shows that it is stored. Streams and database are not changed.\n" +
+			"later row unless a stream shows that it is stored. Streams and database are not changed. If the slot has left rows out, a gap stays\n" +
+			"open until tidegate verify --repair has published them. If the slot is lost or missing, run tidegate replay --missing afterwards.\n" +
 			"\n" +
 			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.",
 		Args: noArgs,
@@ -80,7 +82,7 @@ func printAcceptance(w io.Writer, a *accept.Acceptance, flags acceptFlags, accep
 	if *flags.json {
 		return printJSON(w, map[string]any{
 			"source": a.Source, "findings": findingsJSON(a.Findings), "events": a.Events,
-			"continues_from": a.From, "accepted": accepted,
+			"continues_from": a.From, "accepted": accepted, "gap": a.Gap(), "needs_replay": a.NoSlot != nil,
 		})
 	}
 	if len(a.Findings) == 0 {
@@ -96,7 +98,12 @@ func printAcceptance(w io.Writer, a *accept.Acceptance, flags acceptFlags, accep
 	if err := printEvents(w, a.Events, *flags.list); err != nil {
 		return err
 	}
+	if gap := a.Gap(); gap != "" {
+		fmt.Fprintf(w, "gap: %s. Once the bridge runs, %s\n", gap, source.GapHint)
+	}
 	switch {
+	case accepted && a.NoSlot != nil:
+		fmt.Fprintln(w, "accepted: the slot is lost or missing, so run tidegate replay --missing next")
 	case accepted && a.From == "":
 		fmt.Fprintln(w, "accepted: tidegate run resumes with the unpublished rows")
 	case accepted:

@@ -31,8 +31,11 @@ func newReplayCmd(s *settings) *cobra.Command {
 			"\n" +
 			"If the slot is lost or was dropped, replay creates a new one with the same name, and compares a snapshot of the tables with the\n" +
 			"streams. With --follow it then continues as the bridge, without gap or overlap. Otherwise it exits, and tidegate run continues from\n" +
-			"there. Until the replay is complete, other instances stand by. If it is interrupted, run it again: it starts over. Rows older than\n" +
-			"the streams' first messages, or more than a day older than the gap, are compared only if --since, --from-id or --all selects them.\n" +
+			"there. Until the replay is complete, other instances stand by. If it is interrupted, run it again: it starts over.\n" +
+			"\n" +
+			"Rows that were created since the slot stopped are published even if the streams have expired. If an older row may be missing too, and\n" +
+			"its stream cannot show whether it was published, it is left out: the exit code is 3, and a gap stays open. --since, --from-id and --all\n" +
+			"select the rows instead. A stream that removes consumed messages needs one of them.\n" +
 			"\n" +
 			"If the slot is intact, it is kept, and the running bridge publishes the missing rows, as with verify --repair.\n" +
 			"\n" +
@@ -77,7 +80,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if f.redeliver && window == (backfill.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
-	f.leftOut, f.tables = append(v.LeftOut(), v.TableNames()...), v.TableNames()
+	f.leftOut, f.tables, f.gap = append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
 	end := showElapsed(cmd.ErrOrStderr(), "checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	end()
@@ -126,12 +129,16 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	if *f.json {
-		return printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing, "left_out": f.leftOut})
+	if w := cmd.OutOrStdout(); *f.json {
+		err = printJSON(w, map[string]any{"published": replay.Missing, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
+	} else {
+		f.printLeftOut(w)
+		_, err = fmt.Fprintf(w, "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing), "row", "rows"))
 	}
-	f.printLeftOut(cmd.OutOrStdout())
-	fmt.Fprintf(cmd.OutOrStdout(), "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing), "row", "rows"))
-	return nil
+	if err != nil || window.Bounded() { // the operator has chosen where to begin
+		return err
+	}
+	return judgeLeftOut(replay.LeftOut)
 }
 
 // deliverAgain publishes the selected rows once more, even if the streams have them.

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // verifyFlags holds the flags of verify.
@@ -30,6 +31,7 @@ type verifyFlags struct {
 	polls      bool     // the messages have no position, so their order is not checked
 	leftOut    []string // outboxes whose rows are deleted, and tables
 	tables     []string
+	gap        func() *source.OpenGap
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {
@@ -45,12 +47,13 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			"- out of order: messages that are stored after a later one of their aggregate, and are not marked Tidegate-Late.\n" +
 			"\n" +
 			"It first waits until the bridge has confirmed all rows committed so far. Rows older than the stream's first message are checked only\n" +
-			"if --all, --since or --from-id selects them. It changes nothing, reads only ids and headers, and needs little memory for any number of\n" +
-			"rows. With source.kind: poll it does not wait, and counts rows that are not published yet separately. Exit code 3 if something is found.\n" +
+			"if --all, --since or --from-id selects them, or if they belong to an open gap. It changes nothing, reads only ids and headers, and needs\n" +
+			"little memory for any number of rows. With source.kind: poll it does not wait, and counts rows that are not published yet separately.\n" +
+			"Exit code 3 if something is found.\n" +
 			"\n" +
 			"With --repair it publishes the missing rows in table order, marked Tidegate-Late: repair, and compares again. The running bridge\n" +
 			"publishes them. If there is none, one runs in this process until the repair is done. If you stop the repair, rows that it has already\n" +
-			"requested are still published. Exit code 3 if rows cannot be published.",
+			"requested are still published. A complete repair closes an open gap. Exit code 3 if rows cannot be published.",
 		Example: "  tidegate verify\n" +
 			"  tidegate verify --since 2h\n" +
 			"  tidegate verify --aggregate order/1001 --list\n" +
@@ -78,7 +81,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
-	f.polls, f.leftOut, f.tables = v.Polls(), append(v.LeftOut(), v.TableNames()...), v.TableNames()
+	f.polls, f.leftOut, f.tables, f.gap = v.Polls(), append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
 	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: showPublished(prog)})
@@ -126,7 +129,22 @@ func (f *verifyFlags) judge(r *verify.Repaired) error {
 	if err := judgePublished(r.Published); err != nil {
 		return err
 	}
-	return judgeFound(r.After, f.repair)
+	if err := judgeFound(r.After, f.repair); err != nil || r.ClosedGap {
+		return err
+	}
+	return judgeLeftOut(r.After.LeftOut())
+}
+
+// judgeLeftOut returns an error if rows of a gap need a decision.
+func judgeLeftOut(rows int64) error {
+	if rows == 0 {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Found,
+		Err:  fmt.Errorf("a gap stays open: the streams lack %s that may never have been published, or whose messages have expired", count(int(rows), "row", "rows")),
+		Hint: "tidegate verify --repair with --since, --from-id or --all publishes the missing rows from that start on, dismisses earlier ones, and closes the gap",
+	}
 }
 
 func judgePublished(done verify.Published) error {
@@ -208,6 +226,9 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 	found := r.Before
 	if *f.json {
 		out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}
+		if gap := f.gap(); gap != nil {
+			out["gap"] = gap.Gap
+		}
 		if f.repair {
 			out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
 		}
@@ -242,9 +263,16 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 		printRefused(w, r.Published)
 		fmt.Fprintf(w, "published %s; %d still missing\n", count(int(r.Published.Rows), "row", "rows"), r.After.Missing())
 	}
+	if r.ClosedGap {
+		fmt.Fprintf(w, "closed the gap, and dismissed %s; rows that were deleted before the repair are lost\n", count(int(r.After.LeftOut()), "row", "rows"))
+	} else if gap := f.gap(); gap != nil {
+		fmt.Fprintf(w, "open gap: %s\n", gap)
+	}
 	if r.After.Clean() {
 		rows := "every row"
-		unchecked := func(c backfill.Counts) bool { return c.Older+c.Parked+c.Unpublished+c.DoneBefore+c.Excluded > 0 }
+		unchecked := func(c backfill.Counts) bool {
+			return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.DoneBefore+c.Excluded > 0
+		}
 		if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
 			rows += " that was checked"
 		}
@@ -284,6 +312,7 @@ func linesOf(c *backfill.Counts) []line {
 		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},
 		{"superseded", c.Superseded, "the stream keeps only the newest messages of a subject"},
 		{"older", c.Older, "rows older than the stream's first message: not checked without --all"},
+		{"left out", c.LeftOut, "rows outside the selection that a gap may concern, and that the stream lacks"},
 		{"done before", c.DoneBefore, "rows that were not pending at the first start: not checked without --from-id"},
 		{"excluded", c.Excluded, "rows outside outboxes[].only, or neither pending nor done: not checked"},
 		{"before table", c.BeforeTable, "messages older than the table's oldest row: not checked"},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -24,6 +25,13 @@ type Side struct {
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked.
 	ForeignUpTo uint64
+	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
+	Replay bool
+}
+
+// RemovesConsumed reports whether the stream may lack a message because it was delivered.
+func (s *Side) RemovesConsumed() bool {
+	return s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy
 }
 
 // Comparison is the input of Compare. The caller has to keep this order: take the snapshot of Tx, wait until the source has
@@ -44,6 +52,8 @@ type Comparison struct {
 	// the stream still has all its messages. Both are ignored if the window has a start of its own.
 	NotBefore time.Time
 	Begun     bool
+	// Gap adds rows to a window without a start, and has those counted that are left out. It may be nil, and a window with an end ignores it.
+	Gap *Gap
 	// DeletedBefore is when the youngest row may have been committed that was deleted because it is old. Messages from before it that
 	// have no row are not extra.
 	DeletedBefore time.Time
@@ -112,6 +122,7 @@ type Counts struct {
 	Redelivered int64 `json:"redelivered"`  // messages of deliberate redeliveries
 	Superseded  int64 `json:"superseded"`   // not stored, but a later row of the aggregate is, in a stream that keeps only the newest
 	Older       int64 `json:"older"`        // rows older than the stream's first message: not judged
+	LeftOut     int64 `json:"left_out"`     // rows outside the window that a gap may concern, and that have no message
 	BeforeTable int64 `json:"before_table"` // messages without a row, older than the table's oldest row or than DeletedBefore: not judged
 	WithoutID   int64 `json:"without_id"`   // selected rows without an id, which cannot be published: not judged
 	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
@@ -138,6 +149,14 @@ func (f *Found) Close() error { return f.missing.close() }
 func (f *Found) Missing() (n int64) {
 	for i := range f.Tables {
 		n += f.Tables[i].Missing
+	}
+	return n
+}
+
+// LeftOut returns how many rows of a gap were neither found in a stream nor selected.
+func (f *Found) LeftOut() (n int64) {
+	for i := range f.Tables {
+		n += f.Tables[i].LeftOut
 	}
 	return n
 }
@@ -170,7 +189,11 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 	}
 	for i, s := range c.Sides {
 		opened := &side{Side: s}
-		if err := opened.open(ctx, c.Tx, c.Window); err != nil {
+		err := opened.open(ctx, c.Tx, c.Window)
+		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
+			err = opened.openGap(ctx, c.Tx, c.Gap)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 		}
 		r.found.sides = append(r.found.sides, opened)
@@ -190,7 +213,7 @@ type run struct {
 	*Comparison
 	found    *Found
 	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate, its id, address; the row's key. The bucket is that of the row's id
+	rows     *spool // side, ordinal, place, aggregate, its id, address, whether it is doubtful; the row's key. The bucket is that of the row's id
 	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
 	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
 	key      []byte

@@ -20,6 +20,7 @@ type pair struct {
 	aggregateID uint64 // see storedKey
 	seq         uint64 // stream sequence of its first message; 0: none
 	at          table.Address
+	doubtful    bool
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -83,13 +84,13 @@ func (r *run) join(ctx context.Context) error {
 // load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
 func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
 	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 7, func(n []uint64, key []byte) error {
+	err := r.rows.read(bucket, 8, func(n []uint64, key []byte) error {
 		index := r.rowKey(int(n[0]), string(key))
 		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
 			return nil
 		}
 		p := b.pair(index, key)
-		p.at = table.Address{Table: n[5], Row: n[6]}
+		p.at, p.doubtful = table.Address{Table: n[5], Row: n[6]}, n[7] != 0
 		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
@@ -131,14 +132,19 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		excused = r.Discarded
 	}
 	for i, p := range b.pairs {
-		if p.ordinal == 0 || p.seq != 0 {
+		if p.ordinal == 0 && !p.doubtful || p.seq != 0 {
 			continue
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
+		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.place <= newest[p.aggregate]
 		switch {
-		case excused != nil && excused(s.Table.Name, b.keys[i]):
+		case p.doubtful:
+			if !parked && !superseded {
+				counts.LeftOut++
+			}
+		case parked:
 			counts.Parked++
-		case s.limited && p.place <= newest[p.aggregate]:
+		case superseded:
 			counts.Superseded++
 		default:
 			counts.Missing++

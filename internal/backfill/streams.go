@@ -100,7 +100,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
 	if p.Commit >= r.Upto || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
-	if made := earlier(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {
+	if made := earliest(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {
 		flags |= beforeTable
 	}
 	aggType, aggID, _ := m.Aggregate()
@@ -121,25 +121,41 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
 	return r.places.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.places.seed, key))
 }
 
-func earlier(a, b time.Time) time.Time {
+func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
 	}
 	return a
 }
 
-// begin leaves out the rows that are older than the stream's first message, unless the window has a start of its own.
+// begin leaves out the rows that are older than the stream's first message, unless the window has a start of its own. Rows of a gap
+// that were certainly not published are compared all the same.
 func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	s := r.found.sides[i]
-	created := s.t.CreatedName()
-	if r.Window.bounded() {
+	if r.Window.Bounded() {
 		return nil
 	}
-	if !r.NotBefore.IsZero() && created != "" {
-		s.terms = append(s.terms, s.t.Created(">=", r.NotBefore))
+	begun, byOrder, err := r.beginning(ctx, i, state)
+	if err != nil {
+		return err
 	}
+	if !r.NotBefore.IsZero() && s.t.CreatedName() != "" {
+		recent := s.t.Created(">=", r.NotBefore)
+		if s.exact && byOrder { // the stream would have such a row if it had been published, however it is dated
+			recent += " OR " + s.candidate
+		}
+		begun += " AND (" + recent + ")"
+	}
+	s.terms = append(s.terms, "("+begun+" OR "+s.certain+")")
+	return nil
+}
+
+// beginning returns the condition for the rows whose messages the stream has not removed. byOrder means that it names the place of the
+// first such row.
+func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
+	s := r.found.sides[i]
 	if state.First <= 1 && (!r.Begun || len(r.firsts[i].keys) == 0) {
-		return nil
+		return "true", false, nil
 	}
 	if s.ordered {
 		for _, m := range r.firsts[i].keys {
@@ -150,16 +166,13 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 				continue
 			}
 			if err != nil {
-				return err
+				return "", false, err
 			}
-			s.terms = append(s.terms, s.order.Compare(">=", place))
-			return nil
+			return "(" + s.order.Compare(">=", place) + ")", true, nil
 		}
 	}
-	if created == "" || state.Messages == 0 { // nothing shows where the stream begins: no row is selected
-		s.terms = append(s.terms, "false")
-		return nil
+	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins
+		return "false", false, nil
 	}
-	s.terms = append(s.terms, s.t.Created(">=", state.FirstAt))
-	return nil
+	return s.t.Created(">=", state.FirstAt), false, nil
 }

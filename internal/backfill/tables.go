@@ -61,20 +61,25 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			r.key = event.AggregateKey(r.key[:0], s.Table.Name, ev.AggregateType, ev.AggregateID)
 			aggregate = maphash.Bytes(r.rows.seed, r.key)
 		}
+		doubt := uint64(0)
+		if state == doubtful {
+			doubt = 1
+		}
 		rank := place
 		if !s.ordered {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}
-		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row)
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt)
 	})
 }
 
-// What a comparison makes of a row. A row outside the window has none of these states.
+// What a comparison makes of a row. Any other row outside the window has none of these states.
 const (
 	selected   = "1"
 	pending    = "2" // polling has yet to publish it
 	doneBefore = "3"
 	excluded   = "4"
+	doubtful   = "5" // outside the window, but a gap may concern it
 )
 
 // state returns the expression for the state of a row.
@@ -83,5 +88,6 @@ func (s *side) state() string {
 	if s.t.Marks {
 		sql += " WHEN " + s.t.Unpublished() + " THEN " + pending
 	}
-	return sql + " WHEN " + s.before + " THEN " + doneBefore + " WHEN (" + s.published() + ") IS NOT TRUE THEN " + excluded + " END"
+	return sql + " WHEN " + s.before + " THEN " + doneBefore + " WHEN (" + s.published() + ") IS NOT TRUE THEN " + excluded +
+		" WHEN " + s.candidate + " THEN " + doubtful + " END"
 }

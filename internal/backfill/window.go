@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -23,8 +22,11 @@ type Window struct {
 	All          bool      // also rows older than the stream's first message
 }
 
-// bounded reports whether the window has a start of its own.
-func (w *Window) bounded() bool { return w.All || !w.Since.IsZero() || w.FromID != "" }
+// Bounded reports whether the window has a start of its own.
+func (w *Window) Bounded() bool { return w.All || !w.Since.IsZero() || w.FromID != "" }
+
+// IsOpenEnded reports whether the window selects every row from its start on.
+func (w *Window) IsOpenEnded() bool { return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" }
 
 // WindowError means that rows cannot be selected as requested.
 type WindowError struct{ Table, Reason, Fix string }
@@ -43,6 +45,10 @@ type side struct {
 	before    string   // the condition for the rows of the Takeover
 	terms     []string // the conditions for selected rows
 	aggregate string   // type/id of the selected rows, if terms cannot tell them from others
+	// candidate is the condition for the rows that a gap may have left unpublished, and certain for those that were not published before
+	// it. exact means that transaction ids select the candidates.
+	candidate, certain string
+	exact              bool
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.
@@ -56,12 +62,14 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	if s.t, err = table.OpenToRead(ctx, tx, s.Table); err != nil {
 		return err
 	}
-	if s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy {
-		return &WindowError{
-			s.Table.Name, "stream " + s.Stream.Name + " removes consumed messages: a missing message may have been delivered",
-			"compare with a mirror of the stream that has retention limits",
+	if s.RemovesConsumed() && (!s.Replay || !w.Bounded()) {
+		fix := "compare with a mirror of the stream that has retention limits"
+		if s.Replay {
+			fix = "select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
 		}
+		return &WindowError{s.Table.Name, "stream " + s.Stream.Name + " removes consumed messages: a missing message may have been delivered", fix}
 	}
+	s.candidate, s.certain = "false", "false"
 	s.order, err = s.t.Order()
 	s.ordered, s.before = err == nil, "false"
 	if w.FromID == "" {
@@ -84,7 +92,7 @@ func (s *side) published() string {
 func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 	opened := &side{Side: s}
 	err := opened.open(ctx, tx, w)
-	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.bounded() {
+	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
 	}
 	if err != nil {
@@ -96,7 +104,8 @@ func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 // choose sets the condition for a window.
 func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 	if s.t.CreatedName() != "" {
-		oldest := "SELECT coalesce(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + s.t.Ours()
+		// Some drivers write -infinity for a time that is not set.
+		oldest := "SELECT least(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + table.And(s.t.Ours(), s.t.Created(">=", time.Time{}))
 		if err := tx.QueryRow(ctx, oldest).Scan(&s.began); err != nil {
 			return err
 		}

@@ -58,6 +58,9 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		p.otherDatabase(cp, s, streams, marks)
 	default:
 		p.keep(cp)
+		if s.Horizon(cp).XID != 0 {
+			p.Next.Horizon = cp.Horizon
+		}
 		marks = cp.Streams
 		p.sameDatabase(cp, s, streams, &marks)
 	}

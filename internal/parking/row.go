@@ -123,6 +123,9 @@ func PolledKey(source string) string { return pollKey + source + ".polled" }
 // Answers does not match it.
 func TakeoverKey(source, table string) string { return answerKey + source + ".takeover." + hash(table) }
 
+// GapKey returns the key of the record of a source's open gap.
+func GapKey(source string) string { return answerKey + source + ".gap" }
+
 // RequestPrefix returns how the keys of a source's requests begin. Operators write no other keys.
 func RequestPrefix(source string) string { return requestKey + source }
 

@@ -118,16 +118,12 @@ func (s *Source) rowsIn(ctx context.Context, conn *publish.Conn, states ...parki
 	}, errorpolicy.FromNATS(err)
 }
 
-// lookBack is how much older than the checkpoint created_at may be in a row that was committed after it: created_at is when the
-// row's transaction began. Rows of that time that the streams already hold are not published again.
-const lookBack = 24 * time.Hour
-
 // DeletedBefore returns when the youngest row may have been committed that tidegate maintain has deleted, or zero if it deletes none.
 func (s *Source) DeletedBefore(now time.Time) time.Time {
 	if s.Config.Retention.Keep == 0 {
 		return time.Time{}
 	}
-	return now.Add(lookBack - s.Config.Retention.Keep)
+	return now.Add(backfill.LookBack - s.Config.Retention.Keep)
 }
 
 // GapStart returns the earliest created_at of rows that a lost slot may not have delivered, or zero if that is not known.
@@ -135,5 +131,5 @@ func GapStart(cp *publish.Checkpoint) time.Time {
 	if cp == nil || cp.CommittedAt.IsZero() {
 		return time.Time{}
 	}
-	return cp.CommittedAt.Add(-lookBack)
+	return cp.CommittedAt.Add(-backfill.LookBack)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -21,6 +22,7 @@ import (
 type Catalog struct {
 	catalog *slot.Catalog
 	JSON    json.RawMessage
+	Horizon history.Horizon // read before the catalog, so the check vouches for the transactions below it
 }
 
 // Changed reports whether a catalog differs from the saved one. Then it is saved soon: several harmless changes may look harmful
@@ -34,16 +36,16 @@ func newCatalog(c *slot.Catalog) (*Catalog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode publication and tables: %w", err)
 	}
-	return &Catalog{c, data}, nil
+	return &Catalog{catalog: c, JSON: data}, nil
 }
 
 // verify records a check that found no change.
-func (m *Monitor) verify(now *slot.Catalog) error {
+func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon) error {
 	c, err := newCatalog(now)
 	if err != nil {
 		return err
 	}
-	m.lastGood = Point{now.At, now.LSN}
+	c.Horizon, m.lastGood = horizon, Point{now.At, now.LSN}
 	m.verified.Store(c)
 	return nil
 }
@@ -91,6 +93,13 @@ func (m *Monitor) Survey(ctx context.Context, cp *publish.Checkpoint) (*history.
 		return nil, nil, err
 	}
 	return m.survey(ctx, sql)
+}
+
+// LastGood returns when the last check began that found no change, as far as the checkpoint shows. It is zero if there was none.
+func LastGood(cp *publish.Checkpoint) time.Time {
+	var saved slot.Catalog
+	_ = json.Unmarshal(cp.Catalog, &saved) // Survey reports a catalog that cannot be read
+	return saved.At
 }
 
 func fixFirst(err error) error {

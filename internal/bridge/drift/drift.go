@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -134,6 +135,10 @@ func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
 func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	horizon, err := history.ReadHorizon(ctx, sql)
+	if err != nil {
+		return err
+	}
 	now, err := slot.ReadCatalog(ctx, sql, m.source.Slot.Publication, m.source.Slot.Tables)
 	if err != nil {
 		return err
@@ -153,7 +158,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	if now.Open(last) {
 		return errAltering
 	}
-	return m.verify(now)
+	return m.verify(now, horizon)
 }
 
 // compare returns an error if a change leaves rows out or may have done so. Rows of a table

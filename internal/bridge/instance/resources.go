@@ -29,7 +29,8 @@ type Resources struct {
 	Parked  atomic.Pointer[ParkedStats]
 	Began   func() // called when a session begins to publish
 
-	Pool inflight.Pool
+	Pool   inflight.Pool
+	hasGap atomic.Bool
 }
 
 // NewResources returns the resources of a source. Nothing is connected yet.

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -18,6 +19,7 @@ type checkpointing struct {
 	savedRows uint64             // the publisher's Progress.FinishedRows that it covers
 	catalog   *drift.Catalog     // the verified catalog that it contains; nil before the session's first checkpoint
 	savedAt   time.Time
+	horizons  horizons
 	saving    bool
 	notBefore time.Time // when to try again after a failed write
 
@@ -56,7 +58,7 @@ func (s *Session) startCheckpoint(now time.Time) {
 		return
 	}
 	c := s.nextCheckpoint(now)
-	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog)
+	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog) || s.horizonMoved()
 	idle := c.confirmable > s.saved.Confirmable && (age >= checkpointIdle || s.tracker.lastCommit > s.saved.Confirmable)
 	if !moved && !idle {
 		return
@@ -106,6 +108,9 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	if seen != nil {
 		point.Catalog = seen.JSON
 	}
+	if h := s.advanceHorizon(&point, seen); h.XID != 0 {
+		point.Horizon = h.Encode()
+	}
 	return pendingCheckpoint{point, p.FinishedRows, s.tracker.confirmable, s.newest(), seen, s.ledgerEdits}
 }
 
@@ -123,6 +128,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 	}
 	opens := s.saved.Phase != "" && c.checkpoint.Phase == ""
 	s.saved, s.savedRows, s.savedAt, s.catalog, s.savedEdits = c.checkpoint, c.rows, now, c.catalog, c.edits
+	s.horizons.saved = history.HorizonOf(&s.saved)
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
 	s.Resources.Health.Clear(problemCheckpoint)
 	s.Publisher.Covered(c.rows, now)

@@ -254,6 +254,9 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, coveredBefore(&s.saved)
+	if err := b.ShowGap(ctx); err != nil {
+		return err
+	}
 	return s.parker.Load(ctx)
 }
 
@@ -308,6 +311,7 @@ func (s *Session) clearStatus() {
 		h.Clear(what)
 	}
 	h.Degrade(problemMapping, "")
+	h.Degrade(instance.ProblemGap, "")
 	h.Degrade(ProblemTables, "")
 	h.Degrade(problemTableCheck, "")
 	s.Resources.ShowParked(instance.ParkedStats{}, "")

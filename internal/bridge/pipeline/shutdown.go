@@ -158,7 +158,7 @@ func (s *Session) finalCheckpoint(why error) error {
 	now := time.Now()
 	c := s.nextCheckpoint(now)
 	kept := !c.catalog.Changed(s.catalog) || errors.Is(why, errorpolicy.ErrShutdown) // a new catalog must not delay PostgreSQL's shutdown
-	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept && s.TablesSaved() {
+	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept && s.TablesSaved() && (!s.horizonMoved() || !errors.Is(why, context.Canceled)) {
 		s.confirm()
 		return drifted
 	}

@@ -75,6 +75,12 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 		return err
 	}
 	s.saved = *cp
+	if h := &s.horizons; srv != nil && srv.Horizon(cp).XID != 0 {
+		h.first = srv.Horizon(cp)
+		h.saved, h.reached = h.first, h.first
+	} else {
+		s.saved.Horizon = nil
+	}
 	s.saved.Identity = me // the database may have been renamed
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
@@ -150,6 +156,9 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 		return nil, s.addMissingEvents(ctx, cp, srv, parted)
 	}
 	next := *cp
+	if srv.Horizon(cp).XID == 0 { // once the WAL has grown, that could not be seen any more
+		next.Horizon = nil
+	}
 	next.Confirmable, next.WrittenAt = s.confirmed, time.Now()
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON

@@ -42,6 +42,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		if err != nil {
 			continue
 		}
+		s.Resources.RefreshGap(work)
 		if err := s.Resources.CheckSettings(work); err != nil {
 			return err
 		}

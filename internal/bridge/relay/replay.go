@@ -45,7 +45,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn) error {
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	o := b.replayOptions()
 	for _, out := range b.Kept() {
-		if err := backfill.Check(ctx, tx, backfill.Side{Table: out.Spec(), Stream: out.Stream}, o.Window); err != nil {
+		if err := backfill.Check(ctx, tx, backfill.Side{Table: out.Spec(), Stream: out.Stream, Replay: true}, o.Window); err != nil {
 			return err
 		}
 	}

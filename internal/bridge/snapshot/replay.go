@@ -25,7 +25,8 @@ type ReplayOptions struct {
 	Follow    bool    // continue as the bridge
 	Progress  func(backfill.Progress)
 
-	Missing int64 // rows that the streams lacked; set by CopyMissing
+	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
+	Missing, LeftOut int64
 }
 
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
@@ -37,12 +38,24 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	}
 	defer source.CloseSQL(ctx, now)
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		found, err := r.compare(ctx, s, tx, now, from, &left)
+		gap, open, err := s.Resources.WithOpenGap(ctx, s.Resources.Conn, source.LostSlotGap(&left, s.Horizon()))
+		if err != nil {
+			return err
+		}
+		found, err := r.compare(ctx, s, tx, now, from, &left, gap)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = found.Close() }()
-		r.Missing = found.Missing()
+		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		if r.LeftOut > 0 {
+			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
+		}
+		if open || r.LeftOut > 0 && !r.Window.Bounded() {
+			if err := keepOpen(ctx, s, now, gap); err != nil {
+				return err
+			}
+		}
 		s.Log.Info("rows missing from the streams", "rows", r.Missing)
 		for i := range found.Tables {
 			if n := found.Tables[i].WithoutID; n > 0 {
@@ -53,8 +66,19 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	})
 }
 
+// keepOpen records a gap that the replay does not close.
+func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *backfill.Gap) error {
+	if err := gap.End(ctx, now); err != nil {
+		return err
+	}
+	if err := s.Resources.RecordGap(ctx, s.Resources.Conn, gap); err != nil {
+		return err
+	}
+	return s.Resources.ShowGap(ctx)
+}
+
 // compare compares the snapshot with the streams.
-func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint) (*backfill.Found, error) {
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint, gap *backfill.Gap) (*backfill.Found, error) {
 	b := s.Resources
 	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 {
 		return nil, err
@@ -74,11 +98,14 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		if err != nil {
 			return nil, err
 		}
+		if side.Replay = true; side.RemovesConsumed() {
+			s.Log.Warn("the stream removes consumed messages; selected rows that were consumed arrive again, under the same id", "table", out.Table.Name)
+		}
 		sides = append(sides, side)
 	}
 	found, err := backfill.Compare(ctx, backfill.Comparison{
 		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
-		Window: r.Window, Begun: true, Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left),
+		Window: r.Window, Begun: true, Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
 	})
 	return found, errorpolicy.FromNATS(err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
@@ -31,8 +32,11 @@ type Acceptance struct {
 	drift   *drift.Monitor
 	conn    *publish.Conn
 	points  *publish.Checkpoints
-	discard []parking.Ref     // parked rows of transactions that the database does not have, and of abandoned copies
-	notes   *poller.LostNotes // of a polling source; otherwise nil
+	discard []parking.Ref // parked rows of transactions that the database does not have, and of abandoned copies
+	gap     *backfill.Gap // the rows that the slot has not delivered; nil if there are none
+	// NoSlot is why the slot cannot be used; nil if it can. A replay must then follow.
+	NoSlot error
+	notes  *poller.LostNotes // of a polling source; otherwise nil
 }
 
 // Close closes the connection to NATS.
@@ -42,8 +46,8 @@ func (a *Acceptance) Close() {
 	}
 }
 
-// Survey finds what disagrees, and plans the new checkpoint. It writes nothing. It returns an error if a bridge holds the slot,
-// or there is no slot. Errors are *exitcode.Error.
+// Survey finds what disagrees, and plans the new checkpoint. It writes nothing. It returns an error if a bridge holds the slot.
+// Without a usable slot, it returns one unless there is something to accept before a replay. Errors are *exitcode.Error.
 func Survey(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	src, err := source.New(cfg, log)
 	if err != nil {
@@ -78,6 +82,12 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	cp, err := a.points.Load(ctx, a.source.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
+	}
+	if a.NoSlot != nil {
+		if cp == nil || !cp.Identity.SameDatabase(srv.Identity) { // nothing could be replayed
+			return a.NoSlot
+		}
+		srv.Confirmed = min(cp.Confirmable, srv.WALEnd)
 	}
 	if cp == nil {
 		if err := a.source.CheckName(ctx, a.conn, srv.Identity); err != nil {
@@ -126,6 +136,10 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if lost := format1.Lost(kept, srv); lost != nil {
 		a.Findings = append(a.Findings, *lost)
 	}
+	if len(a.Findings) == 0 {
+		return a.NoSlot
+	}
+	a.gap = a.gapAfter(cp, srv, drifted != nil)
 	return nil
 }
 
@@ -156,6 +170,9 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 	if _, err := a.idleSlot(ctx); err != nil {
 		return errorpolicy.ToExit(err)
 	}
+	if err := a.recordGap(ctx); err != nil {
+		return errorpolicy.ToExit(err)
+	}
 	if _, err := parking.Ask(ctx, a.conn, a.source.Config.Source.Name, parking.Discard, a.discard); err != nil {
 		return errorpolicy.ToExit(errorpolicy.FromNATS(err))
 	}
@@ -165,13 +182,13 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 // noticedWithin is how long the server may take to notice that a process has ended.
 const noticedWithin = 3 * time.Second
 
-// idleSlot returns the server's state. It returns an error if the slot is held or missing.
+// idleSlot returns the server's state. It returns an error if the slot is held, and sets NoSlot.
 func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	leaving, cancel := context.WithTimeout(ctx, noticedWithin)
 	defer cancel()
 	_ = slot.WaitFree(leaving, a.source.Slot, nil) // if the slot is still held, that is found below
 	sql, srv, err := a.source.Inspect(ctx)
-	if err == nil {
+	if a.NoSlot = source.LostSlot(err); err == nil || a.NoSlot != nil {
 		err = a.source.DescribeTables(ctx, sql) // their subjects depend on it
 	}
 	if sql != nil {
@@ -182,7 +199,7 @@ func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	}
 	switch {
 	case srv.Slot == nil:
-		return nil, &exitcode.Error{
+		a.NoSlot = &exitcode.Error{
 			Code: exitcode.SlotLost, Err: &slot.MissingSlotError{Slot: a.source.Slot.Slot},
 			Hint: fmt.Sprintf("create the slot first: SELECT pg_create_logical_replication_slot('%s', '%s'); "+
 				"rows committed before that are not published", a.source.Slot.Slot, slot.Plugin),

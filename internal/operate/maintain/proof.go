@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -151,6 +152,11 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
 	case cp.Confirmable < upto:
 		return nil, unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), history.AcceptHint)
+	}
+	if gap, err := m.ReadGap(ctx, conn); err != nil {
+		return nil, err
+	} else if gap != nil {
+		return nil, unproven("a gap is open: "+gap.String(), source.GapHint)
 	}
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {

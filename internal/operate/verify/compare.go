@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -26,7 +27,11 @@ import (
 type Verifier struct {
 	*source.Source
 	conn *publish.Conn // nil until needed
+	gap  *source.OpenGap
 }
+
+// Gap returns the open gap that the last comparison has found, or nil. A repair that closes it resets it.
+func (v *Verifier) Gap() *source.OpenGap { return v.gap }
 
 // New returns a Verifier for a configuration. Nothing is connected yet.
 func New(cfg *config.Config, log *slog.Logger) (*Verifier, error) {
@@ -199,10 +204,20 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 			return nil, err
 		}
 	}
+	if v.gap, err = v.ReadGap(ctx, v.conn); err != nil {
+		return nil, err
+	}
+	if v.gap != nil {
+		c.Gap = &v.gap.Gap
+	}
 	if v.o.gap {
+		if cp != nil {
+			c.Gap = source.LostSlotGap(cp, history.HorizonOf(cp)).With(c.Gap)
+		}
 		c.NotBefore = source.GapStart(cp)
-		for _, s := range sides {
-			if err := backfill.Check(ctx, tx, s, v.o.Window); err != nil {
+		for i := range sides {
+			sides[i].Replay = true
+			if err := backfill.Check(ctx, tx, sides[i], v.o.Window); err != nil {
 				return nil, err
 			}
 		}

@@ -24,6 +24,8 @@ type Repaired struct {
 	Before    *backfill.Found // the comparison before the repair
 	Published Published
 	After     *backfill.Found // the comparison after it; the same as Before if nothing was missing
+	// ClosedGap is set if the repair has closed a gap: its rows are stored, except those before the start that the window names.
+	ClosedGap bool
 }
 
 // Close removes the temporary files of the comparisons.
@@ -54,15 +56,20 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, err
 	}
-	if r.After = r.Before; r.Before.Missing() == 0 {
-		return r, nil
+	if r.After = r.Before; r.Before.Missing() > 0 {
+		if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
+			o.Each = nil
+			r.After, err = v.Verify(ctx, o.Options)
+		}
+		if err != nil {
+			return nil, errors.Join(err, r.Before.Close())
+		}
 	}
-	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
-		o.Each = nil
-		r.After, err = v.Verify(ctx, o.Options)
-	}
-	if err != nil {
-		return nil, errors.Join(err, r.Before.Close())
+	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
+		if err := v.CloseGap(ctx, v.conn, v.gap); err != nil {
+			return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
+		}
+		v.gap, r.ClosedGap = nil, true
 	}
 	return r, nil
 }

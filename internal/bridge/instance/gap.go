@@ -1,0 +1,34 @@
+package instance
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// ProblemGap is the restriction of a bridge while rows may be missing because of an incident.
+const ProblemGap = "gap"
+
+// ShowGap reads whether the source has an open gap, and reports it.
+func (r *Resources) ShowGap(ctx context.Context) error {
+	gap, err := r.ReadGap(ctx, r.Conn)
+	if err != nil {
+		return err
+	}
+	why := ""
+	if gap != nil {
+		why = gap.String() + "; " + source.GapHint
+	}
+	if was := r.hasGap.Swap(gap != nil); !was && gap != nil {
+		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", source.GapHint)
+	}
+	r.Health.Degrade(ProblemGap, why)
+	return nil
+}
+
+// RefreshGap notices that a command has closed the gap. None is opened while a bridge runs, except by its own replay.
+func (r *Resources) RefreshGap(ctx context.Context) {
+	if r.hasGap.Load() {
+		_ = r.ShowGap(ctx) // after an error the gap is still reported
+	}
+}

@@ -1,0 +1,57 @@
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Horizon ties transaction ids to the WAL: every transaction below XID had ended when the WAL ended at LSN. So once the bridge has
+// finished that LSN, all rows of these transactions are published or parked.
+type Horizon struct {
+	XID      uint64      `json:"xid"` // with its epoch; 0 if the horizon is unknown
+	LSN      decoder.LSN `json:"lsn"`
+	Timeline uint32      `json:"timeline"`
+}
+
+// ReadHorizon returns the server's present horizon, without its Timeline.
+func ReadHorizon(ctx context.Context, sql *pgx.Conn) (h Horizon, err error) {
+	// The server takes the snapshot before it reads the LSN. pg_current_wal_lsn would lag behind an asynchronous commit.
+	const query = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_wal_insert_lsn()::text"
+	var lsn string
+	if err := sql.QueryRow(ctx, query).Scan(&h.XID, &lsn); err != nil {
+		return h, fmt.Errorf("read current snapshot and LSN: %w", err)
+	}
+	h.LSN, err = decoder.ParseLSN(lsn)
+	return h, err
+}
+
+// HorizonOf returns the horizon in a checkpoint, or the unknown one.
+func HorizonOf(cp *publish.Checkpoint) (h Horizon) {
+	if json.Unmarshal(cp.Horizon, &h) != nil {
+		return Horizon{}
+	}
+	return h
+}
+
+// Encode returns the JSON for the checkpoint.
+func (h Horizon) Encode() json.RawMessage {
+	data, _ := json.Marshal(h) //nolint:errchkjson // plain data
+	return data
+}
+
+// Horizon returns the horizon in a checkpoint if it lies in this server's history, and otherwise the unknown one. In another history,
+// the same ids belong to other transactions.
+func (s *Server) Horizon(cp *publish.Checkpoint) Horizon {
+	h := HorizonOf(cp)
+	if h.XID == 0 || !cp.Identity.SameDatabase(s.Identity) || s.Lacks(event.Position{Timeline: h.Timeline, Commit: h.LSN - 1}) != "" {
+		return Horizon{}
+	}
+	return h
+}

@@ -1,0 +1,98 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// GapHint says how an open gap is closed.
+const GapHint = "tidegate verify --repair publishes them, and closes the gap"
+
+// OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.
+type OpenGap struct {
+	backfill.Gap
+	revision uint64
+}
+
+// ReadGap returns the source's open gap, or nil.
+func (s *Source) ReadGap(ctx context.Context, conn *publish.Conn) (*OpenGap, error) {
+	gap, err := s.readGap(ctx, conn)
+	if err != nil || gap.Why == "" {
+		return nil, err
+	}
+	return gap, nil
+}
+
+// readGap returns the record. That of a closed gap is empty.
+func (s *Source) readGap(ctx context.Context, conn *publish.Conn) (*OpenGap, error) {
+	gap := &OpenGap{}
+	stored, err := conn.Get(ctx, parking.GapKey(s.Config.Source.Name))
+	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
+		return gap, nil
+	}
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	if gap.revision = stored.Seq; len(stored.Data) > 0 {
+		if err := json.Unmarshal(stored.Data, &gap.Gap); err != nil {
+			return nil, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
+		}
+	}
+	return gap, nil
+}
+
+// WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
+func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap backfill.Gap) (whole *backfill.Gap, open bool, err error) {
+	earlier, err := s.ReadGap(ctx, conn)
+	if earlier == nil {
+		return &gap, false, err
+	}
+	return gap.With(&earlier.Gap), true, nil
+}
+
+// RecordGap opens a gap, or widens the open one. The bucket must exist.
+func (s *Source) RecordGap(ctx context.Context, conn *publish.Conn, gap *backfill.Gap) error {
+	stored, err := s.readGap(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if stored.Why != "" {
+		gap = gap.With(&stored.Gap)
+	}
+	data, err := json.Marshal(gap)
+	if err != nil {
+		return err
+	}
+	_, err = conn.Put(ctx, parking.GapKey(s.Config.Source.Name), data, stored.revision)
+	return errorpolicy.FromNATS(err)
+}
+
+// CloseGap closes a gap. It fails if the gap was widened since it was read.
+func (s *Source) CloseGap(ctx context.Context, conn *publish.Conn, gap *OpenGap) error {
+	if _, err := conn.Put(ctx, parking.GapKey(s.Config.Source.Name), nil, gap.revision); err != nil {
+		return errorpolicy.FromNATS(fmt.Errorf("close the gap: %w", err))
+	}
+	return nil
+}
+
+// LostSlotGap returns the gap that a lost or dropped slot leaves after a checkpoint.
+func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) backfill.Gap {
+	return GapAfter(cp, h, "the slot was lost or dropped")
+}
+
+// GapAfter returns a gap that begins at a checkpoint. h is its horizon, or the unknown one.
+func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) backfill.Gap {
+	// A checkpoint that accept has begun anew has no time of a commit until the next row.
+	return backfill.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
+}
