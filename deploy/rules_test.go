@@ -3,6 +3,7 @@ package deploy_test
 import (
 	"os"
 	"os/exec"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -84,4 +85,11 @@ func anchors(page string) string {
 		list += regexp.MustCompile(`[^a-z0-9_-]`).ReplaceAllString(name, "") + " "
 	}
 	return list
+}
+
+func TestKubernetesManifestHasTheSameRules(t *testing.T) {
+	rules := document[any](t, "deploy/"+rulesFile)
+	if manifest := document[struct{ Spec any }](t, "deploy/kubernetes/monitoring/prometheusrule.yaml"); !reflect.DeepEqual(manifest.Spec, rules) {
+		t.Errorf("kubernetes/monitoring/prometheusrule.yaml differs from %s", rulesFile)
+	}
 }

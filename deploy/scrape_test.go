@@ -35,6 +35,7 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	for _, name := range []string{"tidegate_table_state", "tidegate_table_copy_rows", "tidegate_table_copy_estimated_rows"} {
 		delete(missing, name) // one series for each published table, and this set-up has none
 	}
+	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	testkit.Eventually(t, time.Minute, func() bool { return in.removeExported(t, missing) }, "every metric is exported; missing: %v", missing)
 	in.nats.Start(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "outbox_rows_relayed_total") == 4 }, "four rows are stored")

@@ -641,3 +641,153 @@ tests:
             exp_annotations:
               summary: 'Future partitions of outbox public.outbox: 1. Later rows go to the default partition'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepartitionsend
+
+  - name: restart_lsn stands still for an hour while WAL grows
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="tidegate"}'
+        values: '0+10485760x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="tidegate"}'
+        values: '5000x60 6000+1000x29'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="tidegate"}'
+        values: '174762x90'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="tidegate"}'
+        values: '1x90'
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="other"}'
+        values: '0+10485760x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="other"}'
+        values: '5000x60 6000+1000x29'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="other"}'
+        values: '174762x90'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="other"}'
+        values: '1x90'
+      - series: 'tidegate_slot_cause{instance="a",job="tidegate",slot="tidegate",cause="long_transaction"}'
+        values: '1x90'
+      - series: 'tidegate_slot_cause{instance="a",job="tidegate",slot="tidegate",cause="bridge_slow"}'
+        values: '1x90'
+    alert_rule_test:
+      - eval_time: 34m
+        alertname: TidegateSlotStalled
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: TidegateSlotStalled
+        exp_alerts:
+          - exp_labels: {job: tidegate, slot: tidegate, severity: warning}
+            exp_annotations:
+              summary: 'Slot tidegate has released no WAL for 30 minutes, and retains 350MiB. Cause: bridge_slow long_transaction'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+          - exp_labels: {job: tidegate, slot: other, severity: warning}
+            exp_annotations:
+              summary: 'Slot other has released no WAL for 30 minutes, and retains 350MiB. Cause: unknown'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+      - eval_time: 61m
+        alertname: TidegateSlotStalled
+        exp_alerts: []
+
+  - name: a slot that moves, is idle after a burst, retains little or is inactive is not stalled
+    interval: 1m
+    input_series:
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="moves"}'
+        values: '0+10485760x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="moves"}'
+        values: '5000+1000x90'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="moves"}'
+        values: '174762x90'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="moves"}'
+        values: '1x90'
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="idle"}'
+        values: '1000000000x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="idle"}'
+        values: '5000x90'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="idle"}'
+        values: '3000000x5 0x84'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="idle"}'
+        values: '1x90'
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="little"}'
+        values: '0+1000x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="little"}'
+        values: '5000x90'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="little"}'
+        values: '16x90'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="little"}'
+        values: '1x90'
+      - series: 'tidegate_slot_retained_bytes{instance="a",job="tidegate",slot="inactive"}'
+        values: '0+10485760x90'
+      - series: 'tidegate_slot_restart_lsn{instance="a",job="tidegate",slot="inactive"}'
+        values: '5000x90'
+      - series: 'tidegate_slot_growth_bytes_per_second{instance="a",job="tidegate",slot="inactive"}'
+        values: '174762x90'
+      - series: 'tidegate_slot_active{instance="a",job="tidegate",slot="inactive"}'
+        values: '0x90'
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: TidegateSlotStalled
+        exp_alerts: []
+      - eval_time: 90m
+        alertname: TidegateSlotStalled
+        exp_alerts: []
+
+  - name: one problem passes, and one lasts
+    interval: 1m
+    input_series:
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="nats"}'
+        values: '1x3 stale'
+      - series: 'tidegate_problem{instance="a",job="tidegate",name="publish"}'
+        values: '1x20 stale'
+      - series: 'tidegate_problem{instance="b",job="tidegate",name="publish"}'
+        values: '1x20 stale'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateProblem
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: TidegateProblem
+        exp_alerts:
+          - exp_labels: {job: tidegate, name: publish, severity: critical}
+            exp_annotations:
+              summary: 'An instance of tidegate cannot publish or confirm: publish'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateproblem
+      - eval_time: 21m
+        alertname: TidegateProblem
+        exp_alerts: []
+
+  - name: rows are skipped after a restore
+    interval: 1m
+    input_series:
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="restore"}'
+        values: '_x5 1x30'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateRowsSkipped
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: TidegateRowsSkipped
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'New rows of tidegate are skipped: PostgreSQL was probably restored'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsskipped
+      - eval_time: 30m
+        alertname: TidegateRestricted
+        exp_alerts: []
+
+  - name: restrictions last
+    interval: 1m
+    input_series:
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="gap"}'
+        values: '1x30'
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="parked"}'
+        values: '1x30'
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="tables"}'
+        values: '1x30'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: TidegateRestricted
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: TidegateRestricted
+        exp_alerts:
+          - exp_labels: {job: tidegate, name: gap, severity: warning}
+            exp_annotations:
+              summary: 'An instance of tidegate publishes with a restriction: gap'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted

@@ -81,6 +81,8 @@ type Report struct {
 	Invalid   string    `json:"invalidation_reason,omitempty"`
 	Confirmed string    `json:"confirmed_flush_lsn,omitempty"`
 
+	Restart uint64 `json:"-"` // restart_lsn, for the metrics; 0: the slot has none
+
 	Retained    Number `json:"retained_bytes"`    // current LSN minus restart_lsn
 	Unconfirmed Number `json:"unconfirmed_bytes"` // current LSN minus confirmed_flush_lsn
 	Safe        Number `json:"safe_bytes"`        // WAL that may be written before the slot is lost, or monitor.wal_limit is reached

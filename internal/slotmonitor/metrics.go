@@ -65,6 +65,11 @@ func measures() []measure {
 			slotDesc("retained_bytes", "WAL that the slot retains: current LSN minus restart_lsn."),
 			func(r *Report) []sample { return known(r.Retained) },
 		},
+		{slotDesc("restart_lsn", "The slot's restart_lsn, in bytes of WAL. PostgreSQL retains the WAL from there on."), restartLSN},
+		{
+			slotDesc("growth_bytes_per_second", "Growth of the retained WAL during the last 5 minutes; negative while it shrinks."),
+			func(r *Report) []sample { return known(r.Growth5m) },
+		},
 		{
 			slotDesc("unconfirmed_bytes", "Replication lag in bytes: WAL not yet confirmed, current LSN minus confirmed_flush_lsn."),
 			func(r *Report) []sample { return known(r.Unconfirmed) },
@@ -89,6 +94,13 @@ func measures() []measure {
 		{slotDesc("level", "1 for the slot's current level (ok, warn, critical, lost), 0 for the others.", "level"), level},
 		{slotDesc("cause", "1 for each reason why the slot retains WAL.", "cause"), causes},
 	}
+}
+
+func restartLSN(r *Report) []sample {
+	if r.Restart == 0 {
+		return nil
+	}
+	return []sample{{"", float64(r.Restart)}}
 }
 
 func walStatus(r *Report) []sample {

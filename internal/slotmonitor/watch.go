@@ -285,7 +285,7 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 	if s.Confirmed != 0 {
 		r.Confirmed = s.Confirmed.String()
 	}
-	r.Retained, r.Unconfirmed = v.Retained(s), v.Unconfirmed(s)
+	r.Restart, r.Retained, r.Unconfirmed = uint64(s.Restart), v.Retained(s), v.Unconfirmed(s)
 	if s.Type == "physical" {
 		r.Unconfirmed = Unknown()
 	}

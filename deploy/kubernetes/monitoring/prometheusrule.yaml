@@ -47,6 +47,22 @@ spec:
             summary: 'Slot {{ $labels.slot }} reaches its WAL limit in {{ $value | humanizeDuration }} at the current growth'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatewalfullinaday-tidegatewalfullinfourhours
   
+        # This alert needs no WAL limit. The cause is not a label, because a changing label would restart the alert.
+        - alert: TidegateSlotStalled
+          expr: |
+            max by (namespace, job, slot) (tidegate_slot_retained_bytes) > 128 * 1024 * 1024
+              and max by (namespace, job, slot) (tidegate_slot_restart_lsn) == max by (namespace, job, slot) (tidegate_slot_restart_lsn offset 30m)
+              and max by (namespace, job, slot) (max_over_time(tidegate_slot_growth_bytes_per_second[15m])) > 0
+              unless max by (namespace, job, slot) (tidegate_slot_active) == 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: >-
+              Slot {{ $labels.slot }} has released no WAL for 30 minutes, and retains {{ $value | humanize1024 }}B. Cause:
+              {{- range printf "max by (cause) (tidegate_slot_cause{namespace=%q,job=%q,slot=%q})" $labels.namespace $labels.job $labels.slot | query | sortByLabel "cause" }}
+              {{ .Labels.cause }}{{ else }} unknown{{ end }}
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateslotstalled
+  
         - alert: TidegateSlotInactive
           expr: max by (namespace, job, slot) (tidegate_slot_active) == 0
           for: 5m
@@ -152,6 +168,30 @@ spec:
           annotations:
             summary: 'Messages of {{ $labels.job }} are being retried: {{ $labels.reason }}'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatepublishretries
+  
+        - alert: TidegateProblem
+          expr: max by (namespace, job, name) (tidegate_problem) == 1
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: 'An instance of {{ $labels.job }} cannot publish or confirm: {{ $labels.name }}'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateproblem
+  
+        - alert: TidegateRowsSkipped
+          expr: max by (namespace, job) (tidegate_restriction{name="restore"}) == 1
+          labels: {severity: critical}
+          annotations:
+            summary: 'New rows of {{ $labels.job }} are skipped: PostgreSQL was probably restored'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsskipped
+  
+        # The restrictions that are left out have alerts of their own.
+        - alert: TidegateRestricted
+          expr: max by (namespace, job, name) (tidegate_restriction{name!~"parked|tables|restore"}) == 1
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: 'An instance of {{ $labels.job }} publishes with a restriction: {{ $labels.name }}'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted
   
     - name: tidegate-maintain
       rules:

@@ -39,6 +39,7 @@ func NewResources(src *source.Source) *Resources {
 		Source: src, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
 		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
 	}
+	r.Metrics.Registry.MustRegister(r.Health.Collector())
 	r.Parked.Store(&ParkedStats{})
 	return r
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -62,7 +63,7 @@ func TestSlotMetricsNameTheSlot(t *testing.T) {
 
 // TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type, which is capped.
 func TestEveryLabelHasFewValues(t *testing.T) {
-	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state"}
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name"}
 	for _, f := range families(t) {
 		for _, l := range labels(f) {
 			if !slices.Contains(bounded, l) {
@@ -99,7 +100,11 @@ func sampled() *Metrics {
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
-	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	h := health.NewHealth(0)
+	h.Report("x", "x")
+	h.Degrade("x", "x")
+	m.Registry.MustRegister(h.Collector())
 	return m
 }
 
