@@ -232,6 +232,9 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 		if f.repair {
 			out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
 		}
+		if !r.ClosedGap && r.After.LeftOut() > 0 {
+			out["clean"] = false
+		}
 		return printJSON(w, out)
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

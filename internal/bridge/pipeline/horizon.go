@@ -13,18 +13,19 @@ type horizons struct {
 	awaited      history.Horizon // a newer one; it is not replaced until it is reached, or a bridge that is behind would never reach any
 }
 
-// advanceHorizon returns the horizon for a checkpoint. It stays where it is until rows older than the slot are stored.
+// advanceHorizon returns the horizon for a checkpoint. It stays where it is until rows older than the slot are stored. Horizons
+// are ordered by LSN, because transaction ids go back when data files are restored.
 func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog) history.Horizon {
 	h := &s.horizons
 	if seen == nil || point.Phase != "" {
 		return h.reached
 	}
 	for _, next := range []history.Horizon{h.awaited, seen.Horizon} {
-		if next.XID > h.reached.XID && next.LSN <= point.Confirmable {
+		if next.LSN > h.reached.LSN && next.LSN <= point.Confirmable {
 			h.reached, h.reached.Timeline = next, s.history.At(next.LSN-1)
 		}
 	}
-	if h.awaited.XID <= h.reached.XID {
+	if h.awaited.LSN <= h.reached.LSN {
 		h.awaited = seen.Horizon
 	}
 	return h.reached
@@ -32,7 +33,7 @@ func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog)
 
 // horizonMoved reports whether a checkpoint is worth saving for its horizon alone: transactions were finished since the saved one.
 func (s *Session) horizonMoved() bool {
-	return s.horizons.reached.XID > s.horizons.saved.XID && s.horizons.saved.LSN < s.tracker.lastCommit
+	return s.horizons.reached.XID != s.horizons.saved.XID && s.horizons.saved.LSN < s.tracker.lastCommit
 }
 
 // Horizon returns the horizon with which the session began. It is unknown if the checkpoint had none for this server.
