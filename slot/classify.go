@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -166,8 +167,12 @@ func transientInPooler(pe *pgconn.PgError) bool {
 		pe.Code == "0A000" && strings.Contains(pe.Message, "read-write mode during recovery")
 }
 
-// tlsTrouble reports whether TLS negotiation failed for a reason that a retry does not remove.
+// tlsTrouble reports whether TLS negotiation failed for a reason that a retry does not remove. If TLS is optional, the error
+// also holds an attempt without TLS on each host, and those attempts decide.
 func tlsTrouble(err error) bool {
+	if connect := (*pgconn.ConnectError)(nil); errors.As(err, &connect) && tlsOptional(connect.Config) {
+		return false
+	}
 	var (
 		authority x509.UnknownAuthorityError
 		host      x509.HostnameError
@@ -182,6 +187,16 @@ func tlsTrouble(err error) bool {
 	}
 	return errors.As(err, &authority) || errors.As(err, &host) || errors.As(err, &invalid) || errors.As(err, &verify) ||
 		errors.As(err, &record) || errors.As(err, &alert) || strings.Contains(err.Error(), refusedTLS)
+}
+
+// tlsOptional reports whether pc allows a TCP connection without TLS, as sslmode=prefer and allow do. A Unix socket never has TLS,
+// so it says nothing about the mode.
+func tlsOptional(pc *pgconn.Config) bool {
+	plain := func(f *pgconn.FallbackConfig) bool {
+		network, _ := pgconn.NetworkAddress(f.Host, f.Port)
+		return network == "tcp" && f.TLSConfig == nil
+	}
+	return pc != nil && (plain(&pgconn.FallbackConfig{Host: pc.Host, TLSConfig: pc.TLSConfig}) || slices.ContainsFunc(pc.Fallbacks, plain))
 }
 
 // refusedTLS is pgconn's message for a server without TLS. That error has no type of its own.

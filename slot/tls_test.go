@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -63,5 +66,27 @@ func TestFailedTLSNegotiationIsRefused(t *testing.T) {
 	var refused *RefusedError
 	if !errors.As(err, &refused) || !strings.Contains(Explain(err), "ssl = on") || Transient(err) {
 		t.Fatalf("Connect: %v (%s)", err, Explain(err))
+	}
+}
+
+// One host is down, and the other has no TLS and is not the wanted kind of server, as a standby is while its primary restarts.
+func TestServerWithoutTLSIsRefusedOnlyIfTLSIsRequired(t *testing.T) {
+	c := newConfig(t, testkit.SharedPostgres(t))
+	up, err := pgconn.ParseConfig(c.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	down, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = down.Close()
+	for mode, want := range map[string]string{"prefer": "transient", "allow": "transient", "require": "refused", "verify-full": "refused"} {
+		c.ReplicationURL = fmt.Sprintf("postgres://%s@%s,127.0.0.1:%d/%s?target_session_attrs=standby&sslmode=%s",
+			up.User, down.Addr(), up.Port, up.Database, mode)
+		_, err := Connect(t.Context(), c)
+		if got := kindOf(err); got != want || !strings.Contains(err.Error(), refusedTLS) || (Explain(err) == "") != (want == "transient") {
+			t.Errorf("sslmode=%s: %s, want %s: %v (%s)", mode, got, want, err, Explain(err))
+		}
 	}
 }
