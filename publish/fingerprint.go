@@ -10,7 +10,8 @@ import (
 // replaced or purged: the stream must still hold the message, or have limits that may have removed it.
 type Fingerprint struct {
 	Created time.Time `json:"created"` // when the stream was created
-	// First is the lowest sequence that the stream had, and FirstAt is when the message there was stored.
+	// First is the lowest sequence that the stream had, and FirstAt is when the message there was stored. The removal of the
+	// messages before it was already checked, so it is not checked again under other limits.
 	First   uint64    `json:"first,omitempty"`
 	FirstAt time.Time `json:"first_at,omitzero"`
 	// Seq is the message's stream sequence, 0 if none was seen yet. StoredAt is by the server's clock.
@@ -34,10 +35,29 @@ func (w *Fingerprint) seen(i *streamInfo) {
 	w.Consumed = c.Retention != jetstream.LimitsPolicy
 }
 
+// about returns a fingerprint of another message, with what the last check saw of the same stream. If there was no such check, it
+// has the stream's current limits, and no message counts as checked.
+func (w *Fingerprint) about(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
+	other := *w
+	if !w.Created.Equal(i.created) {
+		other.seen(i)
+		other.First = 0
+	}
+	other.Seq, other.MsgID, other.StoredAt = seq, "", storedAt
+	return other
+}
+
+// hasLimitsOf reports whether the stream's limits are still the recorded ones.
+func (w *Fingerprint) hasLimitsOf(i *streamInfo) bool {
+	var now Fingerprint
+	now.seen(i)
+	return now.MaxAge == w.MaxAge && now.Limited == w.Limited && now.Consumed == w.Consumed
+}
+
 // isEnough reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single
 // messages have to be checked.
 func (w *Fingerprint) isEnough(i *streamInfo, m Mark) bool {
-	if w.Seq == 0 && m.MsgID != "" {
+	if w.Seq == 0 && m.MsgID != "" || !w.hasLimitsOf(i) {
 		return false
 	}
 	begins := i.state.Messages > 0 && (w.Limited || i.state.First <= max(w.First, 1))
@@ -52,12 +72,15 @@ const (
 )
 
 // isPurged reports whether the message, which is no longer in the stream, was certainly purged. It returns false if the stream's
-// settings, then or now, may have removed the message, or if it was deleted on its own while older messages remain.
+// settings, then or now, may have removed the message, if an earlier check has accepted its removal, or if it was deleted on its own
+// while older messages remain.
 func (w *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
 	now := *w
 	now.seen(i)
 	empty := i.state.Messages == 0
 	switch {
+	case w.Seq < w.First:
+		return false
 	case w.Consumed || now.Consumed, w.expires(i, w.MaxAge), w.expires(i, now.MaxAge):
 		return false
 	case i.state.First <= w.Seq && !empty:

@@ -107,11 +107,11 @@ func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error 
 }
 
 // sinceBegun checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
-// own limits must have removed it.
+// own limits must have removed it. Messages that were already gone at the last check are left out.
 func (w *Verifier) sinceBegun(info *streamInfo, m Mark) error {
-	first := Fingerprint{Seq: w.from + 1, StoredAt: w.began}
-	first.seen(info)
-	if m.Seq > w.from && first.isPurged(info, m) {
+	first := w.fingerprint.about(info, w.from+1, w.began)
+	first.Seq = max(first.Seq, first.First)
+	if m.Seq >= first.Seq && first.isPurged(info, m) {
 		return w.purged(info, m, first.Seq)
 	}
 	return nil
@@ -172,7 +172,8 @@ func (w *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error
 }
 
 // updateFingerprint takes the fingerprint of the bridge's newest message. It returns an error if another message is there. If the message is
-// gone, the fingerprint is empty. A purge is only detected if it was the stream's last message, because then its age is known.
+// gone, the fingerprint is empty. A purge is then only detected if the message's age has a bound: it was the stream's last message,
+// or it is newer than the previous fingerprint's.
 func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Mark) error {
 	next := w.fingerprint
 	if m.MsgID != "" && (m.Seq != next.Seq || m.MsgID != next.MsgID) {
@@ -185,9 +186,12 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 			return w.lost(m, isAnother(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
-		case info.state.Last == m.Seq:
-			gone := Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: info.state.LastAt}
-			if gone.seen(info); gone.isPurged(info, m) {
+		case info.state.Last == m.Seq, w.fingerprint.Seq > 0 && w.fingerprint.Seq < m.Seq:
+			gone := w.fingerprint.about(info, m.Seq, w.fingerprint.StoredAt)
+			if info.state.Last == m.Seq {
+				gone.StoredAt = info.state.LastAt
+			}
+			if gone.isPurged(info, m) {
 				return w.purged(info, m, m.Seq)
 			}
 		}

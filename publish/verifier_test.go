@@ -245,3 +245,75 @@ func TestCompletelyRestoredStreamIsNoLoss(t *testing.T) {
 		}
 	}
 }
+
+// A message that a limit has removed stays explained after the limit is lifted. The old limit does not explain a later purge.
+func TestLiftedLimitIsNoPurgeAndHidesNone(t *testing.T) {
+	for _, tc := range []struct {
+		name    string
+		limit   func(*jetstream.StreamConfig)
+		foreign int // messages of other clients that displace ours
+	}{
+		{"age", func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = 100*time.Millisecond, 100*time.Millisecond }, 0},
+		{"messages", func(c *jetstream.StreamConfig) { c.MaxMsgs = 1 }, 1},
+		{"messages per subject", func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 1 }, 5},
+		{"retention", func(c *jetstream.StreamConfig) { c.Retention = jetstream.InterestPolicy }, 0},
+	} {
+		for _, variant := range []string{"seen before its removal", "never seen", "restarts", "others publish after the purge"} {
+			t.Run(tc.name+"/"+variant, func(t *testing.T) {
+				c, w, m := verifiedStream(t, jetstream.StreamConfig{})
+				ctx := testContext(t)
+				must := func(step string, err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatalf("%s: %v", step, err)
+					}
+				}
+				check := func(step string) {
+					t.Helper()
+					for range 3 {
+						if variant == "restarts" {
+							w = w.stream.NewVerifier(w.Fingerprint())
+						}
+						must(step, w.Check(ctx, m))
+						must(step, w.QuickCheck(ctx, m))
+					}
+				}
+				publish := func(n int) {
+					r := rowFor(w.stream, "a0", n)
+					r.Msg.Subject = "x.a0"
+					m = Mark{Seq: put(t, c, r), MsgID: r.Msg.ID}
+				}
+				s, err := c.JetStream().Stream(ctx, "S")
+				must("open", err)
+				unlimited := s.CachedInfo().Config
+				limited := unlimited
+				tc.limit(&limited)
+				_, err = c.JetStream().UpdateStream(ctx, limited)
+				must("set the limit", err)
+				if variant == "never seen" || limited.Retention == jetstream.InterestPolicy {
+					publish(11)
+				}
+				for i := range tc.foreign {
+					putForeign(t, c, fmt.Sprint("x.a", i))
+				}
+				for s.CachedInfo().State.FirstSeq <= m.Seq {
+					_, err = s.Info(ctx)
+					must("wait for the removal", err)
+				}
+				check("with the limit")
+				_, err = c.JetStream().UpdateStream(ctx, unlimited)
+				must("lift the limit", err)
+				check("without the limit")
+
+				publish(12)
+				must("purge", s.Purge(ctx))
+				if variant == "others publish after the purge" {
+					putForeign(t, c, "x.f")
+				}
+				if lost := (*LostError)(nil); !errors.As(w.Check(ctx, m), &lost) || lost.To != m.Seq {
+					t.Fatalf("purge up to sequence %d: got %v", m.Seq, lost)
+				}
+			})
+		}
+	}
+}

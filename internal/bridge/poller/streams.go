@@ -53,6 +53,21 @@ func (r *receipt) write(ctx context.Context, conn *publish.Conn, key string, rev
 	return conn.Put(ctx, key, body, revision)
 }
 
+// isAheadOf reports whether r has a newer mark or fingerprint than other, or has seen that the stream removed the message at the
+// mark. The limit that removed it may be lifted before the next start.
+func (r *receipt) isAheadOf(other *receipt) bool {
+	if r.Mark != other.Mark {
+		return r.Mark.Seq > other.Mark.Seq
+	}
+	if r.isRemoved() != other.isRemoved() {
+		return r.isRemoved()
+	}
+	return r.Fingerprint.Seq > other.Fingerprint.Seq
+}
+
+// isRemoved reports whether the stream began after the mark at the last check.
+func (r *receipt) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
+
 // verification selects Verifier.Check or Verifier.QuickCheck.
 type verification bool
 
@@ -155,8 +170,7 @@ func (w *watched) read(ctx context.Context) error {
 
 // save writes the receipt of this process, unless the stored one is disputed, or says as much.
 func (w *watched) save(ctx context.Context) error {
-	for !w.stored.Disputed && w.own.Mark.Seq > 0 &&
-		(w.own.Disputed || w.own.Mark.Seq > w.stored.Mark.Seq || w.own.Mark == w.stored.Mark && w.own.Fingerprint.Seq > w.stored.Fingerprint.Seq) {
+	for !w.stored.Disputed && w.own.Mark.Seq > 0 && (w.own.Disputed || w.own.isAheadOf(&w.stored)) {
 		revision, err := w.own.write(ctx, w.conn, w.key, w.revision)
 		switch {
 		case err == nil:
