@@ -130,3 +130,27 @@ func TestOnlyRecoverableErrorsAreTransient(t *testing.T) {
 		}
 	}
 }
+
+func TestHintForALostSlotFitsTheReason(t *testing.T) {
+	fromServer := func(detail string) error {
+		return classify(&pgconn.PgError{Code: "55000", Message: `can no longer access replication slot "idle_timeout"`, Detail: detail}, Config{})
+	}
+	for _, tc := range []struct {
+		err  error
+		want string
+	}{
+		{&LostError{Reason: "wal_status lost"}, "max_slot_wal_keep_size"},
+		{&LostError{Reason: "wal_removed"}, "max_slot_wal_keep_size"},
+		{&LostError{Reason: "idle_timeout"}, "idle_replication_slot_timeout"},
+		{&LostError{Reason: "wal_level_insufficient"}, "wal_level"},
+		{&LostError{Reason: "rows_removed"}, "hot_standby_feedback"},
+		{fromServer(`This replication slot has been invalidated due to "idle_timeout".`), "idle_replication_slot_timeout"},
+		{fromServer(`This replication slot has been invalidated due to "wal_removed".`), "max_slot_wal_keep_size"},
+	} {
+		hint := Explain(tc.err)
+		if !strings.Contains(hint, tc.want) || !strings.Contains(hint, "tidegate replay") ||
+			strings.Contains(hint, "max_slot_wal_keep_size") != (tc.want == "max_slot_wal_keep_size") {
+			t.Errorf("%v: hint %q, want %s", tc.err, hint, tc.want)
+		}
+	}
+}

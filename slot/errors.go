@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 )
 
 // ErrSilent ends a stream whose server neither sends anything nor answers, as on a half-open connection. It is transient.
@@ -70,9 +71,10 @@ func (e *LostError) Error() string {
 // Unwrap returns the server's error.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// Hint returns how to recover the events.
+// Hint returns how to remove the cause, and how to recover the events.
 func (e *LostError) Hint() string {
-	return "raise max_slot_wal_keep_size; tidegate replay --missing --follow then replaces the slot and publishes the missing rows from the outbox table"
+	return invalidation.Advice(e.Reason, e.Err) +
+		"; tidegate replay --missing --follow then replaces the slot and publishes the missing rows from the outbox table"
 }
 
 // DriftError means that the publication or a table no longer yields every row that is configured.

@@ -142,8 +142,8 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 	}
 }
 
-// private holds, for a public package, the internal one that lies below it.
-var private = map[string]string{"slot": "internal/pgsession", "publish": "internal/natsdial"}
+// private holds, for a public package, the internal ones that lie below it.
+var private = map[string][]string{"slot": {"internal/pgsession", "internal/invalidation"}, "publish": {"internal/natsdial"}}
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.
 func checkFile(t *testing.T, f *file, pkg string, bans []ban) []string {
@@ -151,7 +151,7 @@ func checkFile(t *testing.T, f *file, pkg string, bans []ban) []string {
 	var allowed []string
 	for _, name := range f.imports {
 		i := slices.IndexFunc(bans, func(b ban) bool { return under(name, b.path) })
-		if i >= 0 && name != module+"/"+private[f.pkg] {
+		if i >= 0 && !slices.Contains(private[f.pkg], strings.TrimPrefix(name, module+"/")) {
 			t.Errorf("%s imports %s, which %s must not reach: %s", f.path, name, pkg, bans[i].reason)
 		} else if under(name, module) {
 			allowed = append(allowed, strings.TrimPrefix(name, module+"/"))

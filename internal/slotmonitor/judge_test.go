@@ -147,7 +147,7 @@ func TestEachThresholdSetsItsLevel(t *testing.T) {
 		{"no reader", func(r *Report) { r.Inactive = 300 }, true, Critical, "the slot has been inactive for 5m00s"},
 		{"unreserved", func(r *Report) { r.WALStatus = "unreserved" }, true, Critical, "next checkpoint"},
 		{"lost", func(r *Report) { r.WALStatus = "lost" }, true, Lost, "removed"},
-		{"invalidated", func(r *Report) { r.Invalid = "idle_timeout" }, true, Lost, "idle_timeout"},
+		{"invalidated", func(r *Report) { r.Invalid = "idle_timeout" }, true, Lost, "idle_timeout; raise idle_replication_slot_timeout"},
 		{"gone", func(r *Report) { r.Exists = false }, true, Critical, "does not exist"},
 	} {
 		r := Report{Exists: true, WALStatus: "reserved", Used: .1, LimitFrom: "max_slot_wal_keep_size", ETA: Unlimited(), Inactive: 0}

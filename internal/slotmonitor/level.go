@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 )
 
 // Level rates the state of a slot.
@@ -82,7 +84,7 @@ func (l Limits) Judge(r *Report, settled bool) (Level, []string) {
 	case r.WALStatus == "lost" || r.Invalid != "":
 		why := "the server has removed WAL that the slot needs"
 		if r.Invalid != "" {
-			why = "the server has invalidated the slot: " + r.Invalid
+			why = "the server has invalidated the slot: " + r.Invalid + "; " + invalidation.Advice(r.Invalid, nil) + ", so that it does not happen again"
 		}
 		return Lost, []string{why}
 	}

@@ -1,11 +1,13 @@
 package relay
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -169,13 +171,16 @@ func (s startState) replaces() bool {
 
 // slotLost returns the error for a slot that was lost, with the gap that it leaves.
 func (s startState) slotLost() error {
+	lost := &slot.LostError{}
+	errors.As(s.lost, &lost)
+	advice := invalidation.Advice(lost.Reason, lost.Err)
 	if s.checkpoint == nil || s.checkpoint.Phase != "" { // nothing was published from this slot, so there is nothing to replay
 		return &exitcode.Error{Code: exitcode.SlotLost, Err: s.lost, Hint: fmt.Sprintf(
-			"raise max_slot_wal_keep_size, run SELECT pg_drop_replication_slot('%s') and start again", s.slotName)}
+			"%s, run SELECT pg_drop_replication_slot('%s') and start again", advice, s.slotName)}
 	}
 	return &exitcode.Error{
 		Code: exitcode.SlotLost, Err: fmt.Errorf("%w: %s", s.lost, s.missingSince(s.checkpoint)),
-		Hint: "raise max_slot_wal_keep_size, then " + replaceSlot,
+		Hint: advice + ", then " + replaceSlot,
 	}
 }
 

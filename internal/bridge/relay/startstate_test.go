@@ -192,3 +192,14 @@ func TestCheckpointOfAnotherHistoryIsRefused(t *testing.T) {
 		})
 	}
 }
+
+func TestLostSlotIsReportedWithTheSettingThatInvalidatedIt(t *testing.T) {
+	for _, cp := range []*publish.Checkpoint{nil, {Source: "app"}} {
+		found := startState{slot: &slot.State{}, checkpoint: cp, lost: &slot.LostError{Reason: "idle_timeout"}, gap: func() string { return "" }}
+		_, err := found.decide()
+		var coded *exitcode.Error
+		if !errors.As(err, &coded) || !strings.Contains(coded.Hint, "idle_replication_slot_timeout") {
+			t.Errorf("got %#v", err)
+		}
+	}
+}

@@ -107,7 +107,7 @@ func slotFindings(f *facts) (all []finding) {
 	why := strings.Join(append(slices.Clone(r.Reasons), causes...), "; ")
 	switch {
 	case r.Level == slotmonitor.Lost:
-		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{}).Hint(), "tidegate replay --missing --follow")})
+		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{Reason: r.Invalid}).Hint(), "tidegate replay --missing --follow")})
 	case !r.Exists && f.bridge != nil && r.Level != slotmonitor.OK:
 		all = append(all, finding{bad, "The slot does not exist", why, hints((&slot.MissingSlotError{}).Hint(), "tidegate replay --missing --follow")})
 	case r.Exists && r.Level != slotmonitor.OK && len(r.Reasons) > 0:

@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -22,7 +23,8 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 		return one(ok("slot %s does not exist yet", name)) // the check "start" finds out whether it can be created
 	}
 	if lost := f.lost(); lost != nil {
-		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), step(Do, "raise max_slot_wal_keep_size, so that it does not happen again"))...))
+		prevent := step(Do, "%s, so that it does not happen again", invalidation.Advice(lost.Reason, lost.Err))
+		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), prevent)...))
 	}
 	if r := f.refused("slot " + name); r != nil {
 		return one(found(Fail, "slot "+name+": "+r.Seen, f.otherSlot()...))
