@@ -194,3 +194,14 @@ func TestWorkQueueIsReplayedFromAChosenStart(t *testing.T) {
 	s.want(0, "published 50 rows", "replay", "--missing", "--since", "1h")
 	s.wantPublished(60)
 }
+
+// A repair refuses a work queue, so such a gap would stop maintain and raise an alert without end.
+func TestAcceptOpensNoGapThatCannotBeClosed(t *testing.T) {
+	s := newGapSystem(t, jetstream.WorkQueuePolicy)
+	env.Stop(t, s.bridge)
+	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate SET (publish = 'update')")
+	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate SET (publish = 'insert')")
+	if out := run(t, s.System, 0, "accept", "--yes"); !strings.Contains(out, "may be missing") || strings.Contains(out, "gap:") {
+		t.Errorf("accept must report the rows at risk, and open no gap:\n%s", out)
+	}
+}

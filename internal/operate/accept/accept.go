@@ -139,7 +139,9 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if len(a.Findings) == 0 {
 		return a.NoSlot
 	}
-	a.gap = a.gapAfter(cp, srv, drifted != nil)
+	if a.canRepair(open) {
+		a.gap = gapAfter(cp, srv, drifted != nil)
+	}
 	return nil
 }
 

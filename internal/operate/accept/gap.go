@@ -2,6 +2,7 @@ package accept
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
@@ -13,10 +14,23 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none, or
-// if no outbox could be repaired. Without a slot, the checkpoint's horizon shows them to the replay.
-func (a *Acceptance) gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *backfill.Gap {
-	if cp == nil || len(a.source.Kept()) == 0 {
+// canRepair reports whether a repair could close a gap. It needs an outbox that keeps its rows, and refuses a stream that removes
+// consumed messages.
+func (a *Acceptance) canRepair(streams []*publish.Stream) bool {
+	kept := a.source.Kept()
+	for _, st := range streams {
+		side := backfill.Side{Stream: st}
+		if side.RemovesConsumed() && slices.ContainsFunc(kept, func(o *source.Outbox) bool { return o.StreamName == st.Name }) {
+			return false
+		}
+	}
+	return len(kept) > 0
+}
+
+// gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none.
+// Without a slot, the checkpoint's horizon shows them to the replay.
+func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *backfill.Gap {
+	if cp == nil {
 		return nil
 	}
 	gap := source.GapAfter(cp, srv.Horizon(cp), "")
