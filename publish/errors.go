@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 )
 
 // hinted is an error with a hint for the operator, which is not part of its text.
@@ -78,11 +80,8 @@ func (e *LostError) Error() string {
 
 // Hint returns how to recover the messages, or continue without them.
 func (e *LostError) Hint() string {
-	return "restore the stream with every message that it has acknowledged, and start again. If that is not possible, " + acceptHint
+	return "restore the stream with every message that it has acknowledged, and start again. Otherwise " + recovery.StreamLost.Advice()
 }
-
-// acceptHint is the hint on how to continue after a loss.
-const acceptHint = "tidegate accept shows what would be lost, and with --yes lets the bridge resume; then tidegate verify --repair publishes missing rows from the outbox table"
 
 // LostCheckpointError means that the checkpoint was deleted, or is older than the one that was last read or written.
 type LostCheckpointError struct {
@@ -105,7 +104,7 @@ func (e *LostCheckpointError) Error() string {
 
 // Hint returns what to check, and how to continue.
 func (e *LostCheckpointError) Hint() string {
-	return "check whether bucket " + Bucket + " was deleted or restored, and whether the streams were too. " + acceptHint
+	return "check whether bucket " + Bucket + " was deleted or restored, and whether the streams were too; " + recovery.CheckpointLost.Advice()
 }
 
 // ConflictError means that another process has written this source's checkpoint.

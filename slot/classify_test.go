@@ -148,7 +148,7 @@ func TestHintForALostSlotFitsTheReason(t *testing.T) {
 		{fromServer(`This replication slot has been invalidated due to "wal_removed".`), "max_slot_wal_keep_size"},
 	} {
 		hint := Explain(tc.err)
-		if !strings.Contains(hint, tc.want) || !strings.Contains(hint, "tidegate replay") ||
+		if !strings.Contains(hint, tc.want) || !strings.Contains(hint, "tidegate recover") ||
 			strings.Contains(hint, "max_slot_wal_keep_size") != (tc.want == "max_slot_wal_keep_size") {
 			t.Errorf("%v: hint %q, want %s", tc.err, hint, tc.want)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 )
 
 // ErrSilent ends a stream whose server neither sends anything nor answers, as on a half-open connection. It is transient.
@@ -53,7 +54,7 @@ func (e *MissingSlotError) Unwrap() error { return e.Err }
 
 // Hint returns how to recover the events.
 func (e *MissingSlotError) Hint() string {
-	return "the slot was dropped; tidegate replay --missing --follow creates a new one and publishes the missing rows from the outbox table"
+	return recovery.SlotMissing.Advice()
 }
 
 // LostError means that the server no longer has WAL that the slot needs. The gap begins at Confirmed.
@@ -73,8 +74,7 @@ func (e *LostError) Unwrap() error { return e.Err }
 
 // Hint returns how to remove the cause, and how to recover the events.
 func (e *LostError) Hint() string {
-	return invalidation.Advice(e.Reason, e.Err) +
-		"; tidegate replay --missing --follow then replaces the slot and publishes the missing rows from the outbox table"
+	return recovery.SlotLost.Advice() + ". So that it does not happen again, " + invalidation.Advice(e.Reason, e.Err)
 }
 
 // DriftError means that the publication or a table no longer yields every row that is configured.

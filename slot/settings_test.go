@@ -74,5 +74,5 @@ func TestCharacterWithoutUTF8EquivalentIsRefusedWithAHint(t *testing.T) {
 	if err == nil {
 		err = s.Run(t.Context(), &recorder{})
 	}
-	wantRefused(t, err, "22P05", "tidegate replay --missing")
+	wantRefused(t, err, "22P05", "tidegate recover")
 }

@@ -25,7 +25,7 @@ func newAcceptCmd(s *settings) *cobra.Command {
 		Short: "Resume after the database, streams and checkpoint diverge",
 		Long: "Lets the bridge resume after the database, the streams and the checkpoint have diverged: a stream or the checkpoint was deleted,\n" +
 			"recreated, purged or restored; PostgreSQL was promoted, restored or upgraded; or a publication or table was changed for a time.\n" +
-			"First stop all instances of the bridge.\n" +
+			"First stop all instances of the bridge. This is one step of tidegate recover, which also publishes the missing rows.\n" +
 			"\n" +
 			"Without --yes it prints what has diverged, and what would be lost by resuming. It writes nothing, and exits with code 3 if it found\n" +
 			"something. With --yes it writes a new checkpoint for the present state. tidegate run then resumes from the slot, and publishes every\n" +
@@ -72,7 +72,7 @@ func acceptPlan(ctx context.Context, a *accept.Acceptance, flags acceptFlags, w 
 	if found && !accepted {
 		return &exitcode.Error{
 			Code: exitcode.Found, Err: errors.New("accept divergence: nothing was written"),
-			Hint: "if you accept this loss, run tidegate accept --yes",
+			Hint: "if you accept this loss, run tidegate accept --yes; tidegate recover also restores what it can",
 		}
 	}
 	return nil
@@ -103,7 +103,7 @@ func printAcceptance(w io.Writer, a *accept.Acceptance, flags acceptFlags, accep
 	}
 	switch {
 	case accepted && a.NoSlot != nil:
-		fmt.Fprintln(w, "accepted: the slot is lost or missing, so run tidegate replay --missing next")
+		fmt.Fprintln(w, "accepted: the slot is lost or missing, so run tidegate recover or tidegate replay --missing next")
 	case accepted && a.From == "":
 		fmt.Fprintln(w, "accepted: tidegate run resumes with the unpublished rows")
 	case accepted:

@@ -135,7 +135,7 @@ func TestCommandsWorkWithAPollingSource(t *testing.T) {
 	}
 	insert(4, 10)
 	start()
-	if err := wait(); exitcode.Code(err) != exitcode.NATS || !strings.Contains(exitcode.Hint(err), "tidegate accept") {
+	if err := wait(); exitcode.Code(err) != exitcode.NATS || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
 		t.Errorf("after the stream was deleted, the bridge ended with %v", err)
 	}
 	want(exitcode.Found, "accept", `^found: verify stream OUTBOX: .* may be lost`)

@@ -88,7 +88,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	case err != nil:
 		return err
 	case needed && f.redeliver:
-		return usage("replay: --redeliver needs the slot, which is lost or missing", "first create a new one: tidegate replay --missing --follow")
+		return usage("replay: --redeliver needs the slot, which is lost or missing", "first create a new one: tidegate recover")
 	case f.dryRun && !f.redeliver:
 		look := v.Verify
 		if needed {

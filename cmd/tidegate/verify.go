@@ -143,7 +143,7 @@ func judgeLeftOut(rows int64) error {
 	return &exitcode.Error{
 		Code: exitcode.Found,
 		Err:  fmt.Errorf("a gap stays open: the streams lack %s that may never have been published, or whose messages have expired", count(int(rows), "row", "rows")),
-		Hint: "tidegate verify --repair with --since, --from-id or --all publishes the missing rows from that start on, dismisses earlier ones, and closes the gap",
+		Hint: "tidegate recover --yes publishes them and closes the gap; with --dismiss it leaves them out",
 	}
 }
 

@@ -27,6 +27,8 @@ type Side struct {
 	ForeignUpTo uint64
 	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
 	Replay bool
+	// Absent means that the stream does not exist. Stream then has only its name.
+	Absent bool
 }
 
 // RemovesConsumed reports whether the stream may lack a message because it was delivered.
@@ -191,7 +193,7 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		opened := &side{Side: s}
 		err := opened.open(ctx, c.Tx, c.Window)
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
-			err = opened.openGap(ctx, c.Tx, c.Gap)
+			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("compare table %s: %w", s.Table.Name, err)

@@ -38,24 +38,39 @@ func (r *run) readStreams(ctx context.Context) error {
 			continue
 		}
 		done[s.Stream.Name] = true
-		if err := r.readStream(ctx, s.Stream); err != nil {
+		if err := r.readStream(ctx, s.Stream, s.Absent); err != nil {
 			return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
+func (r *run) readStream(ctx context.Context, st *publish.Stream, absent bool) (err error) {
 	sides := map[string]int{}
 	for i, s := range r.found.sides {
 		if s.Stream.Name == st.Name {
 			sides[s.Table.Name] = i
 		}
 	}
-	state, err := st.Info(ctx)
-	if err != nil {
-		return err
+	var state publish.State
+	if !absent {
+		if state, err = st.Info(ctx); err != nil {
+			return err
+		}
+		if err := r.readMessages(ctx, st, state, sides); err != nil {
+			return err
+		}
 	}
+	for _, i := range sides {
+		if err := r.begin(ctx, i, state); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readMessages takes the messages of the sides, which are given by their tables.
+func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publish.State, sides map[string]int) error {
 	var read int64
 	doing := "reading stream " + st.Name
 	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
@@ -69,21 +84,16 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 		read++
 		r.showProgress(doing, read, int64(state.Messages))
 		if i, ok := sides[id.Table]; ok {
-			if err := r.takeMessage(i, m, &id); err != nil {
+			if err := r.takeMessage(i, m, &id, state.First > 1); err != nil {
 				return err
 			}
-		}
-	}
-	for _, i := range sides {
-		if err := r.begin(ctx, i, state); err != nil {
-			return err
 		}
 	}
 	return nil
 }
 
-// takeMessage writes a message to the spools for the join and for the order check.
-func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
+// takeMessage writes a message to the spools for the join and for the order check. trimmed means that the stream has removed older ones.
+func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bool) error {
 	if id.Left { // a second message of the row, for the place that the feature left
 		return nil
 	}
@@ -105,7 +115,8 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID) error {
 	}
 	aggType, aggID, _ := m.Aggregate()
 	stored := storedKey{id.Key, hashID(aggID), m.At}
-	if f := &r.firsts[i]; len(f.keys) < maxFirsts {
+	// An old row that was published again does not show that the stream still has the messages of the rows after it.
+	if f := &r.firsts[i]; len(f.keys) < maxFirsts && (!trimmed || late == "" || late == event.LateInitial) {
 		f.keys = append(f.keys, stored)
 	}
 	if id.Reused {
@@ -139,7 +150,7 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	if err != nil {
 		return err
 	}
-	if !r.NotBefore.IsZero() && s.t.CreatedName() != "" {
+	if !r.NotBefore.IsZero() && !r.Window.Recovery && s.t.CreatedName() != "" {
 		recent := s.t.Created(">=", r.NotBefore)
 		if s.exact && byOrder { // the stream would have such a row if it had been published, however it is dated
 			recent += " OR " + s.candidate
@@ -154,7 +165,10 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 // first such row.
 func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
 	s := r.found.sides[i]
-	if state.First <= 1 && (!r.Begun || len(r.firsts[i].keys) == 0) {
+	switch none := len(r.firsts[i].keys) == 0; {
+	case r.Window.Recovery && (s.RemovesConsumed() || none && state.First <= 1):
+		return "false", false, nil
+	case state.First <= 1 && !r.Window.Recovery && (!r.Begun || none):
 		return "true", false, nil
 	}
 	if s.ordered {

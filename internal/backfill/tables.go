@@ -22,7 +22,7 @@ func (r *run) readTables(ctx context.Context) error {
 
 func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	counts := &r.found.Tables[i]
-	older := r.Window == Window{} // only the beginning of the stream leaves rows out
+	older := !r.Window.Bounded() && r.Window.IsOpenEnded() // only the beginning of the stream leaves rows out
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var place, ordinal int64

@@ -20,6 +20,10 @@ type Window struct {
 	FromID, ToID string    // by the order of the rows that have these ids; both are inclusive
 	Aggregate    string    // type/id
 	All          bool      // also rows older than the stream's first message
+	// Recovery selects only rows whose absence is known to be a fault: those of the gap, and those after the table's first message. From a
+	// stream that removes consumed messages, it selects those of the gap alone.
+	Recovery bool
+	Doubtful bool // also the rows of the gap that would be left out
 }
 
 // Bounded reports whether the window has a start of its own.
@@ -62,10 +66,10 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	if s.t, err = table.OpenToRead(ctx, tx, s.Table); err != nil {
 		return err
 	}
-	if s.RemovesConsumed() && (!s.Replay || !w.Bounded()) {
+	if s.RemovesConsumed() && !w.Recovery && (!s.Replay || !w.Bounded()) {
 		fix := "compare with a mirror of the stream that has retention limits"
 		if s.Replay {
-			fix = "select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
+			fix = "run tidegate recover, or select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
 		}
 		return &WindowError{s.Table.Name, "stream " + s.Stream.Name + " removes consumed messages: a missing message may have been delivered", fix}
 	}
@@ -92,7 +96,7 @@ func (s *side) published() string {
 func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 	opened := &side{Side: s}
 	err := opened.open(ctx, tx, w)
-	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() {
+	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() && !w.Recovery {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
 	}
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -22,14 +23,11 @@ func Compare(cp *publish.Checkpoint, s *Server) error {
 			Code: exitcode.NATS,
 			Err: fmt.Errorf("compare checkpoint of source %q: it ends at %s (%s), but the slot was confirmed up to %s: NATS has lost what it acknowledged between the two",
 				cp.Source, cp.Confirmable, cp.CommittedAt.UTC().Format(time.RFC3339), s.Confirmed),
-			Hint: "was NATS restored from a backup, or the slot advanced by hand? " + AcceptHint,
+			Hint: recovery.SlotAhead.Advice() + ". Was NATS restored from a backup, or the slot advanced by hand?",
 		}
 	}
 	return nil
 }
-
-// AcceptHint is the hint for losses in NATS that cannot be restored.
-const AcceptHint = "tidegate accept shows what would be lost, and with --yes lets the bridge resume from the slot; then tidegate verify --repair publishes missing rows from the outbox table"
 
 // OfAnother returns the error for a checkpoint that belongs to another database or slot.
 func OfAnother(cp *publish.Checkpoint, here publish.Identity) error {
@@ -38,6 +36,6 @@ func OfAnother(cp *publish.Checkpoint, here publish.Identity) error {
 		Err: fmt.Errorf("compare checkpoint of source %q: it belongs to %s, this is %s",
 			cp.Source, cp.Identity, here),
 		Hint: "if this is another database, such as a copy of production, set another source.name. " +
-			"If it is the same database after an upgrade, run tidegate accept",
+			"If it has replaced the other, as after an upgrade, " + recovery.OtherDatabase.Advice(),
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -72,8 +73,8 @@ func (e *DivergedError) Error() string {
 
 // Hint returns what to do about these events.
 func (e *DivergedError) Hint() string {
-	return "was a standby promoted without the last transactions, or a backup restored? Consumers must handle published events that the database does not have: " +
-		"tidegate accept --list lists them all, and with --yes the bridge resumes from the slot"
+	return recovery.HistoryDiverged.Advice() + ". Was a standby promoted without the last transactions, or a backup restored? " +
+		"Consumers must handle published events that the database does not have: tidegate accept --list lists them all"
 }
 
 // shown is how many events an error message names.

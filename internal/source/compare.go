@@ -60,12 +60,15 @@ func (s *Source) RequireKeptRows(doing string) error {
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("%s: %w", doing, o.Replayable()), Hint: hint}
 }
 
-// Sides opens the streams of the Kept outboxes for a comparison. cp may be nil.
-func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (sides []backfill.Side, err error) {
+// Sides opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
+func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, absent ...string) (sides []backfill.Side, err error) {
 	streams := map[string]*publish.Stream{}
 	for _, o := range s.Kept() {
 		st := streams[o.StreamName]
-		if st == nil {
+		gone := slices.Contains(absent, o.StreamName)
+		if gone {
+			st = &publish.Stream{Name: o.StreamName}
+		} else if st == nil {
 			if st, err = conn.OpenStream(ctx, o.StreamName, s.Subjects(o.StreamName)); err != nil {
 				return nil, err
 			}
@@ -78,6 +81,7 @@ func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Chec
 		if err != nil {
 			return nil, err
 		}
+		side.Absent = gone
 		sides = append(sides, side)
 	}
 	return sides, nil

@@ -13,11 +13,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // GapHint says how an open gap is closed.
-const GapHint = "tidegate verify --repair publishes them, and closes the gap"
+const GapHint = recovery.Command + " counts them, and with --yes publishes them and closes the gap"
 
 // OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.
 type OpenGap struct {

@@ -16,13 +16,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// takesOver reports whether a comparison may meet rows that another relay has marked.
-func (o *Outbox) takesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
+// TakesOver reports whether a comparison may meet rows that another relay has marked.
+func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
 func (s *Source) RecordTakeover(ctx context.Context, conn *publish.Conn, o *Outbox, first func() (bool, error)) error {
-	if !o.takesOver() {
+	if !o.TakesOver() {
 		return nil
 	}
 	key, revision := parking.TakeoverKey(s.Config.Source.Name, o.Table.Name), uint64(0)
@@ -84,7 +84,7 @@ func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, err
 
 // takeover returns what RecordTakeover has stored. Without a record no row is left out.
 func (s *Source) takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
-	if !o.takesOver() {
+	if !o.TakesOver() {
 		return k, nil
 	}
 	stored, err := conn.Get(ctx, parking.TakeoverKey(s.Config.Source.Name, o.Table.Name))

@@ -63,7 +63,7 @@ func TestDroppedSlotIsReportedAsAGap(t *testing.T) {
 	s.runOnce(t)
 	confirmed := s.confirmedSlot(t)
 	testkit.DropSlots(t, s.url)
-	want := refusal{exitcode.SlotLost, []string{"slot " + s.slot(t), "does not exist any more", "after " + confirmed.String(), "rows created since"}, "tidegate replay --missing --follow"}
+	want := refusal{exitcode.SlotLost, []string{"slot " + s.slot(t), "does not exist any more", "after " + confirmed.String(), "rows created since"}, "tidegate recover"}
 	s.wantRefusal(t, nil, want)
 	s.wantRefusal(t, publishOlder, want) // not even if older rows may be published
 	pause(2500 * time.Millisecond)       // until then the duplicate window contains the published ids
@@ -83,7 +83,7 @@ func TestDroppedSlotStopsARunningBridge(t *testing.T) {
 		return testkit.Value[int](t, s.url, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name = current_database()") == 0
 	}, "the slot is dropped")
 	code := p.Wait(t, 20*time.Second)
-	refusal{exitcode.SlotLost, []string{"slot " + s.slot(t), "does not exist"}, "tidegate replay --missing --follow"}.check(t, code, p.Log())
+	refusal{exitcode.SlotLost, []string{"slot " + s.slot(t), "does not exist"}, "tidegate recover"}.check(t, code, p.Log())
 }
 
 // TestClonedDatabaseCannotPublishAsTheOriginal runs a copy of the database with the same configuration, with and without a slot.

@@ -176,7 +176,7 @@ func TestPublicationWithoutTheTableIsDrift(t *testing.T) {
 	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "inserts"}, "SET (publish = 'insert')"})
 	testkit.Exec(t, s.url, "ALTER PUBLICATION p SET (publish = 'insert')")
 	s.insert(t, 2)
-	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "it was altered", "committed between"}, "tidegate accept --yes"})
+	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "it was altered", "committed between"}, "tidegate recover"})
 	code, output := s.bin.Run(t, 30*time.Second, testkit.Call{Args: []string{"accept", "--yes"}, Config: s.config, Env: wrong})
 	if code != exitcode.OK || !contains(output, "found: check publication p: it was altered") {
 		t.Fatalf("accept ended with %d: %s", code, output)

@@ -28,7 +28,7 @@ func TestPublicationAlteredWhileTheBridgeWasDownIsDetected(t *testing.T) {
 	testkit.Exec(t, s.url, "ALTER PUBLICATION "+publication+" SET (publish = 'update')")
 	s.insert(t, 2)
 	testkit.Exec(t, s.url, "ALTER PUBLICATION "+publication+" SET (publish = 'insert')")
-	drift := refusal{exitcode.Drift, []string{"publication " + publication, "it was altered", "public.outbox committed between"}, "tidegate accept --yes"}
+	drift := refusal{exitcode.Drift, []string{"publication " + publication, "it was altered", "public.outbox committed between"}, "tidegate recover"}
 	s.wantRefusal(t, nil, drift)
 	s.wantRefusal(t, nil, drift) // as after a restart by a supervisor
 	run := func(args ...string) int {

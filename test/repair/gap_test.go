@@ -176,9 +176,9 @@ func TestLostSlotAndDeletedStreamAreAcceptedAndReplayed(t *testing.T) {
 	}
 	s.insert(50, "now()")
 	s.LoseSlot(t)
-	s.want(6, "tidegate accept", "replay", "--missing")
-	s.want(0, "run tidegate replay --missing next", "accept", "--yes")
-	s.want(4, "tidegate replay --missing", "accept", "--yes")
+	s.want(6, "tidegate recover", "replay", "--missing")
+	s.want(0, "tidegate replay --missing next", "accept", "--yes")
+	s.want(4, "tidegate recover", "accept", "--yes")
 	s.want(0, "published 60 rows", "replay", "--missing")
 	s.Start(t)
 	s.insert(1, "now()")

@@ -115,7 +115,7 @@ func TestReplayKilledAtAnyMomentCanBeRepeated(t *testing.T) {
 	for round := range k.rounds {
 		k.kill(t, s, round, s.Program.Start(t, testkit.Call{Args: []string{"replay", "--missing", "--follow", "--rate", k.rate(rows)}, Config: s.Config}))
 	}
-	const advice = "continue it with tidegate replay --missing --follow"
+	const advice = "tidegate recover --yes continues it"
 	if out := run(t, s, 4, "verify", "--repair"); !strings.Contains(out, advice) { // no bridge may run before the replay is complete
 		t.Error(out)
 	}
@@ -151,7 +151,7 @@ func TestStandbySurvivesReplayKilledDuringSlotCreation(t *testing.T) {
 	if _, err := writer.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
-	standby.WaitLog(t, time.Minute, "continue it with tidegate replay --missing --follow")
+	standby.WaitLog(t, time.Minute, "tidegate recover --yes continues it")
 	run(t, s, 0, "replay")
 	standby.WaitLog(t, time.Minute, `"msg":"streaming"`)
 	wantEachRowOnce(t, s)

@@ -107,7 +107,7 @@ func fixFirst(err error) error {
 	if fatal == nil {
 		return err
 	}
-	return &exitcode.Error{Code: exitcode.Code(fatal), Err: fmt.Errorf("accept divergence: %w", err), Hint: exitcode.Hint(fatal) + "; then run tidegate accept again"}
+	return &exitcode.Error{Code: exitcode.Code(fatal), Err: fmt.Errorf("accept divergence: %w", err), Hint: exitcode.Hint(fatal) + "; then run the command again"}
 }
 
 // survey checks twice, because only the second check can tell which transactions had ended before the first.

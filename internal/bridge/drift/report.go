@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -47,7 +48,7 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
 			err, strings.Join(tables, ", "), lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
-		Hint: slot.Explain(err) + "; then stop all instances, run tidegate accept --yes, and start again. " + m.missingRows(tables, lastGood.At),
+		Hint: slot.Explain(err) + "; " + recovery.PublicationAltered.Advice() + ". " + m.missingRows(tables, lastGood.At),
 	}
 }
 
@@ -90,11 +91,11 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
 	defer m.release()
 	c := m.source.Slot
-	from, anew := m.lastGood, fmt.Sprintf("Drop the slot: SELECT pg_drop_replication_slot('%s'). To continue from now: %s", c.Slot, slot.CreateSlotSQL(c.Slot))
+	from := m.lastGood
 	fix := slot.CreatePublicationSQL(c.Publication, c.Tables) +
-		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and cannot advance. " + anew
+		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and has to be replaced"
 	if received == 0 || received < m.lastGood.LSN {
-		from, fix = left, "the slot cannot advance past an LSN where the publication did not exist. "+anew
+		from, fix = left, "the slot cannot advance past an LSN where the publication did not exist, and has to be replaced"
 	}
 	return m.driftError(&slot.DriftError{Object: shown.Object, Seen: shown.Seen, Fix: fix, Err: shown.Err}, from, Point{At: time.Now()})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -137,7 +138,7 @@ func (s *State) checkHistory(ctx context.Context, srv *slot.Server) error {
 		return history.OfAnother(s.Checkpoint, server.Identity)
 	}
 	if f := Lost(s.Checkpoint, server); f != nil {
-		return &exitcode.Error{Code: exitcode.Drift, Err: errors.New("upgrade checkpoint: " + f.What), Hint: history.AcceptHint}
+		return &exitcode.Error{Code: exitcode.Drift, Err: errors.New("upgrade checkpoint: " + f.What), Hint: recovery.HistoryDiverged.Advice()}
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 const (
 	problemRollback = "restore"
 	rollbackWhy     = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
-	rollbackHint    = "run tidegate verify --repair, and tidegate snapshot for each published table; then restart the bridge"
+	rollbackHint    = "run tidegate recover, and tidegate snapshot for each published table; then restart the bridge"
 )
 
 // coveredBefore returns a time before which every transaction that a checkpoint covers has committed. The second allows for clocks that

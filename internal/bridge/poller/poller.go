@@ -108,6 +108,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	running.Go(func() {
 		for retry.Sleep(ctx, time.Second) == nil {
 			room.Refresh(ctx, r, bucket.RemoveOldPolled)
+			r.RefreshGap(ctx)
 		}
 	})
 	running.Wait()

@@ -12,9 +12,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -50,7 +50,7 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 				Code: exitcode.NATS,
 				Err: fmt.Errorf("read checkpoint of source %q: not found, but stream %s holds events of the source up to sequence %d (position %s), and slot %s is confirmed up to %s: NATS has lost the checkpoint",
 					b.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Slot.Slot, at.Confirmed),
-				Hint: "was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored? " + history.AcceptHint,
+				Hint: recovery.CheckpointLost.Advice() + ". Was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
 			}
 		}
 	}

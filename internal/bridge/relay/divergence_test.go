@@ -156,14 +156,14 @@ func ended(b *bridge) bool {
 	}
 }
 
-// wantExit waits until the bridge ends, and checks the exit code, the error, and that the hint names tidegate accept.
+// wantExit waits until the bridge ends, and checks the exit code, the error, and that the hint names tidegate recover.
 func wantExit(t *testing.T, b *bridge, within time.Duration, code int, wantText ...string) {
 	t.Helper()
 	began := time.Now()
 	err := b.wait(t, within)
 	t.Logf("after %s: %v", time.Since(began).Round(time.Millisecond), err)
 	t.Log(exitcode.Hint(err))
-	if exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), "tidegate accept") {
+	if exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
 		t.Fatalf("ended with exit %d and hint %q, want %d", exitcode.Code(err), exitcode.Hint(err), code)
 	}
 	for _, text := range wantText {

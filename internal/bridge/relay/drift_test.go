@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // driftEnv is a bridge that has published one row and confirmed everything before it.
@@ -166,10 +167,11 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	acceptAll(t, d.cfg, "it was dropped and recreated")
 	d.bridge = start(t, d.cfg)
 	stuck := d.wantDrift(t, before, "does not exist at the slot's position")
-	if hint := exitcode.Hint(stuck); !strings.Contains(hint, "SELECT pg_drop_replication_slot('") || !strings.Contains(hint, "tidegate accept") {
+	if hint := exitcode.Hint(stuck); !strings.Contains(hint, "has to be replaced") || !strings.Contains(hint, "tidegate recover") {
 		t.Fatalf("hint: %s", hint)
 	}
-	runHint(t, d.url, stuck)
+	testkit.DropSlots(t, d.url)
+	testkit.Exec(t, d.url, slot.CreateSlotSQL(d.cfg.Slot.Name))
 	kv, err := d.js.KeyValue(t.Context(), "tidegate")
 	if err != nil {
 		t.Fatal(err)

@@ -83,7 +83,7 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 		if _, again := riskWindow(t, err); exitcode.Code(err) != exitcode.Drift || again != text {
 			t.Errorf("the %s ended with %d, its window begins at %s, and not at %s", what, exitcode.Code(err), again, text)
 		}
-		if hint := exitcode.Hint(err); !strings.Contains(hint, "tidegate accept --yes") || !strings.Contains(hint, `WHERE "created_at" >= '`) {
+		if hint := exitcode.Hint(err); !strings.Contains(hint, "tidegate recover") || !strings.Contains(hint, `WHERE "created_at" >= '`) {
 			t.Errorf("the hint of the %s does not contain the commands: %s", what, hint)
 		}
 	}
@@ -139,7 +139,7 @@ func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
 				t.Fatalf("ended with %d: %v", exitcode.Code(err), err)
 			}
 			if !tc.window {
-				if strings.Contains(err.Error(), "committed between") || strings.Contains(exitcode.Hint(err), "tidegate accept") {
+				if strings.Contains(err.Error(), "committed between") || strings.Contains(exitcode.Hint(err), "tidegate recover") {
 					t.Fatalf("a table that was never published cannot miss rows: %v: %s", err, exitcode.Hint(err))
 				}
 				return
@@ -177,7 +177,7 @@ func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	err := d.wantDrift(t, before, "does not publish inserts")
 	survey := func() error { _, err := surveyDivergence(t, d.cfg); return err }
-	if err := survey(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert'); then run tidegate accept again") {
+	if err := survey(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert'); then run the command again") {
 		t.Fatalf("got %v: %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, d.url, "ALTER PUBLICATION tidegate SET (publish = 'insert')")

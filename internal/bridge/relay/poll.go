@@ -19,6 +19,9 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = b.recordPolledTakeovers(ctx)
 	}
 	if err == nil {
+		err = b.ShowGap(ctx)
+	}
+	if err == nil {
 		err = poller.Run(ctx, b.Resources, &b.polled)
 	}
 	b.polled.Save(ctx, b.Resources, err)

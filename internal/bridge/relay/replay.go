@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -111,7 +112,7 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if cp == nil {
 		return false, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.Config.Source.Name),
-			Hint: "start a new source with tidegate run; if the checkpoint was lost, run tidegate accept",
+			Hint: "start a new source with tidegate run; otherwise " + recovery.CheckpointLost.Advice(),
 		}
 	}
 	// With an unfinished replay, a slot that looks active may belong to a process that has died. That shows when the slot becomes

@@ -7,8 +7,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -152,7 +152,7 @@ func (s startState) dropped() error {
 	return &exitcode.Error{
 		Code: exitcode.SlotLost,
 		Err:  fmt.Errorf("resume slot %s: it does not exist any more, but the checkpoint refers to it: %s", s.slotName, s.missingSince(cp)),
-		Hint: "find out who dropped it. To recover, " + replaceSlot,
+		Hint: recovery.SlotMissing.Advice() + ". Find out who dropped it",
 	}
 }
 
@@ -173,14 +173,12 @@ func (s startState) replaces() bool {
 func (s startState) slotLost() error {
 	lost := &slot.LostError{}
 	errors.As(s.lost, &lost)
-	advice := invalidation.Advice(lost.Reason, lost.Err)
-	if s.checkpoint == nil || s.checkpoint.Phase != "" { // nothing was published from this slot, so there is nothing to replay
-		return &exitcode.Error{Code: exitcode.SlotLost, Err: s.lost, Hint: fmt.Sprintf(
-			"%s, run SELECT pg_drop_replication_slot('%s') and start again", advice, s.slotName)}
+	if s.checkpoint == nil || s.checkpoint.Phase != "" { // nothing shows where the gap begins
+		return &exitcode.Error{Code: exitcode.SlotLost, Err: s.lost, Hint: lost.Hint()}
 	}
 	return &exitcode.Error{
 		Code: exitcode.SlotLost, Err: fmt.Errorf("%w: %s", s.lost, s.missingSince(s.checkpoint)),
-		Hint: advice + ", then " + replaceSlot,
+		Hint: lost.Hint(),
 	}
 }
 
@@ -194,13 +192,10 @@ func (s startState) missingSince(cp *publish.Checkpoint) string {
 	return text
 }
 
-// replaceSlot is the hint for a source whose slot was lost or dropped.
-const replaceSlot = "run tidegate replay --missing --follow: it creates a new slot, publishes the missing rows and continues streaming"
-
 // replayingError reports an unfinished replay, which only another replay may continue. since is when it last wrote its checkpoint.
 type replayingError struct{ since time.Time }
 
 func (e *replayingError) Error() string {
-	return fmt.Sprintf("a replay of this source is unfinished, last active at %s; if it is no longer running, continue it with tidegate replay --missing --follow",
+	return fmt.Sprintf("a replay of this source is unfinished, last active at %s; if it is no longer running, tidegate recover --yes continues it",
 		e.since.UTC().Format(time.RFC3339))
 }

@@ -51,7 +51,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if r.LeftOut > 0 {
 			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
-		if open || r.LeftOut > 0 && !r.Window.Bounded() {
+		if open || r.Window.Recovery || r.LeftOut > 0 && !r.Window.Bounded() { // a recovery closes the gap when it has verified it
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}
@@ -80,7 +80,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *back
 // compare compares the snapshot with the streams.
 func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint, gap *backfill.Gap) (*backfill.Found, error) {
 	b := s.Resources
-	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 {
+	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 && !r.Window.Recovery {
 		return nil, err
 	}
 	parked, err := b.ParkedRows(ctx, b.Conn)

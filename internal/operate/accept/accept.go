@@ -2,6 +2,7 @@
 package accept
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -28,15 +29,20 @@ import (
 // Acceptance is a plan to rebase the checkpoint. No bridge may run for the source until it is applied. The caller closes it.
 type Acceptance struct {
 	*history.Plan
+	// State is what was found, without the outboxes.
+	State recovery.State
+	// NoSlot is why the slot cannot be used; nil if it can. A replay must then follow.
+	NoSlot error
+
 	source  *source.Source
 	drift   *drift.Monitor
 	conn    *publish.Conn
-	points  *publish.Checkpoints
-	discard []parking.Ref // parked rows of transactions that the database does not have, and of abandoned copies
-	gap     *backfill.Gap // the rows that the slot has not delivered; nil if there are none
-	// NoSlot is why the slot cannot be used; nil if it can. A replay must then follow.
-	NoSlot error
-	notes  *poller.LostNotes // of a polling source; otherwise nil
+	found   *publish.Checkpoint // nil if there is none
+	refusal error               // why tidegate accept cannot apply the plan by itself
+	discard []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
+	gap     *backfill.Gap       // the rows that the slot has not delivered; nil if there are none
+	whole   *backfill.Gap       // the same with the rows that the streams have lost, and those after a lost slot
+	notes   *poller.LostNotes   // of a polling source; otherwise nil
 }
 
 // Close closes the connection to NATS.
@@ -46,48 +52,65 @@ func (a *Acceptance) Close() {
 	}
 }
 
-// Survey finds what disagrees, and plans the new checkpoint. It writes nothing. It returns an error if a bridge holds the slot.
+// Survey is Observe for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
 // Without a usable slot, it returns one unless there is something to accept before a replay. Errors are *exitcode.Error.
 func Survey(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
+	a, err := Observe(ctx, cfg, log)
+	if err == nil && a.refusal != nil {
+		a.Close()
+		return nil, errorpolicy.ToExit(a.refusal)
+	}
+	return a, err
+}
+
+// Observe finds what disagrees, and plans the new checkpoint. It writes nothing. Errors are *exitcode.Error.
+func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	src, err := source.New(cfg, log)
 	if err != nil {
 		return nil, err
 	}
 	a := &Acceptance{source: src, drift: drift.New(src)}
-	if err := a.survey(ctx); err != nil {
+	if src.Polls() {
+		err = a.surveyPolled(ctx)
+	} else {
+		err = a.survey(ctx)
+	}
+	if err == nil {
+		err = a.observeStreams(ctx)
+	}
+	if err != nil {
 		a.Close()
 		return nil, errorpolicy.ToExit(err)
 	}
 	return a, nil
 }
 
-func (a *Acceptance) connect(ctx context.Context) (err error) {
-	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err == nil {
-		a.points, err = publish.OpenCheckpoints(ctx, a.conn, a.source.Replicas(), jetstream.FileStorage)
-	}
-	return errorpolicy.FromNATS(err)
-}
+// refuse records why tidegate accept cannot go on, unless an earlier reason is known. err may be nil.
+func (a *Acceptance) refuse(err error) { a.refusal = cmp.Or(a.refusal, err) }
 
 func (a *Acceptance) survey(ctx context.Context) error {
-	if a.source.Polls() {
-		return a.surveyPolled(ctx)
-	}
 	srv, err := a.surveyServer(ctx)
 	if err != nil {
 		return err
 	}
-	if err := a.connect(ctx); err != nil {
-		return err
+	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
+		return errorpolicy.FromNATS(err)
 	}
-	cp, err := a.points.Load(ctx, a.source.Config.Source.Name)
+	cp, err := a.conn.ReadCheckpoint(ctx, a.source.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if a.NoSlot != nil {
-		if cp == nil || !cp.Identity.SameDatabase(srv.Identity) { // nothing could be replayed
-			return a.NoSlot
-		}
+	if err := a.source.CheckKind(ctx, a.conn); err != nil {
+		return err
+	}
+	if a.observeCheckpoint(cp, srv); a.State.Slot == recovery.Held {
+		return nil
+	}
+	if a.NoSlot != nil && cp != nil && cp.Identity.SameDatabase(srv.Identity) {
 		srv.Confirmed = min(cp.Confirmable, srv.WALEnd)
+	} else if a.NoSlot != nil {
+		srv.Confirmed = srv.WALEnd
+		a.refuse(a.NoSlot) // a replay of its own would not know where to begin
 	}
 	if cp == nil {
 		if err := a.source.CheckName(ctx, a.conn, srv.Identity); err != nil {
@@ -95,7 +118,8 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		}
 	}
 	if err := alive(cp, srv, time.Now()); err != nil {
-		return err
+		a.refuse(err)
+		a.State.Rival = errors.Unwrap(err).Error() + "; " + exitcode.Hint(err)
 	}
 	a.source.RecallSubjects(cp)
 	found, open, err := a.surveyStreams(ctx, cp, srv)
@@ -106,7 +130,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if cp != nil && !cp.Identity.SameDatabase(srv.Identity) {
 		kept = nil
 	}
-	drifted, catalog, err := a.drift.Survey(ctx, kept)
+	drifted, catalog, err := a.surveyDrift(ctx, kept)
 	if err != nil {
 		return err
 	}
@@ -137,12 +161,12 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		a.Findings = append(a.Findings, *lost)
 	}
 	if len(a.Findings) == 0 {
-		return a.NoSlot
-	}
-	if a.canRepair(open) {
+		a.refuse(a.NoSlot)
+	} else {
 		a.gap = gapAfter(cp, srv, drifted != nil)
 	}
-	return nil
+	a.observeDivergences(cp, srv, found, drifted)
+	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
 
 // lately is the age up to which the checkpoint of another database suggests that its bridge is running. A
@@ -157,7 +181,7 @@ func alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
 	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
-		Err: fmt.Errorf("accept divergence: the checkpoint of source %q belongs to %s, but this is %s; it was written at %s, so its bridge may still be running",
+		Err: fmt.Errorf("the checkpoint of source %q belongs to %s, but this is %s; it was written at %s, so its bridge may still be running",
 			cp.Source, cp.Identity, srv.Identity, cp.WrittenAt.UTC().Format(time.RFC3339)),
 		Hint: "if this is another database, such as a copy of production, set another source.name. If it is the same database after an upgrade, stop the old bridge and try again in a minute",
 	}
@@ -166,25 +190,68 @@ func alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
 // Apply writes the rebased checkpoint, unless a bridge has started since. Requests to discard parked rows are written first, so
 // that the next bridge finds them when it starts.
 func (a *Acceptance) Apply(ctx context.Context) error {
+	return errorpolicy.ToExit(a.apply(ctx, a.gap))
+}
+
+// ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost.
+func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
+	return errorpolicy.ToExit(a.apply(ctx, a.whole))
+}
+
+func (a *Acceptance) apply(ctx context.Context, gap *backfill.Gap) error {
 	if a.notes != nil {
-		return errorpolicy.ToExit(errorpolicy.FromNATS(a.notes.Remove(ctx, a.conn)))
+		if err := a.recordGap(ctx, gap); err != nil {
+			return err
+		}
+		return errorpolicy.FromNATS(a.notes.Remove(ctx, a.conn))
 	}
-	if _, err := a.idleSlot(ctx); err != nil {
-		return errorpolicy.ToExit(err)
+	if len(a.Findings) == 0 {
+		return nil
 	}
-	if err := a.recordGap(ctx); err != nil {
-		return errorpolicy.ToExit(err)
+	srv, err := a.idleSlot(ctx)
+	if err != nil {
+		return err
+	}
+	if err := a.checkFree(srv); err != nil {
+		return err
+	}
+	points, err := publish.OpenCheckpoints(ctx, a.conn, a.source.Replicas(), jetstream.FileStorage)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	now, err := points.Load(ctx, a.Source)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if (now == nil) != (a.found == nil) || now != nil && !now.WrittenAt.Equal(a.found.WrittenAt) {
+		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("accept divergence: the checkpoint was written in the meantime"), Hint: stopAll}
+	}
+	if err := a.recordGap(ctx, gap); err != nil {
+		return err
 	}
 	if _, err := parking.Ask(ctx, a.conn, a.source.Config.Source.Name, parking.Discard, a.discard); err != nil {
-		return errorpolicy.ToExit(errorpolicy.FromNATS(err))
+		return errorpolicy.FromNATS(err)
 	}
-	return errorpolicy.ToExit(errorpolicy.FromNATS(a.points.Save(ctx, a.Next)))
+	return errorpolicy.FromNATS(points.Save(ctx, a.Next))
+}
+
+const stopAll = "stop all instances of the bridge first"
+
+// checkFree returns an error if a process holds the slot.
+func (a *Acceptance) checkFree(srv *slot.Server) error {
+	if srv.Slot == nil || srv.Slot.ActivePID == 0 {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: slot %s is held by pid %d: a bridge is running", a.source.Slot.Slot, srv.Slot.ActivePID),
+		Hint: stopAll,
+	}
 }
 
 // noticedWithin is how long the server may take to notice that a process has ended.
 const noticedWithin = 3 * time.Second
 
-// idleSlot returns the server's state. It returns an error if the slot is held, and sets NoSlot.
+// idleSlot returns the server's state. It sets NoSlot.
 func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	leaving, cancel := context.WithTimeout(ctx, noticedWithin)
 	defer cancel()
@@ -199,18 +266,8 @@ func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case srv.Slot == nil:
-		a.NoSlot = &exitcode.Error{
-			Code: exitcode.SlotLost, Err: &slot.MissingSlotError{Slot: a.source.Slot.Slot},
-			Hint: fmt.Sprintf("create the slot first: SELECT pg_create_logical_replication_slot('%s', '%s'); "+
-				"rows committed before that are not published", a.source.Slot.Slot, slot.Plugin),
-		}
-	case srv.Slot.ActivePID != 0:
-		return nil, &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: slot %s is held by pid %d: a bridge is running", a.source.Slot.Slot, srv.Slot.ActivePID),
-			Hint: "stop all instances of the bridge first",
-		}
+	if srv.Slot == nil {
+		a.NoSlot = &slot.MissingSlotError{Slot: a.source.Slot.Slot}
 	}
 	return srv, nil
 }
@@ -220,6 +277,7 @@ func (a *Acceptance) surveyServer(ctx context.Context) (*history.Server, error) 
 	if err != nil {
 		return nil, err
 	}
+	a.observeSlot(srv)
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	stream, err := slot.Connect(ctx, a.source.Slot)
@@ -228,47 +286,6 @@ func (a *Acceptance) surveyServer(ctx context.Context) (*history.Server, error) 
 	}
 	defer func() { _ = stream.Close() }()
 	return history.ServerOf(ctx, stream, srv, a.source.Slot.Slot)
-}
-
-// surveyStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing.
-func (a *Acceptance) surveyStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
-	names := make([]string, 0, len(a.source.Config.Streams)+1)
-	for _, sc := range a.source.Config.Streams {
-		names = append(names, sc.Name)
-	}
-	for _, name := range append(names, publish.ParkedStream) {
-		subjects := a.source.Subjects(name)
-		if len(subjects) == 0 && name != publish.ParkedStream {
-			continue
-		}
-		st, err := a.openStream(ctx, name, subjects)
-		f := history.Stream{Name: name}
-		if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
-			f.Missing = true
-			if cp.Records(name) {
-				gone.From, gone.To = max(1, cp.Fingerprints[name].First), cp.Newest(name)
-				f.Lost = gone
-			}
-			found = append(found, f)
-			continue
-		}
-		if err == nil {
-			err = a.surveyStream(ctx, st, cp, srv, &f)
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		found, open = append(found, f), append(open, st)
-	}
-	return found, open, nil
-}
-
-// openStream opens a stream, or the bucket of parked rows, without creating or changing it.
-func (a *Acceptance) openStream(ctx context.Context, name string, subjects []string) (*publish.Stream, error) {
-	if name == publish.ParkedStream {
-		return a.conn.OpenParkedBucket(ctx, parking.Prefixes(a.source.Config.Source.Name)...)
-	}
-	return a.conn.OpenStream(ctx, name, subjects)
 }
 
 // parkedForeign returns the parked rows of transactions that the server does not have.
@@ -280,39 +297,4 @@ func (a *Acceptance) parkedForeign(ctx context.Context, srv *history.Server) (ro
 		}
 	}
 	return rows, err
-}
-
-func (a *Acceptance) surveyStream(ctx context.Context, st *publish.Stream, cp *publish.Checkpoint, srv *history.Server, f *history.Stream) error {
-	if cp == nil {
-		cp = &publish.Checkpoint{}
-	}
-	st.ReadOnly(cp.Subjects[st.Name])
-	watch := st.NewVerifier(cp.Fingerprints[st.Name])
-	err := publish.ConfirmLoss(ctx, nil, func() error {
-		err := watch.Check(ctx, cp.Streams[st.Name])
-		if err == nil && st.Name == publish.ParkedStream {
-			_, err = parking.ReadRows(ctx, a.conn, st, a.source.Config.Source.Name, cp)
-		}
-		return err
-	})
-	if errorpolicy.IsNotCovered(err) { // run adds the subjects, or reports them
-		err = nil
-	}
-	if errors.As(err, &f.Lost) {
-		watch, err = st.NewVerifier(publish.Fingerprint{}), nil
-		if look := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(look) {
-			err = look
-		}
-	}
-	if err != nil {
-		return err
-	}
-	f.Fingerprint = watch.Fingerprint()
-	state, err := st.Info(ctx)
-	if err != nil {
-		return err
-	}
-	f.Last = state.Last
-	f.Before, err = history.Before(ctx, st, state, a.source.Config.Source.Name, func(p event.Position) bool { return p.Commit >= srv.Confirmed })
-	return err
 }

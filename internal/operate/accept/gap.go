@@ -3,29 +3,18 @@ package accept
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
-
-// canRepair reports whether a repair could close a gap. It needs an outbox that keeps its rows, and refuses a stream that removes
-// consumed messages.
-func (a *Acceptance) canRepair(streams []*publish.Stream) bool {
-	kept := a.source.Kept()
-	for _, st := range streams {
-		side := backfill.Side{Stream: st}
-		if side.RemovesConsumed() && slices.ContainsFunc(kept, func(o *source.Outbox) bool { return o.StreamName == st.Name }) {
-			return false
-		}
-	}
-	return len(kept) > 0
-}
 
 // gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none.
 // Without a slot, the checkpoint's horizon shows them to the replay.
@@ -60,8 +49,8 @@ func (a *Acceptance) Gap() string {
 	return a.gap.String()
 }
 
-func (a *Acceptance) recordGap(ctx context.Context) error {
-	if a.gap == nil {
+func (a *Acceptance) recordGap(ctx context.Context, gap *backfill.Gap) error {
+	if gap == nil {
 		return nil
 	}
 	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
@@ -69,11 +58,80 @@ func (a *Acceptance) recordGap(ctx context.Context) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	if err := a.gap.End(ctx, sql); err != nil {
+	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
 	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	return a.source.RecordGap(ctx, a.conn, a.gap)
+	return a.source.RecordGap(ctx, a.conn, gap)
+}
+
+// WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.
+func (a *Acceptance) WholeGap() *backfill.Gap { return a.whole }
+
+// findWholeGap adds to the gap what a lost slot has not delivered, and what the streams have lost. cp may be nil.
+func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
+	a.whole = a.gap
+	if cp != nil && a.State.Phase != recovery.FirstStart && (a.NoSlot != nil || a.State.Phase == recovery.Replaying) {
+		a.whole = source.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)
+	}
+	unknown := false // nothing shows which rows were published
+	if cp == nil && a.NoSlot != nil {
+		since, err := a.lastPublished(ctx)
+		if err != nil {
+			return err
+		}
+		if unknown = since.IsZero(); !unknown {
+			a.whole = &backfill.Gap{Why: "the slot and the checkpoint were lost", Since: since}
+		}
+	}
+	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
+	for _, st := range streams {
+		switch {
+		case st.Name == publish.ParkedStream:
+		case st.Lost != nil:
+			a.addLoss(st.Name, a.lossOf(st.Lost, st.Fingerprint.First <= 1))
+		case unknown, cp == nil && st.Last == 0:
+			a.addLoss(st.Name, backfill.Loss{Whole: true})
+		case forgot && st.Fingerprint.First <= 1 && a.expectsEveryRow(st.Name): // a row that was parked may be older than the first message
+			a.addLoss(st.Name, backfill.Loss{Whole: true})
+		}
+	}
+	return nil
+}
+
+// lastPublished returns when the newest event in the streams was committed, or zero if they hold none.
+func (a *Acceptance) lastPublished(ctx context.Context) (at time.Time, err error) {
+	for _, sc := range a.source.Config.Streams {
+		last, err := a.conn.LastEvent(ctx, sc.Name, a.source.Subjects(sc.Name), a.Source)
+		if err != nil {
+			return at, err
+		}
+		if last != nil && last.CommittedAt().After(at) {
+			at = last.CommittedAt()
+		}
+	}
+	return at, nil
+}
+
+// expectsEveryRow reports whether every row of a stream's outboxes was to be published, also those from before the first start.
+func (a *Acceptance) expectsEveryRow(stream string) bool {
+	return (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip") &&
+		!slices.ContainsFunc(a.source.Outboxes, func(o *source.Outbox) bool { return o.StreamName == stream && o.TakesOver() })
+}
+
+// lossOf returns the rows that a loss concerns. untrimmed means that the stream is missing now, or begins at sequence 1. If such a stream has
+// lost its first message, a later verify expects every row in it.
+func (a *Acceptance) lossOf(lost *publish.LostError, untrimmed bool) backfill.Loss {
+	return backfill.Loss{Since: lost.After, Whole: (lost.From <= 1 || untrimmed) && (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip")}
+}
+
+func (a *Acceptance) addLoss(stream string, loss backfill.Loss) {
+	gap := backfill.Gap{Why: "NATS has lost messages or records", Losses: map[string]backfill.Loss{stream: loss}}
+	if a.whole == nil {
+		a.whole = &gap
+		return
+	}
+	a.whole = a.whole.With(&gap)
 }

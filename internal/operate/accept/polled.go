@@ -2,10 +2,13 @@ package accept
 
 import (
 	"context"
+	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -14,7 +17,7 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := a.source.CheckPolledFormat(ctx, a.conn); err != nil {
+	if err := a.source.CheckKind(ctx, a.conn); err != nil {
 		return err
 	}
 	if a.notes, err = poller.FindLostNotes(ctx, a.source, a.conn); err != nil {
@@ -25,6 +28,28 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 		a.Findings = append(a.Findings, history.Finding{
 			What: lost.Error(), Lost: "these messages, except rows that are still in their tables: tidegate verify --repair publishes them again",
 		})
+		a.State.Divergences = append(a.State.Divergences, recovery.StreamLost.Incident(lost.Stream+": "+lost.Reason))
+	}
+	return a.findPolledGap(ctx)
+}
+
+// findPolledGap finds the rows that the streams have lost. Without the bucket, only a missing stream shows a loss.
+func (a *Acceptance) findPolledGap(ctx context.Context) error {
+	forgot, err := a.source.NeverPolled(ctx, a.conn)
+	if err != nil {
+		return err
+	}
+	for _, sc := range a.source.Config.Streams {
+		st, state, err := a.lookAt(ctx, sc.Name)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(a.notes.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
+			a.addLoss(sc.Name, a.lossOf(a.notes.Streams[i], state.First <= 1))
+		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
+			a.addLoss(sc.Name, backfill.Loss{Whole: true})
+			a.State.Divergences = append(a.State.Divergences, recovery.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
+		}
 	}
 	return nil
 }

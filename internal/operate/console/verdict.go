@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -99,7 +100,7 @@ func slotFindings(f *facts) (all []finding) {
 	var causes []string
 	for _, c := range r.Causes {
 		if c.Kind == slotmonitor.CauseDrift {
-			all = append(all, finding{bad, "The publication leaves rows out", c.Text, hints("", runDoctor)})
+			all = append(all, finding{bad, "The publication leaves rows out", c.Text, hints(recovery.PublicationAltered.Advice(), recovery.Command)})
 		} else {
 			causes = append(causes, c.Text)
 		}
@@ -107,9 +108,9 @@ func slotFindings(f *facts) (all []finding) {
 	why := strings.Join(append(slices.Clone(r.Reasons), causes...), "; ")
 	switch {
 	case r.Level == slotmonitor.Lost:
-		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{Reason: r.Invalid}).Hint(), "tidegate replay --missing --follow")})
+		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{Reason: r.Invalid}).Hint(), recovery.Command)})
 	case !r.Exists && f.bridge != nil && r.Level != slotmonitor.OK:
-		all = append(all, finding{bad, "The slot does not exist", why, hints((&slot.MissingSlotError{}).Hint(), "tidegate replay --missing --follow")})
+		all = append(all, finding{bad, "The slot does not exist", why, hints((&slot.MissingSlotError{}).Hint(), recovery.Command)})
 	case r.Exists && r.Level != slotmonitor.OK && len(r.Reasons) > 0:
 		found := finding{warn, sentence(r.Reasons[0]), strings.Join(append(slices.Clone(r.Reasons[1:]), causes...), "; "), hints("", runDoctor)}
 		if r.Level.Bad() {
@@ -146,7 +147,7 @@ func noBridge(f *facts) finding {
 			hints("name the address of its HTTP server (http.listen there)", "tidegate console --bridge HOST:9464"),
 		}
 	}
-	hint := ""
+	hint := "if it has ended with exit code 4, 6 or 7, " + recovery.Command + " shows why"
 	if f.slot != nil && !f.slot.Exists {
 		hint = "the slot does not exist. At a first start the bridge creates it; otherwise " + (&slot.MissingSlotError{}).Hint()
 	}
@@ -167,7 +168,11 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 			if p.What == instance.ProblemParked || p.What == pipeline.ProblemTables { // they have findings of their own
 				continue
 			}
-			all = append(all, finding{warn, "The bridge works with a restriction: " + p.What, p.Why, hints("", runDoctor)})
+			next := runDoctor
+			if p.What == instance.ProblemGap {
+				next = recovery.Command
+			}
+			all = append(all, finding{warn, "The bridge works with a restriction: " + p.What, p.Why, hints("", next)})
 		}
 		if b.NATSDown != "" && len(b.Problems) == 0 {
 			all = append(all, finding{bad, "The bridge is not connected to NATS", b.NATSDown, hints("", runDoctor)})

@@ -128,7 +128,7 @@ func slotChecks() []check {
 		},
 		{
 			"slot", "whether the slot is usable: right plug-in and database, not lost, not read by another program", "a lost slot cannot be recovered; a slot of another plug-in or database cannot be read",
-			"another `slot.name`; or `tidegate replay --missing`, which recreates the slot and publishes the rows that the streams lack",
+			"another `slot.name`; or `tidegate recover`, which recreates the slot and publishes the rows that the streams lack",
 			[]need{withSlot(), sql, server},
 			checkSlot,
 		},
@@ -140,13 +140,13 @@ func slotChecks() []check {
 		},
 		{
 			"start", "how `tidegate run` would start, given the slot, the checkpoint and the existing rows", "the operator decides whether rows older than the first slot are published; after a slot was dropped, events may be missing",
-			"`slot.snapshot`, with a column that orders the rows; or `tidegate replay --missing`",
+			"`slot.snapshot`, with a column that orders the rows; or `tidegate recover`",
 			[]need{withSlot(), sql, server, writable, checkpointRead()},
 			checkStart,
 		},
 		{
 			"history", "whether the checkpoint belongs to this database and its history", "a copy of production must not publish as production; a promoted or restored server may lack published rows",
-			"`source.name`; or `tidegate accept`, and `tidegate verify --repair`",
+			"`source.name`; or `tidegate recover`",
 			[]need{withSlot(), sql, server, replicating(), checkpointRead()},
 			checkHistory,
 		},

@@ -1,10 +1,12 @@
 package doctor
 
 import (
+	"context"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -12,17 +14,10 @@ import (
 
 // replaceSlot returns the steps that create the slot, again or for the first time, and publish the rows that no slot has sent.
 func (f *Facts) replaceSlot() []Step {
-	switch {
-	case f.checkpoint == nil:
+	if f.checkpoint == nil {
 		return append(f.dropSlot(), f.copyOlder()...)
-	case !f.keepsRows():
-		return append(f.dropSlot(), makeSlot(f.slot.Slot), step(Command, "tidegate accept --yes"))
 	}
-	fix := f.orderRows()
-	if f.lost() == nil && !relay.Replaying(f.checkpoint) { // otherwise replay drops it
-		fix = append(fix, f.dropSlot()...)
-	}
-	return append(fix, step(Command, "tidegate replay --missing"))
+	return f.recover()
 }
 
 func makeSlot(name string) Step {
@@ -39,15 +34,6 @@ func (f *Facts) dropSlot() []Step {
 // keepsRows reports whether committed rows stay in the outboxes, so that they can be read from there.
 func (f *Facts) keepsRows() bool {
 	return !slices.ContainsFunc(f.config.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" })
-}
-
-// accept returns the steps that resume from the present state and publish what the streams lack.
-func (f *Facts) accept(rows string) []Step {
-	steps := []Step{step(Command, "tidegate accept --yes")}
-	if f.keepsRows() && len(f.outboxes) > 0 {
-		steps = append(append(f.orderRows(), steps...), step(Command, "tidegate verify --repair%s", rows))
-	}
-	return steps
 }
 
 // publishOlder returns the steps with which a first start publishes the rows that already exist. If the slot exists
@@ -73,4 +59,23 @@ func (f *Facts) orderRows() (fix []Step) {
 		fix = append(fix, f.tables[o.Table.Name].defineOrder(i)...)
 	}
 	return fix
+}
+
+// recover returns the step that leads back from any incident.
+func (f *Facts) recover() []Step { return []Step{step(Command, "%s --yes", recovery.Command)} }
+
+// openGap reports a gap that is open.
+func (f *Facts) openGap(ctx context.Context) []Finding {
+	if f.natsErr != nil {
+		return nil
+	}
+	var gap *source.OpenGap
+	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
+		gap, err = f.bridge.ReadGap(ctx, f.nats)
+		return err
+	})
+	if err != nil || gap == nil { // other checks report a bucket that cannot be read
+		return nil
+	}
+	return one(found(Warn, recovery.GapOpen.Incident(gap.String()).What, f.recover()...))
 }

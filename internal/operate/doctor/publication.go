@@ -41,11 +41,11 @@ func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
 	}
 	for i := len(tables) - 1; i >= 0; i-- {
 		if tables[i].Level == Fail {
-			tables[i].Fix = append(tables[i].Fix, f.accept("")...)
+			tables[i].Fix = append(tables[i].Fix, f.recover()...)
 			return tables
 		}
 	}
-	return append(tables, found(Fail, oneLine(drifted), f.accept("")...))
+	return append(tables, found(Fail, oneLine(drifted), f.recover()...))
 }
 
 // noPublication returns the finding for a missing publication. run creates it together with the slot, if it may.

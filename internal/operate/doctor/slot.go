@@ -117,7 +117,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 	if !cp.Identity.SameDatabase(f.walsender.Identity) {
 		return one(found(Fail, oneLine(err), step(Config, "source.name: %s", f.otherSource()), step(Do, "%s", exitcode.Hint(err))))
 	}
-	return one(found(Fail, oneLine(err), append(f.accept(""), step(Do, "%s", exitcode.Hint(err)))...))
+	return one(found(Fail, oneLine(err), append(f.recover(), step(Do, "%s", exitcode.Hint(err)))...))
 }
 
 func (f *Facts) otherSource() string { return f.config.Source.Name + "_copy" }

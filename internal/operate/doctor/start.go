@@ -12,8 +12,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkStart reports how run would start. It uses run's own code.
+// checkStart reports how run would start, and an open gap.
 func checkStart(ctx context.Context, f *Facts) []Finding {
+	return append(f.start(ctx), f.openGap(ctx)...)
+}
+
+// start uses run's own code.
+func (f *Facts) start(ctx context.Context) []Finding {
 	if f.lost() != nil {
 		return one(found(Unknown, "not checked: the slot is lost (slot)"))
 	}

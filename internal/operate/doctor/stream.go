@@ -45,7 +45,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	var lost *publish.LostError
 	switch {
 	case errors.As(r.Refused, &lost):
-		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.accept(" --all")...)...)
+		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.recover()...)...)
 	case r.Refused != nil && !r.Exists:
 		return found(Fail, "it does not exist, and streams[].create is false", step(NATS, "%s", f.addStreamCommand(s)))
 	case r.Refused != nil && s.covers():

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -151,7 +152,7 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 		return nil, unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
 			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
 	case cp.Confirmable < upto:
-		return nil, unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), history.AcceptHint)
+		return nil, unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), recovery.SlotAhead.Advice())
 	}
 	if gap, err := m.ReadGap(ctx, conn); err != nil {
 		return nil, err

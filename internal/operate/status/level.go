@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -28,11 +29,24 @@ func (s *Summary) raise(level slotmonitor.Level, reasons ...string) {
 func (st *Status) summarize() {
 	if st.Slot != nil {
 		st.raise(st.Slot.Level, st.Slot.Reasons...)
+		st.addAdvice()
 	} else {
 		st.addUnreadable(st.Bridge)
 	}
 	st.addBridge(st.Bridge)
 	st.addTables()
+}
+
+// addAdvice names the way back from an incident that the slot shows.
+func (st *Status) addAdvice() {
+	switch r := st.Slot; {
+	case r.Level == slotmonitor.Lost:
+		st.raise(r.Level, recovery.SlotLost.Advice())
+	case !r.Exists && r.Level != slotmonitor.OK:
+		st.raise(r.Level, "unless this is before the first start, "+recovery.SlotMissing.Advice())
+	case slices.ContainsFunc(r.Causes, func(c slotmonitor.Cause) bool { return c.Kind == slotmonitor.CauseDrift }):
+		st.raise(r.Level, recovery.PublicationAltered.Advice())
+	}
 }
 
 func (st *Polled) summarize(cfg *config.Config) {

@@ -42,6 +42,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
+		st.addGap(ctx, cfg)
 	} else {
 		st.Bridge, st.Tables = &answer.Bridge, answer.Tables
 		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
@@ -94,6 +95,7 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	st.addCaptures(ctx, src.Config)
 	if answer, err := Ask(ctx, src.Config, listen); err != nil {
 		st.BridgeUnknown = err.Error()
+		st.addGap(ctx, src.Config)
 	} else {
 		st.Bridge = &answer.Bridge
 	}

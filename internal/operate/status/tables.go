@@ -2,26 +2,20 @@ package status
 
 import (
 	"context"
-	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
-
-const ledgerTimeout = 3 * time.Second
 
 // readTables completes the bridge's report on tables. Only the active bridge has one; otherwise the checkpoint is read.
 func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 	var ledger changes.Ledger
 	if len(st.Tables) == 0 && len(cfg.Tables) > 0 {
 		var err error
-		if ledger, err = readLedger(ctx, cfg); err != nil {
+		if ledger, err = readStored(ctx, cfg, (*source.Source).ReadLedger); err != nil {
 			st.TablesUnknown = err.Error()
 			return
 		}
@@ -32,23 +26,6 @@ func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 			st.Tables = append(st.Tables, ledger.Status(t.Table))
 		}
 	}
-}
-
-func readLedger(ctx context.Context, cfg *config.Config) (changes.Ledger, error) {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
-	defer cancel()
-	own := *cfg
-	own.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
-	src, err := source.New(&own, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return changes.Ledger{}, err
-	}
-	conn, err := src.DialNATS(ctx, publish.Hooks{})
-	if err != nil {
-		return changes.Ledger{}, err
-	}
-	defer conn.Close()
-	return src.ReadLedger(ctx, conn)
 }
 
 // TableLevel returns the level of a table and, unless that is ok, a heading for its problem.

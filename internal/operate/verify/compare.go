@@ -62,6 +62,11 @@ type Options struct {
 	Timeout  time.Duration
 	Each     func(*backfill.Finding)
 	Progress func(backfill.Progress)
+	// Gap is compared in addition to the open gap. It may be nil.
+	Gap *backfill.Gap
+	// AsIs compares without waiting for the slot, so rows that it has yet to send count as missing. The streams named by Absent count as empty.
+	AsIs   bool
+	Absent []string
 
 	gap    bool                        // compare only rows that a lost slot may not have delivered
 	attend func(context.Context) error // makes sure that a bridge is running; nil: nothing does
@@ -80,7 +85,7 @@ type verifying struct {
 // publish are not missing. Errors are *exitcode.Error. The caller closes the result.
 func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
-	if err := v.RequireKeptRows("verify"); err != nil {
+	if err := v.RequireKeptRows("verify"); err != nil && !o.Window.Recovery {
 		return nil, err
 	}
 	c := verifying{Verifier: v, o: o}
@@ -100,7 +105,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	if !v.Polls() { // otherwise the table shows which rows are unpublished
+	if !v.Polls() && !o.AsIs { // with polling, the table shows which rows are unpublished
 		if err := c.wait(ctx, upto); err != nil {
 			return nil, err
 		}
@@ -189,7 +194,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, err
 	}
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
-	sides, err := v.Sides(ctx, v.conn, cp)
+	sides, err := v.Sides(ctx, v.conn, cp, v.o.Absent...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -209,6 +214,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	}
 	if v.gap != nil {
 		c.Gap = &v.gap.Gap
+	}
+	if v.o.Gap != nil {
+		c.Gap = v.o.Gap.With(c.Gap)
 	}
 	if v.o.gap {
 		if cp != nil {

@@ -46,9 +46,12 @@ const (
 )
 
 // publisher returns a publisher, after waiting for the requests of an earlier command. The caller closes it. Errors are
-// *exitcode.Error.
-func (v *Verifier) publisher(ctx context.Context) (p *publisher, err error) {
+// *exitcode.Error. With atOnce it does not wait for another instance to take a free slot.
+func (v *Verifier) publisher(ctx context.Context, atOnce bool) (p *publisher, err error) {
 	p = &publisher{verifier: v}
+	if atOnce && !v.Polls() {
+		p.free = time.Now().Add(-2 * verifyIdle)
+	}
 	defer func() {
 		if err != nil {
 			err, p = errors.Join(errorpolicy.ToExit(err), p.close()), nil

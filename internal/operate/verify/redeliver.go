@@ -31,7 +31,7 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 	if err := v.RequireKeptRows("replay"); err != nil {
 		return done, err
 	}
-	p, err := v.publisher(ctx)
+	p, err := v.publisher(ctx, false)
 	if err != nil {
 		return done, err
 	}

@@ -43,7 +43,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if err := v.RequireKeptRows("repair"); err != nil {
 		return nil, err
 	}
-	p, err := v.publisher(ctx)
+	p, err := v.publisher(ctx, false)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,164 @@
+package accept
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// The functions in this file put what the survey finds into the State from which a recovery is planned.
+
+const neverStarted = "; if this source was never started, use tidegate run instead"
+
+func (a *Acceptance) observeSlot(srv *slot.Server) {
+	s, lost := &a.State, (*slot.LostError)(nil)
+	s.Slot, s.SlotName = recovery.Free, a.source.Slot.Slot
+	switch held := a.checkFree(srv); {
+	case errors.As(a.NoSlot, &lost):
+		s.Slot, s.SlotWhy = recovery.Lost, lost.Reason+"; so that it does not happen again, "+invalidation.Advice(lost.Reason, lost.Err)
+	case a.NoSlot != nil:
+		s.Slot = recovery.Missing
+	case held != nil:
+		s.Slot = recovery.Held
+		a.refuse(held)
+	}
+}
+
+func (a *Acceptance) observeCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
+	s := &a.State
+	a.found = cp
+	switch {
+	case cp == nil || cp.Phase == "":
+	case cp.Phase == pipeline.PhaseReplay && cp.Identity.SameDatabase(srv.Identity):
+		s.Phase = recovery.Replaying
+	case cp.Identity.SameDatabase(srv.Identity) || cp.Identity.SystemID == "": // it has none until the slot exists
+		s.Phase = recovery.FirstStart
+	}
+	switch {
+	case s.Slot != recovery.Held:
+	case s.Phase != recovery.Streaming:
+		s.Rival = "wait for the process that holds slot " + s.SlotName + ": it is publishing rows from the tables"
+	case cp == nil || !cp.Identity.SameSlot(srv.Identity):
+		s.Rival = "a process holds slot " + s.SlotName + ", but source " + a.source.Config.Source.Name + " has no checkpoint of that slot; " +
+			"if it is this source's bridge, stop it; otherwise correct source.name or slot.name"
+	}
+}
+
+func (a *Acceptance) observeDivergences(cp *publish.Checkpoint, srv *history.Server, streams []history.Stream, drifted *history.Finding) {
+	s := &a.State
+	add := func(k recovery.Kind, format string, args ...any) {
+		s.Divergences = append(s.Divergences, k.Incident(fmt.Sprintf(format, args...)))
+	}
+	switch {
+	case cp == nil:
+		add(recovery.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted)
+	case s.Phase == recovery.FirstStart:
+	case cp.Identity != srv.Identity:
+		add(recovery.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)
+	case srv.Diverged(cp) != nil:
+		add(recovery.HistoryDiverged, "%s", srv.Diverged(cp).Why)
+	case cp.Confirmable < srv.Confirmed && s.Phase == recovery.Streaming:
+		add(recovery.SlotAhead, "it is confirmed up to %s, and the checkpoint ends at %s; NATS was restored, or the slot was replaced", srv.Confirmed, cp.Confirmable)
+	}
+	s.Unused = cp == nil && s.Slot == recovery.Missing
+	for _, st := range streams {
+		s.Unused = s.Unused && (st.Last == 0 || st.Name == publish.ParkedStream)
+		if st.Lost != nil && st.Name == publish.ParkedStream {
+			add(recovery.BucketLost, "%s", st.Lost.Reason)
+		} else if st.Lost != nil {
+			add(recovery.StreamLost, "%s: %s", st.Name, st.Lost.Reason)
+		}
+	}
+	if drifted != nil {
+		add(recovery.PublicationAltered, "%s", drifted.What)
+	}
+	if len(s.Divergences) == 0 && len(a.Findings) > 0 && s.Phase == recovery.Streaming {
+		add(recovery.HistoryDiverged, "%s", a.Findings[0].What)
+	}
+	s.ForeignEvents = int64(len(a.Events))
+}
+
+// surveyDrift is Monitor.Survey. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
+func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
+	found, catalog, err := a.drift.Survey(ctx, cp)
+	c, unfit := a.source.Slot, (*slot.DriftError)(nil)
+	if !errors.As(err, &unfit) || unfit.Object != "publication "+c.Publication {
+		return found, catalog, err
+	}
+	fix := recovery.Statement{SQL: unfit.Fix, Why: unfit.Error()}
+	if create := slot.CreatePublicationSQL(c.Publication, c.Tables); strings.HasPrefix(fix.SQL, create) {
+		fix.SQL = create
+	} else if !strings.HasPrefix(fix.SQL, "ALTER PUBLICATION") {
+		return nil, nil, err
+	}
+	a.refuse(err)
+	if fix.Allowed, err = a.mayPublish(ctx); err != nil {
+		return nil, nil, err
+	}
+	a.State.Publication = fix
+	return &history.Finding{What: fix.Why}, nil, nil
+}
+
+// mayPublish reports whether the configuration and the role's rights let the bridge create or alter the publication.
+func (a *Acceptance) mayPublish(ctx context.Context) (may bool, err error) {
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return false, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	err = sql.QueryRow(ctx, `SELECT coalesce((SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = $1),
+			has_database_privilege(current_database(), 'CREATE'))
+		AND NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+			WHERE n.nspname || '.' || c.relname = ANY($2) AND NOT pg_has_role(c.relowner, 'USAGE'))`, a.source.Slot.Publication, a.source.Slot.Tables).Scan(&may)
+	return may && a.source.Config.Slot.Create, err
+}
+
+// observeStreams adds the streams, and the open gap.
+func (a *Acceptance) observeStreams(ctx context.Context) error {
+	open, err := a.source.ReadGap(ctx, a.conn)
+	if err != nil {
+		return err
+	}
+	if open != nil {
+		a.State.Gap = open.String()
+	}
+	for _, sc := range a.source.Config.Streams {
+		s := recovery.Stream{Name: sc.Name, Subjects: a.source.Subjects(sc.Name), Create: sc.Create}
+		if len(s.Subjects) == 0 {
+			continue
+		}
+		st, state, err := a.lookAt(ctx, sc.Name)
+		if err != nil {
+			return err
+		}
+		s.Missing, s.Trimmed, s.Consumed = st == nil, state.First > 1, st != nil && st.Retention != jetstream.LimitsPolicy
+		s.Emptied = a.whole != nil && !a.whole.Losses[sc.Name].Since.IsZero() || open != nil && !open.Losses[sc.Name].Since.IsZero()
+		a.State.Streams = append(a.State.Streams, s)
+	}
+	return nil
+}
+
+// lookAt returns a stream with its state, or nil if it does not exist.
+func (a *Acceptance) lookAt(ctx context.Context, name string) (st *publish.Stream, state publish.State, err error) {
+	st, err = a.conn.OpenStream(ctx, name, a.source.Subjects(name))
+	if err == nil {
+		state, err = st.Info(ctx)
+	}
+	if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
+		return nil, state, nil
+	}
+	return st, state, errorpolicy.FromNATS(err)
+}

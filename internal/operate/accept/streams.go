@@ -1,0 +1,112 @@
+package accept
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// surveyStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing.
+func (a *Acceptance) surveyStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
+	names := make([]string, 0, len(a.source.Config.Streams)+1)
+	for _, sc := range a.source.Config.Streams {
+		names = append(names, sc.Name)
+	}
+	for _, name := range append(names, publish.ParkedStream) {
+		subjects := a.source.Subjects(name)
+		if len(subjects) == 0 && name != publish.ParkedStream {
+			continue
+		}
+		st, err := a.openStream(ctx, name, subjects)
+		f := history.Stream{Name: name}
+		if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
+			f.Missing = true
+			if cp.Records(name) {
+				gone.From, gone.To = max(1, cp.Fingerprints[name].First), cp.Newest(name)
+				f.Lost = gone
+			}
+			found = append(found, f)
+			continue
+		}
+		if err == nil {
+			err = a.surveyStream(ctx, st, cp, srv, &f)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		found, open = append(found, f), append(open, st)
+	}
+	return found, open, nil
+}
+
+// openStream opens a stream, or the bucket of parked rows, without creating or changing it.
+func (a *Acceptance) openStream(ctx context.Context, name string, subjects []string) (*publish.Stream, error) {
+	if name == publish.ParkedStream {
+		return a.conn.OpenParkedBucket(ctx, parking.Prefixes(a.source.Config.Source.Name)...)
+	}
+	return a.conn.OpenStream(ctx, name, subjects)
+}
+
+func (a *Acceptance) surveyStream(ctx context.Context, st *publish.Stream, cp *publish.Checkpoint, srv *history.Server, f *history.Stream) error {
+	if cp == nil {
+		cp = &publish.Checkpoint{}
+	}
+	st.ReadOnly(cp.Subjects[st.Name])
+	watch := st.NewVerifier(cp.Fingerprints[st.Name])
+	err := publish.ConfirmLoss(ctx, nil, func() error {
+		err := watch.Check(ctx, cp.Streams[st.Name])
+		if err == nil && st.Name == publish.ParkedStream {
+			_, err = parking.ReadRows(ctx, a.conn, st, a.source.Config.Source.Name, cp)
+		}
+		return err
+	})
+	if errorpolicy.IsNotCovered(err) { // run adds the subjects, or reports them
+		err = nil
+	}
+	if errors.As(err, &f.Lost) {
+		watch, err = st.NewVerifier(publish.Fingerprint{}), nil
+		if look := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(look) {
+			err = look
+		}
+	}
+	if err != nil {
+		return err
+	}
+	f.Fingerprint = watch.Fingerprint()
+	state, err := st.Info(ctx)
+	if err != nil {
+		return err
+	}
+	f.Last = state.Last
+	f.Before, err = history.Before(ctx, st, state, a.source.Config.Source.Name, func(p event.Position) bool { return p.Commit >= srv.Confirmed })
+	return err
+}
+
+// CreateStreams creates the streams that are missing. The loss of their messages must be accepted first.
+func (a *Acceptance) CreateStreams(ctx context.Context) error {
+	for _, sc := range a.source.Config.Streams {
+		if slices.Contains(a.Absent(), sc.Name) {
+			if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
+				return errorpolicy.ToExit(errorpolicy.FromNATS(err))
+			}
+		}
+	}
+	return nil
+}
+
+// Absent returns the names of the streams that are missing.
+func (a *Acceptance) Absent() (names []string) {
+	for _, st := range a.State.Streams {
+		if st.Missing {
+			names = append(names, st.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,161 @@
+// Package restore is tidegate recover. It observes a source, and carries out the plan of package recovery with the code of accept,
+// replay and repair.
+package restore
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Options are the operator's choices.
+type Options struct {
+	Dismiss bool          // do not publish rows that may have been published before
+	Rate    float64       // rows a second at most; 0 is unlimited
+	Timeout time.Duration // how long to wait for the bridge to catch up
+
+	Progress func(backfill.Progress)
+	OnStep   func(recovery.Step) // called before a step is carried out
+	// OnPlan is called with a plan that replaces the earlier one, before it is carried out.
+	OnPlan func(*recovery.Plan)
+}
+
+// Recovery is the plan for a source as it was found. The caller closes it.
+type Recovery struct {
+	*recovery.Plan
+	State recovery.State
+
+	o        Options
+	verifier *verify.Verifier
+	accepted *accept.Acceptance
+}
+
+// Observe inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
+// *exitcode.Error.
+func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) (*Recovery, error) {
+	v, err := verify.New(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	r := &Recovery{o: o, verifier: v}
+	if err := r.observe(ctx, false); err != nil {
+		r.Close()
+		return nil, errorpolicy.ToExit(err)
+	}
+	return r, nil
+}
+
+// Close closes the connections.
+func (r *Recovery) Close() {
+	r.verifier.Close()
+	if r.accepted != nil {
+		r.accepted.Close()
+	}
+}
+
+// observe sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
+func (r *Recovery) observe(ctx context.Context, stuck bool) error {
+	if err := r.survey(ctx); err != nil {
+		return err
+	}
+	s := &r.State
+	*s = r.accepted.State
+	s.Dismiss, s.Tables = r.o.Dismiss, r.verifier.TableNames()
+	if stuck && s.Slot == recovery.Free {
+		s.Slot, s.SlotWhy = recovery.Stuck, "it cannot pass the time in which the publication did not exist"
+	}
+	if err := r.observeOutboxes(ctx); err != nil {
+		return err
+	}
+	r.Plan = recovery.Make(s)
+	// While no bridge runs, the rows that a healthy slot still holds would seem to be missing.
+	if s.Unused || s.Rival != "" || len(s.Grants) > 0 || s.Phase == recovery.FirstStart || s.Slot == recovery.Free && len(r.Happened) == 0 {
+		return nil
+	}
+	o := r.comparison(false)
+	o.Gap, o.AsIs, o.Absent = r.accepted.WholeGap(), s.Slot != recovery.Held, r.accepted.Absent()
+	found, err := r.verifier.Verify(ctx, o)
+	if err != nil {
+		return err
+	}
+	for i := range found.Tables {
+		c := &found.Tables[i]
+		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o recovery.Outbox) bool { return o.Table == c.Table })]
+		out.Missing, out.Doubtful, out.Older, out.Extra = c.Missing, c.LeftOut, c.Older-c.LeftOut, c.Extra
+	}
+	s.Counted = true
+	r.Plan = recovery.Make(s)
+	return found.Close()
+}
+
+func (r *Recovery) survey(ctx context.Context) error {
+	a, err := accept.Observe(ctx, r.verifier.Config, r.verifier.Log)
+	if err != nil {
+		return err
+	}
+	if r.accepted != nil {
+		r.accepted.Close()
+	}
+	r.accepted = a
+	return nil
+}
+
+func (r *Recovery) comparison(doubtful bool) verify.Options {
+	return verify.Options{Window: backfill.Window{Recovery: true, Doubtful: doubtful}, Timeout: r.o.Timeout, Progress: r.o.Progress}
+}
+
+// observeOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
+func (r *Recovery) observeOutboxes(ctx context.Context) error {
+	sql, err := slot.ConnectSQL(ctx, r.verifier.Slot, "recover")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	for _, o := range r.verifier.Outboxes {
+		out := recovery.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil}
+		if out.Kept {
+			grants, err := grantsToRead(ctx, sql, o)
+			if err != nil {
+				return err
+			}
+			if r.State.Grants = append(r.State.Grants, grants...); len(grants) == 0 {
+				if out.Unordered, err = isUnordered(ctx, sql, o); err != nil {
+					return err
+				}
+			}
+		}
+		r.State.Outboxes = append(r.State.Outboxes, out)
+	}
+	return nil
+}
+
+func isUnordered(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (bool, error) {
+	t, err := o.Fitting(ctx, sql)
+	if t == nil {
+		return false, err
+	}
+	_, unordered := t.Order()
+	return unordered != nil, nil
+}
+
+func grantsToRead(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (grants []string, err error) {
+	schema, name, _ := strings.Cut(o.Table.Name, ".")
+	rows, _ := sql.Query(ctx, `SELECT statement FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (VALUES
+			(has_schema_privilege(n.oid, 'USAGE'), format('GRANT USAGE ON SCHEMA %I TO %I', n.nspname, current_user)),
+			(has_table_privilege(c.oid, 'SELECT'), format('GRANT SELECT ON %I.%I TO %I', n.nspname, c.relname, current_user))) AS g (has, statement)
+		WHERE n.nspname = $1 AND c.relname = $2 AND NOT has`, schema, name)
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}

@@ -1,0 +1,41 @@
+package status
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const storedTimeout = 3 * time.Second
+
+// readStored reads from NATS what no bridge has reported.
+func readStored[T any](ctx context.Context, cfg *config.Config, read func(*source.Source, context.Context, *publish.Conn) (T, error)) (none T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
+	defer cancel()
+	own := *cfg
+	own.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	src, err := source.New(&own, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return none, err
+	}
+	conn, err := src.DialNATS(ctx, publish.Hooks{})
+	if err != nil {
+		return none, err
+	}
+	defer conn.Close()
+	return read(src, ctx, conn)
+}
+
+// addGap reports an open gap while no bridge answers. If NATS cannot be read, it adds nothing.
+func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
+	if gap, _ := readStored(ctx, cfg, (*source.Source).ReadGap); gap != nil {
+		s.raise(slotmonitor.Warn, recovery.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)
+	}
+}
