@@ -106,6 +106,8 @@ func (p *Plan) add(a Action, format string, args ...any) *Step {
 func (p *Plan) prepare(s *State) {
 	if s.Rival != "" {
 		p.add(Wait, "%s", s.Rival).ByHand = true
+	} else if s.Slot == Held && s.needsAccept() {
+		p.add(Wait, "stop the bridge that holds slot %s", s.SlotName).ByHand = true
 	}
 	if len(s.Grants) > 0 {
 		step := p.add(Grant, "let the bridge's role read the outboxes")
@@ -120,7 +122,7 @@ func (p *Plan) prepare(s *State) {
 		step := p.add(FixPublication, "make the publication yield every row")
 		step.SQL, step.ByHand = s.Publication.SQL, !s.Publication.Allowed
 	}
-	if len(s.Divergences) > 0 || s.Publication.SQL != "" || slices.ContainsFunc(s.Streams, func(st Stream) bool { return st.Missing }) {
+	if s.needsAccept() {
 		p.add(Accept, "record which rows may be missing, and accept the present state of database and streams")
 	}
 	for _, st := range s.Streams {

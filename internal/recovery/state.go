@@ -86,6 +86,12 @@ type Outbox struct {
 	Extra    int64 // messages without a row
 }
 
+// CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy
+// slot still holds would seem to be missing.
+func (s *State) CanCount() bool {
+	return !s.Unused && s.Rival == "" && len(s.Grants) == 0 && s.Phase != FirstStart && (s.Slot != Free || len(happened(s)) > 0)
+}
+
 func (s *State) diverges(k Kind) bool {
 	return slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Kind == k })
 }
@@ -95,6 +101,10 @@ func (s *State) stream(name string) Stream {
 		return s.Streams[i]
 	}
 	return Stream{}
+}
+
+func (s *State) needsAccept() bool {
+	return len(s.Divergences) > 0 || s.Publication.SQL != "" || slices.ContainsFunc(s.Streams, func(st Stream) bool { return st.Missing })
 }
 
 // needsSlot reports whether the slot has to be created again.

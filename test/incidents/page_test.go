@@ -29,6 +29,7 @@ var (
 	exitCode = regexp.MustCompile(`#.*\bexit code (\d)`)
 )
 
+// readPage reads a guide. If it refers to the common way back and has no commands of its own, it gets those.
 func readPage(t *testing.T, name string) page {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(pagesDir, name+".md"))
@@ -54,7 +55,10 @@ func readPage(t *testing.T, name string) page {
 			}
 		}
 	}
-	if len(p.symptoms) == 0 || len(p.commands) == 0 {
+	if len(p.commands) == 0 && strings.Contains(string(text), "(README.md#the-way-back)") {
+		p.commands = readPage(t, "README").commands
+	}
+	if len(p.symptoms) == 0 && name != "README" || len(p.commands) == 0 {
 		t.Fatalf("page %s has no symptoms or no commands", name)
 	}
 	return p

@@ -195,13 +195,14 @@ func TestWorkQueueIsReplayedFromAChosenStart(t *testing.T) {
 	s.wantPublished(60)
 }
 
-// A repair refuses a work queue, so such a gap would stop maintain and raise an alert without end.
-func TestAcceptOpensNoGapThatCannotBeClosed(t *testing.T) {
+func TestGapOfAWorkQueueIsClosedByRecover(t *testing.T) {
 	s := newGapSystem(t, jetstream.WorkQueuePolicy)
 	env.Stop(t, s.bridge)
 	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate SET (publish = 'update')")
+	s.insert(5, "now()")
 	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate SET (publish = 'insert')")
-	if out := run(t, s.System, 0, "accept", "--yes"); !strings.Contains(out, "may be missing") || strings.Contains(out, "gap:") {
-		t.Errorf("accept must report the rows at risk, and open no gap:\n%s", out)
-	}
+	s.want(0, "gap:", "accept", "--yes")
+	s.want(0, "Published 5 rows", "recover", "--yes")
+	s.awaitGap(false)
+	s.wantPublished(15)
 }

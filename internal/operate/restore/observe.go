@@ -80,9 +80,8 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	if err := r.observeOutboxes(ctx); err != nil {
 		return err
 	}
-	r.Plan = recovery.Make(s)
-	// While no bridge runs, the rows that a healthy slot still holds would seem to be missing.
-	if s.Unused || s.Rival != "" || len(s.Grants) > 0 || s.Phase == recovery.FirstStart || s.Slot == recovery.Free && len(r.Happened) == 0 {
+	if !s.CanCount() {
+		r.Plan = recovery.Make(s)
 		return nil
 	}
 	o := r.comparison(false)
