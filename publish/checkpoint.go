@@ -32,6 +32,9 @@ type Checkpoint struct {
 	// ForeignUpTo holds, for each stream, the stream sequence up to which it may hold events that the database does not have, for
 	// example after a failover. It is set when an operator accepts that.
 	ForeignUpTo map[string]uint64
+	// Overlaps is set from the move to another database until the bridge has caught up there. Meanwhile the slot may send rows that the
+	// streams hold up to ForeignUpTo, with the positions of the former database.
+	Overlaps bool
 	// Lost holds the last stream sequence of each stream that had lost messages, at the time an operator accepted the loss.
 	Lost       map[string]uint64
 	AcceptedAt time.Time // when an operator last accepted such a state; zero if never
@@ -130,6 +133,7 @@ type checkpointEntry struct {
 	InitialFrom  map[string]Mark        `json:"initial_from,omitempty"`
 	Fingerprints map[string]Fingerprint `json:"fingerprints,omitempty"`
 	ForeignUpTo  map[string]uint64      `json:"other_history,omitempty"`
+	Overlaps     bool                   `json:"overlaps,omitempty"`
 	Lost         map[string]uint64      `json:"lost,omitempty"`
 	AcceptedAt   time.Time              `json:"accepted_at,omitzero"`
 	Parked       Parked                 `json:"parked,omitzero"`
@@ -156,7 +160,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints, ForeignUpTo: cp.ForeignUpTo, Lost: cp.Lost, AcceptedAt: cp.AcceptedAt, Parked: cp.Parked,
 		Catalog: cp.Catalog, Horizon: cp.Horizon, WrittenAt: cp.WrittenAt,
-		Writer: writer,
+		Overlaps: cp.Overlaps, Writer: writer,
 	}
 	if cp.Tables != nil {
 		e.Version, e.Tables = tablesVersion, cp.Tables
@@ -189,6 +193,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
 		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
 		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, Horizon: e.Horizon, WrittenAt: e.WrittenAt,
+		Overlaps: e.Overlaps,
 	}
 	if e.Version == 1 {
 		if err := cp.decodeFormat1(data); err != nil {

@@ -119,7 +119,7 @@ func (p *Plan) find(lost, what string, args ...any) {
 // keep copies what remains valid as long as the database is the same.
 func (p *Plan) keep(cp *publish.Checkpoint) {
 	n := p.Next
-	n.Position, n.CommittedAt, n.Subjects, n.Phase = cp.Position, cp.CommittedAt, cp.Subjects, cp.Phase
+	n.Position, n.CommittedAt, n.Subjects, n.Phase, n.Overlaps = cp.Position, cp.CommittedAt, cp.Subjects, cp.Phase, cp.Overlaps
 	n.InitialFrom, n.ForeignUpTo, n.Lost = maps.Clone(cp.InitialFrom), maps.Clone(cp.ForeignUpTo), maps.Clone(cp.Lost)
 	n.Confirmable = max(cp.Confirmable, n.Confirmable)
 }
@@ -132,13 +132,16 @@ func (p *Plan) noCheckpoint(streams []Stream) {
 	}
 }
 
-// otherDatabase starts afresh at the slot, because positions of another system cannot be compared.
+// otherDatabase starts afresh at the slot, because positions of another system cannot be compared. Rows that the slot sends again
+// are recognized by their ids: see Overlap.
 func (p *Plan) otherDatabase(cp *publish.Checkpoint, s *Server, streams []Stream, marks map[string]publish.Mark) {
 	p.find("rows committed before the slot's position that are not in the streams. Positions start over: they cannot be compared with those of stored events",
 		"the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
 	p.ignoreOrder(streams)
+	p.Next.Overlaps = true
 	for _, st := range streams {
 		marks[st.Name] = publish.Mark{Seq: st.Last}
+		p.reportOverlap(st)
 	}
 }
 

@@ -24,6 +24,7 @@ type Preparer struct {
 
 	budget  *inflight.Budget
 	tails   map[*publish.Stream]*publish.Tail
+	overlap *overlap // nil unless SkipOverlap was called
 	source  string
 	metrics *metrics.Metrics
 
@@ -90,7 +91,11 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	for _, it := range items {
 		if r := it.Row; r != nil && r.Outbox != nil {
 			p.Identify(r)
-			if !p.SkipStored(r) && r.Unpublishable == nil && !r.Pub.Done {
+			p.SkipStored(r)
+			if err := p.skipOverlapping(ctx, r, false); err != nil {
+				return err
+			}
+			if r.Unpublishable == nil && !r.Pub.Done {
 				if r.Geometry == nil && r.Outbox.FeatureTable != nil && r.Event.XID != 0 {
 					p.metrics.LookupFallbacks.Inc()
 				}
@@ -101,6 +106,9 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	err := p.Builder.Build(ctx, p.batch)
 	for _, r := range p.batch {
 		p.budget.Grow(r)
+		if err == nil && r.Unpublishable == nil {
+			err = p.skipOverlapping(ctx, r, true)
+		}
 		if r.Pub.First == nil {
 			continue
 		}
@@ -145,10 +153,15 @@ func (p *Preparer) SkipStored(r *inflight.Row) bool {
 		}
 	}
 	if stored {
-		r.Pub.Done, r.Pub.Seq, r.Unpublishable = true, seq, nil
-		p.metrics.Skipped.Inc()
+		p.skip(r, seq)
 	}
 	return stored
+}
+
+// skip marks a row as stored at a stream sequence, 0 if that is not known.
+func (p *Preparer) skip(r *inflight.Row, seq uint64) {
+	r.Pub.Done, r.Pub.Seq, r.Unpublishable = true, seq, nil
+	p.metrics.Skipped.Inc()
 }
 
 // lookUpBatch looks up the geometries of the batch.

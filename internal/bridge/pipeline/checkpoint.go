@@ -97,6 +97,7 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	if s.tracker.confirmable > point.Confirmable {
 		point.Confirmable = s.tracker.confirmable
 	}
+	point.Overlaps = point.Overlaps && point.Confirmable < s.WALEnd()
 	if !s.tracker.committedAt.IsZero() {
 		point.CommittedAt = s.tracker.committedAt
 	}

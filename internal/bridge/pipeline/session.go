@@ -254,6 +254,9 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, coveredBefore(&s.saved)
+	if s.saved.Overlaps {
+		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
+	}
 	if err := b.ShowGap(ctx); err != nil {
 		return err
 	}
