@@ -40,6 +40,7 @@ var incidents = []incident{
 	{page: "failover-without-slot", tables: true, standby: true, cause: failOverWithoutSlot, slotOnly: noSlot},
 	{page: "postgres-restored", tables: true, cause: restorePostgres, replace: restoreUnderBridge},
 	{page: "major-upgrade", tables: true, cause: upgrade, replace: func(s *system) { s.PG.Upgrade(s.T) }},
+	{page: "blue-green", cause: switchToGreen, slotOnly: noSlot},
 	{page: "publication-altered", cause: alterPublication, slotOnly: "polling has no publication"},
 	{page: "stream-deleted", tables: true, cause: deleteStream},
 	{page: "stream-purged", tables: true, cause: purgeStream},
