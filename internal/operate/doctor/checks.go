@@ -79,10 +79,10 @@ func serverChecks() []check {
 			checkIdleTimeout,
 		},
 		{
-			"postgres-failover", "whether a promoted standby would have the slot, and whether the slot waits for that standby", "if the promoted standby lacks the slot, events may be missing (exit 4); if it lacks published events, the histories diverge (exit 7). A slot that waits for a failed standby does not advance",
-			"`slot.failover`, `sync_replication_slots` and `synchronized_standby_slots` (17 and later)",
+			"postgres-failover", "whether a promoted standby would have the slot, whether the slot waits for that standby, and whether a standby in `postgres.url` has kept a slot of the same name from its time as the primary", "if the promoted standby lacks the slot, events may be missing (exit 4); if it lacks published events, the histories diverge (exit 7). A slot that waits for a failed standby does not advance",
+			"`slot.failover`, `sync_replication_slots` and `synchronized_standby_slots` (17 and later); drop the slot that is left over on the standby",
 			[]need{withSlot(), sql, server},
-			checkFailover,
+			checkStandbys,
 		},
 		{
 			"postgres-transactions", "open and prepared transactions that have written", "slot creation waits for them, and an existing slot retains all WAL since they began",
@@ -199,6 +199,13 @@ func tableChecks() []check {
 			"`ADD PRIMARY KEY`",
 			[]need{sql, server},
 			checkKeys,
+		},
+		{
+			"growth", "by PostgreSQL's statistics, whether an outbox of 100,000 rows or 1 GiB has old rows and nothing deletes any. Partitions for a range or a list are left out, because statistics do not show that they are dropped",
+			"published rows stay in the table until something deletes them; they fill the disk, and slow down backups and repairs",
+			"`retention.keep`, and [`tidegate maintain`](maintenance.md)",
+			[]need{sql, server, writable},
+			checkGrowth,
 		},
 		{
 			"reads", "whether the role may read all rows of the outboxes", "replication needs no SELECT, but a first start with `slot.snapshot: publish` does, and so do commands that compare tables with streams",

@@ -195,6 +195,24 @@ func (f *Facts) room(setting string, used int, have bool) Finding {
 	return found(Fail, seen, f.setting(setting, strconv.Itoa(max(limit, 5)*2), true)...)
 }
 
+// checkStandbys looks for a slot of the same name on the standbys in postgres.url. Such a slot makes the settings on the primary look
+// wrong, so they are checked only if there is none.
+func checkStandbys(ctx context.Context, f *Facts) (all []Finding) {
+	slots, errs := slotmonitor.StandbySlots(ctx, f.sql, f.slot.Slot)
+	for _, s := range slots {
+		finding := found(Warn, s.String(), step(Do, "%s", s.Advice())) // not of kind SQL, which is for the primary
+		finding.Why = "WAL piles up on that standby, and after its promotion the bridge would find an outdated slot"
+		all = append(all, finding)
+	}
+	if len(slots) == 0 {
+		all = checkFailover(ctx, f)
+	}
+	for _, err := range errs {
+		all = append(all, unseen("whether a standby has a slot "+f.slot.Slot+" of its own", err))
+	}
+	return all
+}
+
 // checkFailover checks, if standbys exist, that the slot would survive a failover and that the bridge cannot be ahead
 // of the promoted standby.
 func checkFailover(_ context.Context, f *Facts) []Finding {
@@ -219,7 +237,8 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 			step(Do, "stop the bridge, then run on a replication connection: ALTER_REPLICATION_SLOT %s (FAILOVER true)", f.slot.Slot)))
 	case !f.database.slotsync:
 		return one(found(Warn, fmt.Sprintf("standbys are connected (%s), but none synchronizes slots: a promoted one would have no slot", standbys),
-			step(Do, "on the standby that would be promoted, set sync_replication_slots = on, hot_standby_feedback = on, primary_slot_name, and a dbname in primary_conninfo")))
+			step(Do, "on the standby that would be promoted, set sync_replication_slots = on, hot_standby_feedback = on, primary_slot_name, and a dbname in primary_conninfo"),
+			step(Do, "list the standbys in postgres.url too: doctor then finds a slot of the same name that a former primary has kept, which prevents the copy")))
 	case names == "":
 		return one(found(Warn, "synchronized_standby_slots is empty: a promoted standby may lack published events",
 			step(Do, "set synchronized_standby_slots to the physical slot of the standby that would be promoted: the bridge's slot then waits for that standby, even while it is down")))

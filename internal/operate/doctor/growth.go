@@ -1,0 +1,117 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+const (
+	// An outbox with fewer rows and bytes than these is small.
+	manyRows  = 100_000
+	manyBytes = 1 << 30
+
+	day = 24 * time.Hour
+	// cleanedWithin is the longest time that is expected between two runs of a job that deletes rows.
+	cleanedWithin = 7 * day
+)
+
+// growth is what PostgreSQL's statistics say about an outbox. They do not count the rows of dropped partitions, so partitions for a range
+// or a list of values are left out.
+type growth struct {
+	rows, bytes       float64
+	inserted, deleted float64
+	counting          time.Duration // the statistics were kept for at least this long
+	oldest            *float64      // the age of the oldest row that ANALYZE has sampled, in seconds; nil if it is not known
+	leftOut           bool          // some partitions are left out
+}
+
+// checkGrowth finds outboxes from which nothing removes rows. It reads no table.
+func checkGrowth(ctx context.Context, f *Facts) []Finding {
+	if f.tablesErr != nil {
+		return one(unseen("the tables", f.tablesErr))
+	}
+	var all []Finding
+	for _, o := range f.bridge.Kept() {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil { // the check "columns" reports that
+			continue
+		}
+		g, err := readGrowth(ctx, f.sql, t.outbox)
+		if err != nil {
+			all = append(all, unseen("the table's statistics", err).of(o.Table.Name))
+			continue
+		}
+		all = append(all, f.judgeGrowth(o, t.outbox, g).of(o.Table.Name))
+	}
+	return all
+}
+
+func readGrowth(ctx context.Context, sql *pgx.Conn, t *table.Table) (g growth, err error) {
+	oldest := "NULL::timestamptz"
+	if name := t.CreatedName(); name != "" {
+		typ := "timestamptz"
+		if t.CreatedInMillis() {
+			typ = "bigint"
+		} else if t.CreatedWithoutZone() {
+			typ = "timestamp"
+		}
+		oldest = fmt.Sprintf(`(SELECT min(%[1]s) FROM (SELECT unnest(histogram_bounds::text::text[] || most_common_vals::text::text[])::%[2]s AS %[3]s
+			FROM pg_stats WHERE (schemaname, tablename, attname) = (s.schemaname, s.relname, %[4]s)) t WHERE isfinite(%[1]s))`,
+			t.CreatedAt(), typ, ident(name), literal(name))
+	}
+	query := `WITH RECURSIVE part (oid, stays) AS (
+			SELECT c.oid, true FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname || '.' || c.relname = $1
+			UNION ALL SELECT c.oid, coalesce(pg_get_expr(c.relpartbound, c.oid) ~ '^(DEFAULT|FOR VALUES WITH)', false)
+			FROM part JOIN pg_inherits i ON i.inhparent = part.oid JOIN pg_class c ON c.oid = i.inhrelid WHERE part.stays)
+		SELECT coalesce(sum(greatest(c.reltuples, 0)), 0)::float8, coalesce(sum(pg_total_relation_size(c.oid)), 0)::float8,
+			coalesce(sum(s.n_tup_ins), 0)::float8, coalesce(sum(s.n_tup_del), 0)::float8,
+			now() - greatest(pg_postmaster_start_time(), (SELECT stats_reset FROM pg_stat_database WHERE datname = current_database())),
+			extract(epoch FROM now() - min(` + oldest + `))::float8, EXISTS (SELECT FROM part WHERE NOT stays)
+		FROM part JOIN pg_class c USING (oid) JOIN pg_stat_all_tables s ON s.relid = c.oid WHERE part.stays AND c.relkind = 'r'`
+	err = sql.QueryRow(ctx, query, t.Name).Scan(&g.rows, &g.bytes, &g.inserted, &g.deleted, &g.counting, &g.oldest, &g.leftOut)
+	return g, err
+}
+
+func (f *Facts) judgeGrowth(o *source.Outbox, t *table.Table, g growth) Finding {
+	keep, least := f.config.Retention.Keep, cleanedWithin+day
+	for _, s := range f.config.Streams {
+		least = max(least, s.MaxAge+day)
+	}
+	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, slotmonitor.Size(slotmonitor.Number(g.bytes)))
+	if g.leftOut {
+		size += " outside partitions that can be dropped"
+	}
+	switch {
+	case g.rows == 0 || g.rows < manyRows && g.bytes < manyBytes:
+		return ok("%s", size)
+	case g.deleted > g.inserted/100:
+		return ok("%s; rows are being deleted", size)
+	case g.inserted == 0 || g.inserted < g.rows/2 && g.counting < cleanedWithin:
+		return ok("%s; the statistics do not show yet whether it only grows", size)
+	case g.oldest != nil && *g.oldest < max(least, 2*keep).Seconds(): // after tidegate accept, no row is deleted for another retention.keep
+		return ok("%s; none is much older than retention.keep would allow", size)
+	case g.oldest == nil && t.CreatedName() != "":
+		return ok("%s; the role sees no statistics of their age", size)
+	}
+	if g.oldest != nil {
+		size += fmt.Sprintf(", the oldest from %.0f days ago", *g.oldest/day.Seconds())
+	}
+	var fix []Step
+	if t.CreatedName() == "" {
+		fix = append(fix, step(Do, "for outbox %s, map columns.created_at to a column with the time of the insert", o.Table.Name))
+	}
+	run := step(Do, "run tidegate maintain every hour: see docs/maintenance.md")
+	if keep > 0 {
+		return found(Warn, "the outbox only grows: "+size+"; retention.keep is set, but no rows are deleted", append(fix, run)...)
+	}
+	hours := strconv.Itoa(int((least + time.Hour - 1) / time.Hour))
+	return found(Warn, "the outbox only grows: "+size+"; nothing deletes rows, and retention.keep is not set", append(fix, step(Config, "retention.keep: %sh", hours), run)...)
+}
