@@ -27,7 +27,8 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			"It needs no bridge, no NATS and no privilege except to log in. It logs each change of level, and serves /metrics, /livez, /readyz\n" +
 			"and /status at --monitor-listen. If a bridge answers at http.listen, its status helps to find the cause.\n\n" +
 			"With --once it prints one table and exits: 0 if every slot is ok or warn, 3 if one is critical or lost, 5 if PostgreSQL cannot be\n" +
-			"read. The forecast is then based on one second of growth, and does not change the level.",
+			"read. The forecast is then based on one second of growth, and does not change the level. If postgres.url lists standbys, it also\n" +
+			"names a slot that one of them has kept from its time as the primary.",
 		Example: "  tidegate monitor\n" +
 			"  tidegate monitor --once\n" +
 			"  tidegate monitor --once --json | jq '.slots[] | select(.level != \"ok\")'",
@@ -75,15 +76,37 @@ func monitorOnce(cmd *cobra.Command, o slotmonitor.Options, asJSON bool) error {
 	if err != nil {
 		return notSeen(err)
 	}
+	onStandbys := standbySlots(cmd.Context(), o)
 	if asJSON {
-		err = printJSON(cmd.OutOrStdout(), map[string]any{"slots": reports})
-	} else {
-		err = printSlots(cmd.OutOrStdout(), reports)
+		answer := map[string]any{"slots": reports}
+		if len(onStandbys) > 0 {
+			answer["standby_slots"] = onStandbys
+		}
+		err = printJSON(cmd.OutOrStdout(), answer)
+	} else if err = printSlots(cmd.OutOrStdout(), reports); err == nil {
+		for _, s := range onStandbys {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n%[1]s: %[3]s\n", s.Slot, s, s.Advice())
+		}
 	}
 	if err == nil && slices.ContainsFunc(reports, func(r slotmonitor.Report) bool { return r.Level.Bad() }) {
 		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
 	return err
+}
+
+// standbySlots returns the slots of the bridge's name that standbys have kept. It logs the hosts that cannot be read.
+func standbySlots(ctx context.Context, o slotmonitor.Options) []slotmonitor.StandbySlot {
+	conn, err := o.Connect(ctx)
+	if err != nil {
+		o.Log.Warn("cannot read the slots of standbys", "error", err)
+		return nil
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	found, unseen := slotmonitor.StandbySlots(ctx, conn, o.Slot)
+	for _, err := range unseen {
+		o.Log.Warn("cannot read the slots of standbys", "error", err)
+	}
+	return found
 }
 
 // notSeen returns the error for a server that cannot be inspected.
