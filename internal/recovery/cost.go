@@ -74,8 +74,11 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}
 	if s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !o.Kept && (st.Emptied || st.Missing)) {
-		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "rows of " + o.Table + " that were published in the last seconds before the bridge ended, " +
-			"if the stream no longer has their messages"})
+		which := "were published in the last seconds before the bridge ended"
+		if s.diverges(OtherDatabase) {
+			which = "were replicated into this database after its slot was created"
+		}
+		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, fmt.Sprintf("rows of %s that %s, if the stream no longer has their messages", o.Table, which)})
 	}
 }
 
