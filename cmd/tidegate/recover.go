@@ -163,7 +163,7 @@ func printResult(w io.Writer, r *restore.Recovery, done *restore.Result) {
 func judgeRecovery(p *recovery.Plan, done *restore.Result) error {
 	found := func(err error, hint string) error { return &exitcode.Error{Code: exitcode.Found, Err: err, Hint: hint} }
 	switch {
-	case p.Blocked():
+	case p.Blocked(), p.Has(recovery.FixTable):
 		return found(errors.New("recover: a step needs you"), `do the steps marked "you", and run tidegate recover --yes`)
 	case !done.Done && len(p.Happened) > 0:
 		return found(errors.New("recover: nothing was changed"), "tidegate recover --yes carries out these steps")

@@ -129,6 +129,7 @@ type Counts struct {
 	WithoutID   int64 `json:"without_id"`   // selected rows without an id, which cannot be published: not judged
 	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
 	Excluded    int64 `json:"excluded"`     // rows outside outboxes[].only or, with polling, neither pending nor done: not judged
+	NotExamined int64 `json:"-"`            // those of Older that have no message, and that no gap concerns
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -215,7 +216,7 @@ type run struct {
 	*Comparison
 	found    *Found
 	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate, its id, address, whether it is doubtful; the row's key. The bucket is that of the row's id
+	rows     *spool // side, ordinal, place, aggregate, its id, address, its doubt; the row's key. The bucket is that of the row's id
 	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
 	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
 	key      []byte

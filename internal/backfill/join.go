@@ -20,7 +20,7 @@ type pair struct {
 	aggregateID uint64 // see storedKey
 	seq         uint64 // stream sequence of its first message; 0: none
 	at          table.Address
-	doubtful    bool
+	doubt       uint64
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -90,7 +90,7 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 			return nil
 		}
 		p := b.pair(index, key)
-		p.at, p.doubtful = table.Address{Table: n[5], Row: n[6]}, n[7] != 0
+		p.at, p.doubt = table.Address{Table: n[5], Row: n[6]}, n[7]
 		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
@@ -132,16 +132,17 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		excused = r.Discarded
 	}
 	for i, p := range b.pairs {
-		if p.ordinal == 0 && !p.doubtful || p.seq != 0 {
+		if p.ordinal == 0 && p.doubt == noDoubt || p.seq != 0 {
 			continue
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
 		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.place <= newest[p.aggregate]
 		switch {
-		case p.doubtful:
-			if !parked && !superseded {
-				counts.LeftOut++
-			}
+		case p.doubt != noDoubt && (parked || superseded):
+		case p.doubt == inGap:
+			counts.LeftOut++
+		case p.doubt == tooOld:
+			counts.NotExamined++
 		case parked:
 			counts.Parked++
 		case superseded:

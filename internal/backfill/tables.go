@@ -39,7 +39,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			}
 			return nil
 		}
-		n := int64(0)
+		n, doubt := int64(0), noDoubt
 		switch {
 		case meant:
 			ordinal++
@@ -55,15 +55,15 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			counts.DoneBefore++
 		case older:
 			counts.Older++
+			doubt = tooOld
 		}
 		aggregate := uint64(0)
 		if s.limited {
 			r.key = event.AggregateKey(r.key[:0], s.Table.Name, ev.AggregateType, ev.AggregateID)
 			aggregate = maphash.Bytes(r.rows.seed, r.key)
 		}
-		doubt := uint64(0)
 		if state == doubtful {
-			doubt = 1
+			doubt = inGap
 		}
 		rank := place
 		if !s.ordered {
@@ -80,6 +80,13 @@ const (
 	doneBefore = "3"
 	excluded   = "4"
 	doubtful   = "5" // outside the window, but a gap may concern it
+)
+
+// Why it is not known whether a row without a message was published.
+const (
+	noDoubt uint64 = iota
+	inGap
+	tooOld
 )
 
 // state returns the expression for the state of a row.

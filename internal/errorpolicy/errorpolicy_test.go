@@ -50,7 +50,7 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 		{"stream full", FromNATS(&publish.AckError{Code: 503, ErrCode: 10077}), transient, ""},
 		{"another instance wrote the checkpoint", FromNATS(&publish.ConflictError{Source: "app"}), transient, ""},
 
-		{"slot dropped", &slot.MissingSlotError{Slot: "s"}, exitcode.SlotLost, "outbox table"},
+		{"slot dropped", &slot.MissingSlotError{Slot: "s"}, exitcode.SlotLost, "tidegate recover"},
 		{"slot lost", &slot.LostError{Slot: "s", Reason: "wal_removed"}, exitcode.SlotLost, "max_slot_wal_keep_size"},
 		{"wal_level", &slot.RefusedError{Check: "wal_level", Fix: "ALTER SYSTEM"}, exitcode.Postgres, "ALTER SYSTEM"},
 		{"no replication", pg("42501"), exitcode.Postgres, "privilege"},

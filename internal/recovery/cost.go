@@ -27,11 +27,11 @@ func (p *Plan) count(s *State) {
 		}
 		p.countRows(s, o)
 	}
-	if !incident {
-		return
-	}
-	for _, table := range s.Tables {
-		p.lose("table_changes", table, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", table)
+	for _, t := range s.Tables {
+		if incident || t.Problem != "" {
+			p.lose("table_changes", t.Name, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", t.Name)
+		}
+		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
 	}
 	if s.ForeignEvents > 0 {
 		p.lose("foreign_events", "", s.ForeignEvents, "%s of transactions that the database has lost stay in the streams; tidegate accept --list lists them. "+
@@ -70,15 +70,23 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("consumed", s.toPublish(o), "the stream removes consumed messages, so it cannot show which were published")
 	case st.Emptied || st.Missing:
 		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
+	case s.diverges(CheckpointLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
+		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
 	case !s.Dismiss:
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}
-	if s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !o.Kept && (st.Emptied || st.Missing)) {
+	p.sentAgain(s, o.Table, st, o.Kept)
+}
+
+// sentAgain adds the rows that the slot sends a second time, and that the stream cannot show to be stored. counted means that those of a
+// lost stream are among the missing rows.
+func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
+	if s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !counted && (st.Emptied || st.Missing || s.diverges(CheckpointLost))) {
 		which := "were published in the last seconds before the bridge ended"
 		if s.diverges(OtherDatabase) {
 			which = "were replicated into this database after its slot was created"
 		}
-		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, fmt.Sprintf("rows of %s that %s, if the stream no longer has their messages", o.Table, which)})
+		p.Twice = append(p.Twice, Cost{"sent_again", table, 0, fmt.Sprintf("rows of %s that %s, if the stream no longer has their messages", table, which)})
 	}
 }
 

@@ -17,6 +17,7 @@ const (
 	PublicationAltered Kind = "publication_altered"
 	StreamLost         Kind = "stream_lost"
 	BucketLost         Kind = "bucket_lost"
+	TableUnpublished   Kind = "table_unpublished"
 	GapOpen            Kind = "gap_open"
 	RowsMissing        Kind = "rows_missing"
 )
@@ -35,6 +36,7 @@ var headlines = map[Kind]string{
 	PublicationAltered: "the publication or a table was altered",
 	StreamLost:         "a stream has lost messages",
 	BucketLost:         "the bucket of parked rows has lost entries",
+	TableUnpublished:   "a table is not published",
 	GapOpen:            "a gap is open",
 	RowsMissing:        "the streams lack rows",
 }

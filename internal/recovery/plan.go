@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,6 +31,7 @@ const (
 	Replay         Action = "replay"
 	Repair         Action = "repair"
 	Verify         Action = "verify"
+	FixTable       Action = "fix_table"
 )
 
 // Step is one step of a plan.
@@ -52,12 +54,13 @@ func Make(s *State) *Plan {
 		p.restore(s)
 	}
 	p.count(s)
+	p.fixTables(s)
 	return p
 }
 
-// Blocked reports whether a person has to act first. Then no step is carried out.
+// Blocked reports whether a person has to act first. Then no step is carried out. One table never holds up the rest.
 func (p *Plan) Blocked() bool {
-	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.ByHand })
+	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.ByHand && s.Action != FixTable })
 }
 
 // Has reports whether the plan has a step with an action.
@@ -152,6 +155,17 @@ func (p *Plan) restore(s *State) {
 		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
 	}
 	p.add(Verify, "compare the outboxes with their streams, and close the gap")
+}
+
+// fixTables adds the tables that stay suspended until a person acts.
+func (p *Plan) fixTables(s *State) {
+	for _, t := range s.Tables {
+		if t.Problem != "" {
+			p.Happened = append(p.Happened, TableUnpublished.Incident(t.Name+": "+t.Problem))
+			step := p.add(FixTable, "%s; the bridge then copies the present rows of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
+			step.SQL, step.ByHand = t.SQL, true
+		}
+	}
 }
 
 // rowsToPublish describes the rows that a replay or a repair publishes, with their numbers if they are known.

@@ -171,10 +171,17 @@ func TestEveryStateHasAWayOutAndNoCircle(t *testing.T) {
 }
 
 func TestEveryKindHasAdviceThatBeginsLikeItsPlan(t *testing.T) {
-	for _, k := range append(divergences[:], SlotLost, SlotMissing, ReplayUnfinished, GapOpen, RowsMissing) {
+	for _, k := range append(divergences[:], SlotLost, SlotMissing, ReplayUnfinished, GapOpen, RowsMissing, TableUnpublished) {
 		if what := k.Incident("").What; what == "" || !strings.HasPrefix(k.Advice(), what) || !strings.Contains(k.Advice(), "tidegate recover") {
 			t.Errorf("%s: the plan says %q, and the advice %q", k, what, k.Advice())
 		}
+	}
+}
+
+func TestSuspendedTableHoldsUpNothing(t *testing.T) {
+	p := Make(&State{Slot: Lost, Tables: []Table{{Name: "t", Problem: "it is not in the publication", SQL: "ALTER"}}})
+	if last := p.Steps[len(p.Steps)-1]; p.Blocked() || !p.Has(Replay) || last.SQL != "ALTER" || !last.ByHand {
+		t.Errorf("got %+v", p)
 	}
 }
 
@@ -185,7 +192,7 @@ func TestCostsAreAnnounced(t *testing.T) {
 		"deleted 0, dismissed 2; ":               {Outboxes: []Outbox{kept}, Dismiss: true},
 		"deleted 0; consumed 7":                  {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Consumed: true}}},
 		"deleted 0, dismissed 2; lost 5":         {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Emptied: true}}, Dismiss: true},
-		"not_kept 0, table_changes 0; ":          {Outboxes: []Outbox{{Table: "t"}}, Tables: []string{"u"}},
+		"not_kept 0, table_changes 0; ":          {Outboxes: []Outbox{{Table: "t"}}, Tables: []Table{{Name: "u"}}},
 		"deleted 0, not_examined 9; ":            {Outboxes: []Outbox{{Table: "t", Kept: true, Older: 9}}},
 		"deleted 0, order 0, foreign_events 4; ": {Outboxes: []Outbox{{Table: "t", Kept: true, Missing: 2, Extra: 4, Unordered: true}}, ForeignEvents: 4},
 	} {

@@ -25,7 +25,7 @@ type State struct {
 	Gap      string
 	Streams  []Stream
 	Outboxes []Outbox
-	Tables   []string // the published tables
+	Tables   []Table
 	// Counted means that the outboxes were compared with their streams.
 	Counted bool
 	// Dismiss is the operator's choice not to publish doubtful rows.
@@ -72,6 +72,13 @@ type Stream struct {
 	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
 	Consumed bool
 	Trimmed  bool // it has removed older messages
+}
+
+// Table is a table whose changes are published.
+type Table struct {
+	Name, Stream string
+	// Problem says why its changes are not published, if the bridge cannot fix that itself. Fix is the advice for it, or else SQL the statement.
+	Problem, Fix, SQL string
 }
 
 // Outbox is an outbox, and the result of its comparison with its stream.

@@ -76,7 +76,7 @@ func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Accept
 		err = a.survey(ctx)
 	}
 	if err == nil {
-		err = a.observeStreams(ctx)
+		err = cmp.Or(a.observeStreams(ctx), a.observeTables(ctx))
 	}
 	if err != nil {
 		a.Close()

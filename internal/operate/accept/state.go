@@ -105,15 +105,15 @@ func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*
 		return nil, nil, err
 	}
 	a.refuse(err)
-	if fix.Allowed, err = a.mayPublish(ctx); err != nil {
+	if fix.Allowed, err = a.mayPublish(ctx, c.Publication, c.Tables); err != nil {
 		return nil, nil, err
 	}
 	a.State.Publication = fix
 	return &history.Finding{What: fix.Why}, nil, nil
 }
 
-// mayPublish reports whether the configuration and the role's rights let the bridge create or alter the publication.
-func (a *Acceptance) mayPublish(ctx context.Context) (may bool, err error) {
+// mayPublish reports whether the configuration and the role's rights let the bridge create or alter a publication of some tables.
+func (a *Acceptance) mayPublish(ctx context.Context, publication string, tables []string) (may bool, err error) {
 	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
 	if err != nil {
 		return false, err
@@ -122,7 +122,7 @@ func (a *Acceptance) mayPublish(ctx context.Context) (may bool, err error) {
 	err = sql.QueryRow(ctx, `SELECT coalesce((SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = $1),
 			has_database_privilege(current_database(), 'CREATE'))
 		AND NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-			WHERE n.nspname || '.' || c.relname = ANY($2) AND NOT pg_has_role(c.relowner, 'USAGE'))`, a.source.Slot.Publication, a.source.Slot.Tables).Scan(&may)
+			WHERE n.nspname || '.' || c.relname = ANY($2) AND NOT pg_has_role(c.relowner, 'USAGE'))`, publication, tables).Scan(&may)
 	return may && a.source.Config.Slot.Create, err
 }
 

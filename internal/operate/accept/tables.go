@@ -2,6 +2,7 @@ package accept
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +10,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // rebaseTables carries the tables over to the new checkpoint. After a loss, all are copied. cp is nil if no checkpoint is of this database.
@@ -51,4 +56,33 @@ func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
 		})
 	}
 	return err
+}
+
+// observeTables adds the published tables to the State, each with what keeps it from being published.
+func (a *Acceptance) observeTables(ctx context.Context) error {
+	if len(a.source.Tables) == 0 {
+		return nil
+	}
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	c, created := a.source.Config.Slot, false
+	for _, o := range a.source.Tables {
+		t := recovery.Table{Name: o.Changes.Table, Stream: o.StreamName}
+		if refused := (*slot.RefusedError)(nil); errors.As(o.Refused, &refused) {
+			t.Problem, t.Fix = refused.Seen, refused.Fix
+		} else if in, err := table.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
+			return err
+		} else if may, err := a.mayPublish(ctx, c.TablesPublication, []string{t.Name}); err != nil {
+			return err
+		} else if creates := strings.HasPrefix(in.Fix, "CREATE "); in.Seen != "" && (!in.Absent || !may) && (!creates || !created) { // only one can create it
+			if t.Problem, t.Fix = in.Seen, in.Fix; creates || strings.HasPrefix(in.Fix, "ALTER ") {
+				t.Fix, t.SQL, created = "", in.Fix, created || creates
+			}
+		}
+		a.State.Tables = append(a.State.Tables, t)
+	}
+	return nil
 }

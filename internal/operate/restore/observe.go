@@ -73,7 +73,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	}
 	s := &r.State
 	*s = r.accepted.State
-	s.Dismiss, s.Tables = r.o.Dismiss, r.verifier.TableNames()
+	s.Dismiss = r.o.Dismiss
 	if stuck && s.Slot == recovery.Free {
 		s.Slot, s.SlotWhy = recovery.Stuck, "it cannot pass the time in which the publication did not exist"
 	}
@@ -93,7 +93,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	for i := range found.Tables {
 		c := &found.Tables[i]
 		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o recovery.Outbox) bool { return o.Table == c.Table })]
-		out.Missing, out.Doubtful, out.Older, out.Extra = c.Missing, c.LeftOut, c.Older-c.LeftOut, c.Extra
+		out.Missing, out.Doubtful, out.Older, out.Extra = c.Missing, c.LeftOut, c.NotExamined, c.Extra
 	}
 	s.Counted = true
 	r.Plan = recovery.Make(s)

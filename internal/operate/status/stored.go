@@ -16,7 +16,7 @@ import (
 const storedTimeout = 3 * time.Second
 
 // readStored reads from NATS what no bridge has reported.
-func readStored[T any](ctx context.Context, cfg *config.Config, read func(*source.Source, context.Context, *publish.Conn) (T, error)) (none T, err error) {
+func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storedTimeout)
 	defer cancel()
 	own := *cfg
@@ -30,12 +30,15 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(*sourc
 		return none, err
 	}
 	defer conn.Close()
-	return read(src, ctx, conn)
+	return read(ctx, src, conn)
 }
 
 // addGap reports an open gap while no bridge answers. If NATS cannot be read, it adds nothing.
 func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
-	if gap, _ := readStored(ctx, cfg, (*source.Source).ReadGap); gap != nil {
+	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
+		return src.ReadGap(ctx, conn)
+	})
+	if gap != nil {
 		s.raise(slotmonitor.Warn, recovery.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)
 	}
 }

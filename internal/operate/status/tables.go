@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // readTables completes the bridge's report on tables. Only the active bridge has one; otherwise the checkpoint is read.
@@ -15,7 +16,10 @@ func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 	var ledger changes.Ledger
 	if len(st.Tables) == 0 && len(cfg.Tables) > 0 {
 		var err error
-		if ledger, err = readStored(ctx, cfg, (*source.Source).ReadLedger); err != nil {
+		ledger, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (changes.Ledger, error) {
+			return src.ReadLedger(ctx, conn)
+		})
+		if err != nil {
 			st.TablesUnknown = err.Error()
 			return
 		}
