@@ -19,8 +19,9 @@ func newRootCmd() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tidegate",
 		Short: "Publish events from a PostgreSQL outbox to NATS JetStream",
-		Long: "tidegate reads committed outbox rows from a PostgreSQL replication slot and publishes them to NATS JetStream, in order for\n" +
-			"each aggregate. It confirms an LSN to PostgreSQL only after JetStream has stored everything before it.",
+		Long: "tidegate publishes the committed rows of a PostgreSQL outbox to NATS JetStream, in order for each aggregate. It reads them from\n" +
+			"a replication slot, or by polling the outbox. With a slot, it can also publish the changes of tables that have no outbox.\n\n" +
+			"A row counts as published only after JetStream has stored it. To begin, run tidegate init --url with the URL of your database.",
 		Version:       readBuild().Version,
 		Args:          knownCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
