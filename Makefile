@@ -121,6 +121,7 @@ lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	@scripts/setup.sh lint
 	shellcheck bench/stages scripts/bundle.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
+	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...
 

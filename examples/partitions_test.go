@@ -2,6 +2,7 @@ package examples_test
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,9 +17,17 @@ streams: [{name: OUTBOX}]
 outboxes: [{table: public.outbox, subject: "outbox.{aggregate_type}.{partition:4}"}]
 `
 
+const rightParcels = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS p ON p.order_id = o.id AND p.sent = (o.state = 'paid')::int"
+
 func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
 	build(t, "typescript", "npm", "run", "build")
+	sharePartitions(t, []string{"node", absolute(t, "typescript/dist/producer.js")}, []string{"node", absolute(t, "typescript/dist/consumer.js")})
+}
+
+// startShop starts a bridge that publishes the shop's events in four partitions. It returns the URL of the database.
+func startShop(t *testing.T) (string, *testkit.NATSServer) {
+	t.Helper()
 	url, server, tidegate := testkit.Postgres(t).Database(t), testkit.NATS(t), testkit.PlainBinary(t)
 	tables, err := os.ReadFile("tables.sql")
 	if err != nil {
@@ -30,23 +39,29 @@ func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 		t.Fatalf("migrate up ended with %d: %s", code, out)
 	}
 	tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config}).WaitLog(t, startTimeout, `"msg":"streaming"`)
-	node := func(program, arg string) *testkit.Process {
-		return testkit.Command(t, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}, "node", absolute(t, "typescript/dist/"+program), arg)
+	return url, server
+}
+
+// sharePartitions runs two instances of a consumer, and kills one of them.
+func sharePartitions(t *testing.T, producer, consumer []string) {
+	t.Helper()
+	url, server := startShop(t)
+	start := func(command []string, arg string) *testkit.Process {
+		return testkit.Command(t, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}, command[0], slices.Concat(command[1:], []string{arg})...)
 	}
 	processed := func(n int) {
 		t.Helper()
 		testkit.Eventually(t, workTimeout, func() bool { return testkit.Value[int](t, url, "SELECT count(*) FROM shop.processed") >= n }, "%d events are applied", n)
 	}
-	first, second := node("consumer.js", "4"), node("consumer.js", "4")
-	node("producer.js", "70")
+	first, second := start(consumer, "4"), start(consumer, "4")
+	start(producer, "70")
 	processed(10)
 	first.Kill(t)
 	processed(126)
-	const right = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS p ON p.order_id = o.id AND p.sent = (o.state = 'paid')::int"
-	if n := testkit.Value[int](t, url, right); n != 70 || strings.Contains(first.Log()+second.Log(), "has no parcel") {
+	if n := testkit.Value[int](t, url, rightParcels); n != 70 || strings.Contains(first.Log()+second.Log(), "has no parcel") {
 		t.Errorf("%d of 70 parcels are right, or a payment came before its order", n)
 	}
-	if p := node("consumer.js", "2"); p.Wait(t, startTimeout) == 0 || !strings.Contains(p.Log(), "none of 2 partitions") {
+	if p := start(consumer, "2"); p.Wait(t, startTimeout) == 0 || !strings.Contains(p.Log(), "none of 2 partitions") {
 		t.Errorf("too few partitions are not refused: %s", p.Log())
 	}
 }

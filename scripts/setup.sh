@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, and systemd-analyze. Prints
-# what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg2,
-# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, and `setup.sh lint` Node.js and ShellCheck.
+# what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
+# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh page` installs only Node.js, which builds the console's page, and
 # `setup.sh release` only what builds a release.
 set -euo pipefail
 source "$(dirname "$0")/as_root.sh"
+source "$(dirname "$0")/conda.sh"
 
 say() { printf 'setup: %s\n' "$*"; }
 
@@ -68,6 +69,24 @@ explain_missing() {
 
 need_node() { command -v node >/dev/null && command -v npm >/dev/null || missing+=(Node.js); }
 
+need_python() { /usr/bin/python3 -c "import $1" 2>/dev/null || missing+=("$1"); }
+
+# Debian has no package of ruff. This puts it into bin/tools: from conda-forge, or else the one on the PATH.
+install_ruff() {
+	local tools work
+	tools=$(dirname "$0")/../bin/tools
+	[ ! -x "$tools/ruff" ] || return 0
+	mkdir -p "$tools"
+	work=$(mktemp -d)
+	if conda_install "$work/conda" --no-deps ruff=0.16.9; then
+		cp "$work/conda/bin/ruff" "$tools/"
+	elif command -v ruff >/dev/null; then
+		ln -sf "$(command -v ruff)" "$tools/"
+	fi
+	rm -rf "$work"
+	[ -x "$tools/ruff" ] || { say "ruff is missing: install it (pipx install ruff), or micromamba, and run this again" >&2; exit 1; }
+}
+
 missing=()
 if [ "${1:-}" = page ]; then
 	need_node
@@ -98,7 +117,7 @@ command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(PgBou
 ! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
 if [ "${1:-}" = examples ]; then
 	need_node
-	/usr/bin/python3 -c 'import psycopg2' 2>/dev/null || missing+=(psycopg2)
+	need_python psycopg
 fi
 if [ "${1:-}" = console ]; then
 	[ -n "${CHROMIUM:-}" ] || command -v chromium >/dev/null || missing+=(Chromium)
@@ -106,6 +125,9 @@ fi
 if [ "${1:-}" = lint ]; then
 	need_node
 	command -v shellcheck >/dev/null || missing+=(ShellCheck)
+	need_python psycopg
+	need_python mypy
+	install_ruff
 fi
 if [ "${1:-}" = gis ]; then
 	command -v ogr2ogr >/dev/null || missing+=(GDAL)
@@ -129,7 +151,7 @@ for what in "${missing[@]}"; do
 	PgBouncer) packages+=(pgbouncer) ;;
 	systemd) packages+=(systemd) ;;
 	Node.js) packages+=(nodejs npm) ;;
-	psycopg2) packages+=(python3-psycopg2) ;;
+	psycopg | mypy) packages+=("python3-$what") ;;
 	Chromium) packages+=(chromium) ;;
 	ShellCheck) packages+=(shellcheck) ;;
 	GDAL) packages+=(gdal-bin) ;;

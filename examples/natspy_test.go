@@ -1,0 +1,11 @@
+//go:build natspy
+
+package examples_test
+
+import "testing"
+
+// It needs nats-py in bin/venv, which `make examples` does not install: see README.md.
+func TestPythonConsumersSharePartitions(t *testing.T) {
+	python := absolute(t, "../bin/venv/bin/python")
+	sharePartitions(t, []string{python, absolute(t, "python/producer.py")}, []string{python, "-B", absolute(t, "python/consumer.py")})
+}
