@@ -40,10 +40,14 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	var o restore.Options
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan")
 	cmd.Flags().BoolVar(&o.Dismiss, "dismiss", false, "leave out rows that may have been published before")
+	cmd.Flags().BoolVar(&o.All, "all", false, "publish every row that the streams lack, also those whose messages have expired or were consumed")
 	cmd.Flags().Float64Var(&o.Rate, "rate", 0, "maximum rows per second; 0 is unlimited")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", time.Hour, "how long to wait until the bridge has confirmed all rows committed so far")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.All && o.Dismiss {
+			return usage("recover: --all and --dismiss contradict each other", "leave one out")
+		}
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err

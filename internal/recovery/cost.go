@@ -45,11 +45,12 @@ func (p *Plan) count(s *State) {
 func (p *Plan) countRows(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	if o.Older > 0 {
-		how := "the stream does not reach back to them, and no known incident concerns them; tidegate verify --repair --all publishes them"
-		if st.Consumed {
-			how = "the stream removes consumed messages, and no known incident concerns them"
+		risk := "No known incident concerns them"
+		if s.diverges(CheckpointLost) || s.diverges(BucketLost) {
+			risk = "Some may never have been published, because the records of that are lost"
 		}
-		p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, because %s", plural(o.Older, "row"), o.Table, how)
+		p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, whose messages the stream may have removed. %s; --all publishes them",
+			plural(o.Older, "row"), o.Table, risk)
 	}
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists them", o.Stream, plural(o.Extra, "message"), o.Table)
@@ -72,10 +73,15 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
 	case s.diverges(CheckpointLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
 		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
+	case s.All:
+		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")
 	case !s.Dismiss:
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
+	if s.Slot == Polled && (o.Pending > 0 || !o.Kept) && (st.Consumed || st.Trimmed || st.Emptied || st.Missing || s.diverges(BucketLost)) {
+		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
+	}
 }
 
 // sentAgain adds the rows that the slot sends a second time, and that the stream cannot show to be stored. counted means that those of a

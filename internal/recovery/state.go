@@ -30,6 +30,8 @@ type State struct {
 	Counted bool
 	// Dismiss is the operator's choice not to publish doubtful rows.
 	Dismiss bool
+	// All is the operator's choice to publish every row that the streams lack, whatever its age.
+	All bool
 }
 
 // Slot is the state of the replication slot.
@@ -90,6 +92,7 @@ type Outbox struct {
 	Missing  int64 // rows that the stream lacks and should have
 	Doubtful int64 // rows that it lacks, and that may have been published before
 	Older    int64 // rows that were not examined, because the stream cannot show whether they were published
+	Pending  int64 // rows that polling has not marked
 	Extra    int64 // messages without a row
 }
 

@@ -55,6 +55,19 @@ func TestRecoverDismissesDoubtfulRowsOfAnOpenGap(t *testing.T) {
 	s.wantPublished(15)
 }
 
+func TestRecoverAllPublishesRowsThatItCannotExamine(t *testing.T) {
+	s := newGapSystem(t, jetstream.LimitsPolicy)
+	s.expire()
+	s.want(0, "not examined: 10 rows", "recover")
+	s.want(3, "May arrive twice: - 10 rows", "recover", "--all")
+	testkit.Eventually(t, time.Minute, func() bool { // a repeated id is refused within the duplicate window
+		s.Program.Run(t, commandTimeout, testkit.Call{Args: []string{"recover", "--all", "--yes"}, Config: s.Config})
+		code, _ := s.Program.Run(t, commandTimeout, testkit.Call{Args: []string{"verify", "--all"}, Config: s.Config})
+		return code == 0
+	}, "every row is stored")
+	s.wantPublished(20)
+}
+
 func TestRecoverReplacesASlotThatCannotPassADroppedPublication(t *testing.T) {
 	s := newGapSystem(t, jetstream.LimitsPolicy)
 	env.Stop(t, s.bridge)

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // bridgeEnv is a bridge whose first ten rows are stored and confirmed.
@@ -441,10 +442,10 @@ func TestAcceptIsRefusedWhileABridgeRunsOrWithoutASlot(t *testing.T) {
 		t.Fatalf("got %+v, %v", a, err)
 	}
 	testkit.DropSlots(t, s.url)
-	if _, err = survey(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "pg_create_logical_replication_slot") {
+	if _, err = survey(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
 		t.Fatalf("got %v", err)
 	}
-	runHint(t, s.url, err)
+	testkit.Exec(t, s.url, slot.CreateSlotSQL(s.cfg.Slot.Name))
 	if _, err := survey(); err != nil {
 		t.Fatalf("with the advised slot: %v", err)
 	}

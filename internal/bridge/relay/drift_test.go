@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -93,7 +94,7 @@ func (d *driftEnv) wantDrift(t *testing.T, before decoder.LSN, wantText string) 
 // publishes again.
 func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 	t.Helper()
-	sql, accepted, _ := strings.Cut(exitcode.Hint(err), "; then stop all instances")
+	sql, accepted, _ := strings.Cut(exitcode.Hint(err), "; "+recovery.PublicationAltered.Headline())
 	sql, _, _ = strings.Cut(sql, "; if the bridge still reports it missing")
 	sql, _, _ = strings.Cut(sql, "; a slot that is older")
 	if regexp.MustCompile(`^(ALTER|CREATE)`).MatchString(sql) {

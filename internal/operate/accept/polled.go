@@ -39,17 +39,26 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, err = a.openStream(ctx, publish.ParkedStream, nil)
+	noBucket, used := errorpolicy.IsLost(err), false
+	if err != nil && !noBucket {
+		return errorpolicy.FromNATS(err)
+	}
 	for _, sc := range a.source.Config.Streams {
 		st, state, err := a.lookAt(ctx, sc.Name)
 		if err != nil {
 			return err
 		}
+		used = used || state.Last > 0
 		if i := slices.IndexFunc(a.notes.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
 			a.addLoss(sc.Name, a.lossOf(a.notes.Streams[i], state.First <= 1))
 		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
 			a.addLoss(sc.Name, backfill.Loss{Whole: true})
 			a.State.Divergences = append(a.State.Divergences, recovery.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
 		}
+	}
+	if noBucket && used {
+		a.State.Divergences = append(a.State.Divergences, recovery.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen"+neverStarted))
 	}
 	return nil
 }

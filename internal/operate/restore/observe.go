@@ -24,6 +24,7 @@ import (
 // Options are the operator's choices.
 type Options struct {
 	Dismiss bool          // do not publish rows that may have been published before
+	All     bool          // publish every row that the streams lack
 	Rate    float64       // rows a second at most; 0 is unlimited
 	Timeout time.Duration // how long to wait for the bridge to catch up
 
@@ -73,7 +74,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	}
 	s := &r.State
 	*s = r.accepted.State
-	s.Dismiss = r.o.Dismiss
+	s.Dismiss, s.All = r.o.Dismiss, r.o.All
 	if stuck && s.Slot == recovery.Free {
 		s.Slot, s.SlotWhy = recovery.Stuck, "it cannot pass the time in which the publication did not exist"
 	}
@@ -93,7 +94,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	for i := range found.Tables {
 		c := &found.Tables[i]
 		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o recovery.Outbox) bool { return o.Table == c.Table })]
-		out.Missing, out.Doubtful, out.Older, out.Extra = c.Missing, c.LeftOut, c.NotExamined, c.Extra
+		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
 	}
 	s.Counted = true
 	r.Plan = recovery.Make(s)
@@ -113,7 +114,7 @@ func (r *Recovery) survey(ctx context.Context) error {
 }
 
 func (r *Recovery) comparison(doubtful bool) verify.Options {
-	return verify.Options{Window: backfill.Window{Recovery: true, Doubtful: doubtful}, Timeout: r.o.Timeout, Progress: r.o.Progress}
+	return verify.Options{Window: backfill.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress}
 }
 
 // observeOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
