@@ -15,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // driftEnv is a bridge that has published one row and confirmed everything before it.
@@ -172,7 +171,6 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 		t.Fatalf("hint: %s", hint)
 	}
 	testkit.DropSlots(t, d.url)
-	testkit.Exec(t, d.url, slot.CreateSlotSQL(d.cfg.Slot.Name))
 	kv, err := d.js.KeyValue(t.Context(), "tidegate")
 	if err != nil {
 		t.Fatal(err)
