@@ -1,0 +1,174 @@
+package recoveries_test
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
+)
+
+// settleTimeout is how long the bridge may take for a few dozen rows.
+const settleTimeout = 20 * time.Second
+
+// check starts the bridge, and compares the record with the announcements.
+func (s *system) check(r *recovery) {
+	s.startBridge()
+	s.write(s.main, 1, ordinary)
+	s.editTable()
+	s.settle(r)
+	s.wantNothingToDo()
+	s.stopBridge()
+	s.wantNothingToDo()
+	if s.hasKey(parkedRows, "answer."+env.Source+".gap") {
+		s.Error("a gap is open")
+	}
+	for _, fault := range slices.Concat(s.absences(r), s.repetitions(r), s.silentEvents(r)) {
+		s.tell("FAULT: %s", fault)
+		s.Error(fault)
+	}
+}
+
+// settle waits until nothing is absent. If that does not happen, the comparison shows what is.
+func (s *system) settle(r *recovery) {
+	end := time.Now().Add(settleTimeout)
+	testkit.Eventually(s, 2*timeout, func() bool {
+		if !s.bridge.Running() {
+			s.Fatalf("the bridge ends with %d after the recovery", s.bridge.Wait(s, timeout))
+		}
+		s.observe()
+		return len(s.absences(r)) == 0 || time.Now().After(end)
+	}, "the stream can be read")
+}
+
+func (s *system) wantNothingToDo() {
+	if code, _ := s.runRecover(); code != 0 {
+		s.Errorf("after the recovery, recover ends with %d; the bridge runs: %v", code, s.bridge.Running())
+	}
+}
+
+// announces reports whether a kind of loss was announced for a table, or for all.
+func (r *recovery) announces(kind, table string) bool {
+	return slices.ContainsFunc(r.lost, func(a announcement) bool { return a.Kind == kind && (a.Table == "" || a.Table == table) })
+}
+
+// most returns the highest number of rows that was announced for a table.
+func most(all []announcement, kind, table string) (rows int) {
+	for _, a := range all {
+		if a.Kind == kind && a.Table == table {
+			rows = max(rows, a.Rows)
+		}
+	}
+	return rows
+}
+
+// absences returns what consumers lack, although no announcement excuses it.
+func (s *system) absences(r *recovery) (faults []string) {
+	isParked, unexamined := s.parkedNow(), map[string]int{}
+	newest := s.rows[len(s.rows)-1]
+	if len(newest.messages) == 0 && !s.hasReusedID(newest, r) {
+		faults = append(faults, fmt.Sprintf("%s is not stored, and was written after the recovery", newest))
+	}
+	for _, row := range s.rows[:len(s.rows)-1] {
+		if row.undone || isParked(row) || slices.ContainsFunc(row.messages, func(m *message) bool { return !m.destroyed }) {
+			continue
+		}
+		table, what := row.outbox.name, "was never stored"
+		if len(row.messages) > 0 {
+			what = "has lost its message"
+		}
+		switch {
+		case s.hasReusedID(row, r):
+		case !row.kept:
+			if !r.announces("deleted", table) && !r.announces("not_kept", table) && !(row.parked && r.announces("parked", table)) {
+				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
+			}
+		case len(row.messages) > 0 || row.nature == backdated && s.lacksFloor(r):
+			if unexamined[table]++; unexamined[table] > most(r.lost, "not_examined", table) {
+				faults = append(faults, fmt.Sprintf("%s %s, and is beyond the %d rows announced as not examined", row, what, most(r.lost, "not_examined", table)))
+			}
+		default:
+			faults = append(faults, fmt.Sprintf("%s is in its table, and %s", row, what))
+		}
+	}
+	for who, reads := range map[string]func(*message) bool{
+		"has read every message":            func(*message) bool { return true },
+		"has missed the destroyed messages": func(m *message) bool { return !m.destroyed },
+	} {
+		if difference := s.tableDiffers(reads); difference != "" {
+			faults = append(faults, fmt.Sprintf("a consumer that %s %s", who, difference))
+		}
+	}
+	return faults
+}
+
+// hasReusedID reports whether a row has the message id of an event that a restore has taken back, and whether that was announced.
+func (s *system) hasReusedID(of *row, r *recovery) bool {
+	return of.outbox.undated && r.announces("foreign_events", of.outbox.name) && slices.ContainsFunc(s.rows, func(old *row) bool {
+		return old.undone && old.outbox == of.outbox && old.id == of.id && len(old.messages) > 0
+	})
+}
+
+// lacksFloor reports whether no transaction id can show which rows were published. Polling needs none.
+func (s *system) lacksFloor(r *recovery) bool {
+	return !s.mode.Polls() && (!r.hadCheckpoint || s.pair.has(postgresRestored))
+}
+
+// tableDiffers compares the published table with the copy of a consumer that reads some messages. It returns "" if they are equal.
+func (s *system) tableDiffers(reads func(*message) bool) string {
+	if !s.table {
+		return ""
+	}
+	var changes []*mirror.Message
+	for _, m := range s.messages {
+		if m.change != nil && reads(m) {
+			changes = append(changes, m.change)
+		}
+	}
+	if got, want := mirror.Apply(changes, nil), mirror.Select(s, s.URL, "SELECT id AS key, version FROM piers"); !reflect.DeepEqual(got, want) {
+		return fmt.Sprintf("has %v, but the table has %v", got, want)
+	}
+	return ""
+}
+
+// repetitions returns the ids that the stream holds twice, and the tables with more repeated ids than were announced.
+func (s *system) repetitions(r *recovery) (faults []string) {
+	held, repeated := map[string]uint64{}, map[string][]string{}
+	changes := map[string]int{}
+	for _, m := range s.messages {
+		if first := held[m.id]; m.held && first != 0 {
+			faults = append(faults, fmt.Sprintf("the stream holds %s twice, at %d and %d", m.id, first, m.sequence))
+		} else if m.held {
+			held[m.id] = m.sequence
+		}
+		if changes[m.id]++; m.change != nil && changes[m.id] == 2 {
+			repeated[piers] = append(repeated[piers], m.id)
+		}
+	}
+	for _, row := range s.rows {
+		if len(row.messages) > 1 {
+			repeated[row.outbox.name] = append(repeated[row.outbox.name], fmt.Sprint(row.number))
+		}
+	}
+	for table, rows := range repeated {
+		if announced := most(r.twice, "", table); len(rows) > announced {
+			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, announced, rows))
+		}
+	}
+	return faults
+}
+
+// silentEvents returns a fault if the stream holds events that the database has lost, and nobody was told. Only the checkpoint of a
+// slot can show that the database is older.
+func (s *system) silentEvents(r *recovery) []string {
+	for _, row := range s.rows {
+		if row.undone && !s.mode.Polls() && r.hadCheckpoint && !r.announces("foreign_events", row.outbox.name) &&
+			slices.ContainsFunc(row.messages, func(m *message) bool { return m.held }) {
+			return []string{fmt.Sprintf("the stream holds %s, which the database has lost, and that was not announced", row)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,193 @@
+package recoveries_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
+)
+
+// foreignSubject is the subject of messages that are not the bridge's.
+const foreignSubject = "outbox.other.x"
+
+// record is what the test knows by itself. It lies outside both servers, so no incident changes it. It has every message that was ever
+// stored, because only the test removes messages, and it reads the stream before.
+type record struct {
+	rows     []*row // by number, from 1
+	messages []*message
+	backedUp int // rows in the backup of PostgreSQL
+}
+
+// row is a row that was committed to an outbox.
+type row struct {
+	number int
+	outbox outbox
+	id     string
+	nature nature
+	undone bool // a restore of PostgreSQL has taken it back
+	kept   bool // it was in its table when the recovery began
+	parked bool // it was parked before the incidents
+
+	messages []*message
+}
+
+func (r *row) String() string {
+	return fmt.Sprintf("row %d (%s, id %s of %s)", r.number, r.nature, r.id, r.outbox.name)
+}
+
+// message is one occasion on which the stream has stored something. A restore can bring it back, which is no second occasion.
+type message struct {
+	sequence  uint64
+	storedAt  time.Time
+	id        string
+	change    *mirror.Message // of the published table; nil for an event
+	held      bool            // the stream had it when it was last read
+	consumed  bool            // the work queue's consumer has acknowledged it
+	destroyed bool            // an incident has removed it before its time
+}
+
+func (s *system) markBackup() { s.backedUp = len(s.rows) }
+
+func (s *system) markRestore() {
+	for _, r := range s.rows[s.backedUp:] {
+		r.undone = true
+	}
+}
+
+// markKept notes which rows are in their tables.
+func (s *system) markKept() {
+	outboxes := []outbox{s.main}
+	if s.quietOutbox {
+		outboxes = append(outboxes, quietOutbox)
+	}
+	for _, o := range outboxes {
+		for _, number := range testkit.Column[int](s, s.URL, "SELECT "+o.number()+" FROM "+o.name) {
+			s.rows[number-1].kept = true
+		}
+	}
+}
+
+// observe reads the stream. It needs no consumer, so it works on a work queue too.
+func (s *system) observe() {
+	for _, m := range s.messages {
+		m.held = false
+	}
+	stream, err := s.JS.Stream(s.Context(), env.Stream)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return
+	}
+	s.must(err)
+	state := stream.CachedInfo().State
+	for sequence := max(state.FirstSeq, 1); sequence <= state.LastSeq; sequence++ {
+		stored, err := stream.GetMsg(s.Context(), sequence)
+		if errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue
+		}
+		s.must(err)
+		if stored.Subject != foreignSubject {
+			m := s.note(stored)
+			m.held, m.destroyed = true, false
+		}
+	}
+}
+
+// note returns the record of a stored message, and adds one if it is new.
+func (s *system) note(stored *jetstream.RawStreamMsg) *message {
+	for _, m := range s.messages {
+		if m.sequence == stored.Sequence && m.storedAt.Equal(stored.Time) {
+			return m
+		}
+	}
+	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id")}
+	s.messages = append(s.messages, m)
+	s.tell("  stored %d: %s %s %s", m.sequence, m.id, stored.Header.Get("Tidegate-Late"), stored.Data)
+	if s.table && strings.HasPrefix(m.id, env.Source+"/"+piers+"/") {
+		m.change = mirror.Parse(s, stored.Sequence, stored.Subject, stored.Header, stored.Data)
+		return m
+	}
+	var payload struct{ N int }
+	if err := json.Unmarshal(stored.Data, &payload); err != nil || payload.N < 1 || payload.N > len(s.rows) {
+		s.Fatalf("message %s is of no committed row: %s", m.id, stored.Data)
+	}
+	r := s.rows[payload.N-1]
+	if id, _, _ := strings.Cut(m.id, "@"); id != env.Source+"/"+r.outbox.name+"/"+r.id {
+		s.Errorf("message %s has the payload of %s", m.id, r)
+	}
+	r.messages = append(r.messages, m)
+	return m
+}
+
+// observeDestruction reads the stream after an incident that removes messages before their time.
+func (s *system) observeDestruction() {
+	held := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return !m.held })
+	s.observe()
+	for _, m := range held {
+		m.destroyed = !m.held && !m.consumed
+	}
+}
+
+// observeExpiry reads the stream after its limits have removed everything. They would have removed the destroyed messages too.
+func (s *system) observeExpiry() {
+	s.observe()
+	for _, m := range s.messages {
+		m.destroyed = false
+	}
+}
+
+// consume lets the work queue's consumer take all messages but two.
+func (s *system) consume() {
+	if !s.workQueue {
+		return
+	}
+	s.observe()
+	held := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return !m.held })
+	worker, err := s.JS.Consumer(s.Context(), env.Stream, consumer)
+	s.must(err)
+	for _, m := range held[:len(held)-2] {
+		delivered, err := worker.Next()
+		s.must(err)
+		if id := delivered.Headers().Get("Nats-Msg-Id"); id != m.id {
+			s.Fatalf("the consumer gets %s, want %s", id, m.id)
+		}
+		s.must(delivered.DoubleAck(s.Context()))
+		m.consumed = true
+	}
+	testkit.Eventually(s, timeout, func() bool {
+		s.observe()
+		return !slices.ContainsFunc(held, func(m *message) bool { return m.consumed && m.held })
+	}, "the queue removes the consumed messages")
+	s.tell("consumed %d messages", len(held)-2)
+}
+
+// parkedNow returns a function that reports whether a row is parked.
+func (s *system) parkedNow() func(*row) bool {
+	parked := map[[2]string]bool{}
+	for _, p := range env.Parked(s, s.Admin, env.Source) {
+		if p.State.Unresolved() {
+			parked[[2]string{p.Table, p.ID}] = true
+		}
+	}
+	return func(r *row) bool { return r.nature == unpublishable && parked[[2]string{r.outbox.name, r.id}] }
+}
+
+// awaitPublished waits until every row is stored or parked.
+func (s *system) awaitPublished() {
+	testkit.Eventually(s, timeout, func() bool {
+		s.observe()
+		isParked := s.parkedNow()
+		for _, r := range s.rows {
+			if r.parked = isParked(r); len(r.messages) == 0 && !r.parked {
+				return false
+			}
+		}
+		return s.tableDiffers(func(*message) bool { return true }) == ""
+	}, "every row is published")
+}
