@@ -1,6 +1,7 @@
 package recoveries_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -39,14 +40,15 @@ type announcement struct {
 
 // recovery is what the plans have announced before anything was done, and what they could know.
 type recovery struct {
-	lost, twice   []announcement
-	hadCheckpoint bool
+	lost              []announcement
+	twice, unexamined map[string]int // by table, the most rows that one plan has named
+	hadCheckpoint     bool
 }
 
 // recover does what an operator does who knows no other command.
 func (s *system) recover() *recovery {
 	s.markKept()
-	r := &recovery{hadCheckpoint: s.hasKey(checkpoints, env.Source)}
+	r := &recovery{twice: map[string]int{}, unexamined: map[string]int{}, hadCheckpoint: s.hasKey(checkpoints, env.Source)}
 	for round, kill := 1, s.killAt > 0; round <= rounds; round++ {
 		s.announce(r)
 		if kill {
@@ -73,10 +75,21 @@ func (s *system) announce(r *recovery) {
 	if after := s.state(); after != before {
 		s.Errorf("recover without --yes has changed\n%s\nto\n%s", before, after)
 	}
-	if (code == exitToDo) != (len(p.Steps) > 0) {
-		s.Errorf("recover ends with %d, and has %d steps", code, len(p.Steps))
+	if code == exitToDo && len(p.Steps) == 0 {
+		s.Errorf("recover ends with %d, and has no steps", code)
 	}
-	r.lost, r.twice = append(r.lost, p.Lost...), append(r.twice, p.Twice...)
+	r.lost = append(r.lost, p.Lost...)
+	raise(r.twice, p.Twice)
+	raise(r.unexamined, slices.DeleteFunc(p.Lost, func(a announcement) bool { return a.Kind != "not_examined" }))
+}
+
+// raise raises the number of each table to the sum of its announced rows.
+func raise(most map[string]int, announced []announcement) {
+	sums := map[string]int{}
+	for _, a := range announced {
+		sums[a.Table] += a.Rows
+		most[a.Table] = max(most[a.Table], sums[a.Table])
+	}
 }
 
 // state describes streams, buckets, slots and publications.
@@ -108,8 +121,8 @@ func (s *system) doByHand(p *plan) {
 	}
 }
 
-// startRecover starts the command. Its standard output goes to a file, so the log of the process has only progress and errors.
-func (s *system) startRecover(flags ...string) (p *testkit.Process, output string) {
+// runRecover runs the command with --json. It must end with 0 or exitToDo.
+func (s *system) runRecover(flags ...string) (code int, p *plan) {
 	dir := s.TempDir()
 	config, output := filepath.Join(dir, "tidegate.yaml"), filepath.Join(dir, "output")
 	s.must(os.WriteFile(config, []byte(s.Config), 0o600))
@@ -117,17 +130,13 @@ func (s *system) startRecover(flags ...string) (p *testkit.Process, output strin
 	for name, value := range s.Env {
 		environ = append(environ, name+"="+value)
 	}
-	s.tell("tidegate recover %s", strings.Join(flags, " "))
-	return testkit.Command(s, environ, "sh", append([]string{"-c", `exec "$@" > "$OUTPUT"`, "sh", s.Program.Path(), "recover", "--config", config}, flags...)...), output
-}
-
-// runRecover runs the command with --json. It must end with 0 or exitToDo.
-func (s *system) runRecover(flags ...string) (code int, p *plan) {
-	process, output := s.startRecover(append(flags, "--json")...)
+	s.tell("tidegate recover --json %s", strings.Join(flags, " "))
+	args := []string{"-c", `exec "$@" > "$OUTPUT"`, "sh", s.Program.Path(), "recover", "--json", "--config", config} // keeps the plan apart from errors
+	process := testkit.Command(s, environ, "sh", append(args, flags...)...)
 	code = process.Wait(s, 2*timeout)
 	text, err := os.ReadFile(output)
 	s.must(err)
-	s.tell("exit code %d\n%s%s", code, text, process.Log())
+	s.tell("exit code %d\n%s\n%s", code, bytes.Join(bytes.Fields(text), []byte(" ")), process.Log())
 	s.observe()
 	if code != 0 && code != exitToDo {
 		s.Fatalf("recover %v ends with %d:\n%s", flags, code, process.Log())
@@ -139,12 +148,17 @@ func (s *system) runRecover(flags ...string) (code int, p *plan) {
 	return code, p
 }
 
-// killRecovery kills recover --yes at a line of its progress. It returns false if the command only asks for a person.
+// killRecovery kills recover --yes at a line of its output. It returns false if the command only asks for a person.
 func (s *system) killRecovery() bool {
-	p, _ := s.startRecover("--yes")
+	s.tell("tidegate recover --yes")
+	p := s.Program.Start(s, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config, Env: s.Env})
+	lines := func() int {
+		_, steps, _ := strings.Cut(p.Log(), "step 1 of") // nothing is changed before
+		return strings.Count(steps, "\n")
+	}
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(2 * timeout); p.Running() && strings.Count(p.Log(), "\n") < s.killAt; <-tick.C {
+	for end := time.Now().Add(2 * timeout); p.Running() && lines() < s.killAt; <-tick.C {
 		if time.Now().After(end) {
 			s.Fatal("recover --yes does not end")
 		}

@@ -165,17 +165,18 @@ func deleteCheckpoint(s *system) {
 
 func (s *system) deleteBucket(name string) { s.must(s.JS.DeleteKeyValue(s.Context(), name)) }
 
-// hasKey reports whether a bucket exists and has a key.
+// hasKey reports whether a bucket exists and has a value under a key.
 func (s *system) hasKey(name, key string) bool {
+	var entry jetstream.KeyValueEntry
 	bucket, err := s.JS.KeyValue(s.Context(), name)
 	if err == nil {
-		_, err = bucket.Get(s.Context(), key)
+		entry, err = bucket.Get(s.Context(), key)
 	}
 	if errors.Is(err, jetstream.ErrBucketNotFound) || errors.Is(err, jetstream.ErrKeyNotFound) {
 		return false
 	}
 	s.must(err)
-	return true
+	return len(entry.Value()) > 0
 }
 
 // alterPublication makes the publication leave rows out. Sometimes a person has already undone that.

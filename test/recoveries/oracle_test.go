@@ -12,7 +12,7 @@ import (
 )
 
 // settleTimeout is how long the bridge may take for a few dozen rows.
-const settleTimeout = 20 * time.Second
+const settleTimeout = 15 * time.Second
 
 // check starts the bridge, and compares the record with the announcements.
 func (s *system) check(r *recovery) {
@@ -55,16 +55,6 @@ func (r *recovery) announces(kind, table string) bool {
 	return slices.ContainsFunc(r.lost, func(a announcement) bool { return a.Kind == kind && (a.Table == "" || a.Table == table) })
 }
 
-// most returns the highest number of rows that was announced for a table.
-func most(all []announcement, kind, table string) (rows int) {
-	for _, a := range all {
-		if a.Kind == kind && a.Table == table {
-			rows = max(rows, a.Rows)
-		}
-	}
-	return rows
-}
-
 // absences returns what consumers lack, although no announcement excuses it.
 func (s *system) absences(r *recovery) (faults []string) {
 	isParked, unexamined := s.parkedNow(), map[string]int{}
@@ -87,8 +77,8 @@ func (s *system) absences(r *recovery) (faults []string) {
 				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
 			}
 		case len(row.messages) > 0 || row.nature == backdated && s.lacksFloor(r):
-			if unexamined[table]++; unexamined[table] > most(r.lost, "not_examined", table) {
-				faults = append(faults, fmt.Sprintf("%s %s, and is beyond the %d rows announced as not examined", row, what, most(r.lost, "not_examined", table)))
+			if unexamined[table]++; unexamined[table] > r.unexamined[table] {
+				faults = append(faults, fmt.Sprintf("%s %s, and is beyond the %d rows announced as not examined", row, what, r.unexamined[table]))
 			}
 		default:
 			faults = append(faults, fmt.Sprintf("%s is in its table, and %s", row, what))
@@ -154,7 +144,7 @@ func (s *system) repetitions(r *recovery) (faults []string) {
 		}
 	}
 	for table, rows := range repeated {
-		if announced := most(r.twice, "", table); len(rows) > announced {
+		if announced := r.twice[table]; len(rows) > announced {
 			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, announced, rows))
 		}
 	}

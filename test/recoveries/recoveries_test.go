@@ -118,7 +118,7 @@ type variant struct {
 	backdates   bool // rows of the outage are dated three days back
 	parkIn      int  // the phase in which a row is written that cannot be published; 0: none
 	leastRights bool
-	killAt      int // the line of progress at which the first recovery is killed; 0: none
+	killAt      int // the line, from its first step on, at which the first recovery is killed; 0: none
 }
 
 func (p pair) variant(r *rand.Rand) variant {
@@ -137,7 +137,7 @@ func (p pair) variant(r *rand.Rand) variant {
 		v.parkIn = beforeBackup + r.IntN(3)
 	}
 	if oneIn(3) {
-		v.killAt = 1 + r.IntN(5)
+		v.killAt = 1 + r.IntN(8)
 	}
 	return v
 }
