@@ -41,14 +41,16 @@ type announcement struct {
 // recovery is what the plans have announced before anything was done, and what they could know.
 type recovery struct {
 	lost              []announcement
-	twice, unexamined map[string]int // by table, the most rows that one plan has named
+	twice, unexamined map[string]int  // by table, the most rows that one plan has named
+	uncounted         map[string]bool // tables whose rows the bridge may send again, in an unknown number
+	witnessed         bool            // something outside the stream shows how far it had got
 	hadCheckpoint     bool
 }
 
 // recover does what an operator does who knows no other command.
 func (s *system) recover() *recovery {
 	s.markKept()
-	r := &recovery{twice: map[string]int{}, unexamined: map[string]int{}, hadCheckpoint: s.hasKey(checkpoints, env.Source)}
+	r := &recovery{uncounted: map[string]bool{}, witnessed: s.hasWitness(), twice: map[string]int{}, unexamined: map[string]int{}, hadCheckpoint: s.hasKey(checkpoints, env.Source)}
 	for round, kill := 1, s.killAt > 0; round <= rounds; round++ {
 		s.announce(r)
 		if kill {
@@ -80,6 +82,9 @@ func (s *system) announce(r *recovery) {
 	}
 	r.lost = append(r.lost, p.Lost...)
 	raise(r.twice, p.Twice)
+	for _, a := range p.Twice {
+		r.uncounted[a.Table] = r.uncounted[a.Table] || a.Rows == 0
+	}
 	raise(r.unexamined, slices.DeleteFunc(p.Lost, func(a announcement) bool { return a.Kind != "not_examined" }))
 }
 

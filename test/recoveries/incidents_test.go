@@ -96,7 +96,7 @@ func deleteStream(s *system) {
 func restoreStream(s *system) {
 	const alone = "only the stream"
 	store := s.natsCopy
-	if s.choose(alone, "with the buckets") == alone {
+	if s.bucketsRestored = s.choose(alone, "with the buckets") != alone; !s.bucketsRestored {
 		store = s.NATS.Backup(s)
 		found, err := filepath.Glob(filepath.Join(s.natsCopy, "jetstream", "*", "streams", env.Stream))
 		if err != nil || len(found) != 1 {

@@ -26,7 +26,7 @@ func (s *system) check(r *recovery) {
 	if s.hasKey(parkedRows, "answer."+env.Source+".gap") {
 		s.Error("a gap is open")
 	}
-	for _, fault := range slices.Concat(s.absences(r), s.repetitions(r), s.silentEvents(r)) {
+	for _, fault := range slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r)) {
 		s.tell("FAULT: %s", fault)
 		s.Error(fault)
 	}
@@ -72,6 +72,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 		}
 		switch {
 		case s.hasReusedID(row, r):
+		case !row.kept && len(row.messages) > 0 && !r.witnessed: // no trace of it is left
 		case !row.kept:
 			if !r.announces("deleted", table) && !r.announces("not_kept", table) && !(row.parked && r.announces("parked", table)) {
 				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
@@ -124,28 +125,51 @@ func (s *system) tableDiffers(reads func(*message) bool) string {
 	return ""
 }
 
-// repetitions returns the ids that the stream holds twice, and the tables with more repeated ids than were announced.
-func (s *system) repetitions(r *recovery) (faults []string) {
-	held, repeated := map[string]uint64{}, map[string][]string{}
-	changes := map[string]int{}
-	for _, m := range s.messages {
-		if first := held[m.id]; m.held && first != 0 {
-			faults = append(faults, fmt.Sprintf("the stream holds %s twice, at %d and %d", m.id, first, m.sequence))
-		} else if m.held {
-			held[m.id] = m.sequence
-		}
-		if changes[m.id]++; m.change != nil && changes[m.id] == 2 {
-			repeated[piers] = append(repeated[piers], m.id)
-		}
+// hasWitness reports whether anything shows that the stream once had more messages. After a restore of NATS with its buckets, only a
+// slot or the marks of polling can.
+func (s *system) hasWitness() bool {
+	switch {
+	case !s.bucketsRestored:
+		return true
+	case s.pair.has(postgresRestored) || s.mode == env.Delete:
+		return false
 	}
-	for _, row := range s.rows {
-		if len(row.messages) > 1 {
-			repeated[row.outbox.name] = append(repeated[row.outbox.name], fmt.Sprint(row.number))
+	return s.mode == env.Mark || testkit.Value[bool](s, s.URL, "SELECT count(*) > 0 FROM pg_replication_slots")
+}
+
+// doubles returns the ids that the stream holds twice.
+func (s *system) doubles(r *recovery) (faults []string) {
+	held := map[string]*message{}
+	for _, m := range s.messages {
+		if !m.held {
+			continue
+		}
+		if first := held[m.id]; first != nil && (first.row == m.row || !s.hasReusedID(m.row, r)) {
+			faults = append(faults, fmt.Sprintf("the stream holds %s twice, at %d and %d", m.id, first.sequence, m.sequence))
+		}
+		held[m.id] = m
+	}
+	return faults
+}
+
+// repetitions returns the tables of which more was delivered again than was announced. What is published from a table needs a number.
+func (s *system) repetitions(r *recovery) (faults []string) {
+	deliveries, repeated := map[string]int{}, map[string][]string{}
+	for _, m := range s.messages {
+		if m.destroyed && !r.witnessed {
+			continue
+		}
+		table, what := piers, m.id
+		if m.row != nil {
+			table, what = m.row.outbox.name, fmt.Sprint(m.row.number)
+		}
+		if deliveries[what]++; deliveries[what] > 1 && (m.late || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
+			repeated[table] = append(repeated[table], what)
 		}
 	}
 	for table, rows := range repeated {
-		if announced := r.twice[table]; len(rows) > announced {
-			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, announced, rows))
+		if len(rows) > r.twice[table] {
+			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, r.twice[table], rows))
 		}
 	}
 	return faults

@@ -48,6 +48,8 @@ type message struct {
 	sequence  uint64
 	storedAt  time.Time
 	id        string
+	row       *row            // nil for a change
+	late      bool            // it was published from the table
 	change    *mirror.Message // of the published table; nil for an event
 	held      bool            // the stream had it when it was last read
 	consumed  bool            // the work queue's consumer has acknowledged it
@@ -106,7 +108,7 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 			return m
 		}
 	}
-	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id")}
+	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id"), late: stored.Header.Get("Tidegate-Late") != ""}
 	s.messages = append(s.messages, m)
 	s.tell("  stored %d: %s %s %s", m.sequence, m.id, stored.Header.Get("Tidegate-Late"), stored.Data)
 	if s.table && strings.HasPrefix(m.id, env.Source+"/"+piers+"/") {
@@ -121,7 +123,7 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 	if id, _, _ := strings.Cut(m.id, "@"); id != env.Source+"/"+r.outbox.name+"/"+r.id {
 		s.Errorf("message %s has the payload of %s", m.id, r)
 	}
-	r.messages = append(r.messages, m)
+	m.row, r.messages = r, append(r.messages, m)
 	return m
 }
 

@@ -31,7 +31,7 @@ var fewPairs = []string{
 	"wal-slot-lost-and-stream-deleted",
 	"wal-stream-expired-and-publication-altered",
 	"wal-slot-dropped-and-postgres-restored",
-	"poll-stream-purged-and-parked-deleted",
+	"poll-stream-purged-and-postgres-failed-over",
 }
 
 func TestEveryPairOfIncidentsIsRecovered(t *testing.T) {

@@ -31,13 +31,14 @@ type system struct {
 	variant
 	record
 
-	pair      pair
-	order     [2]incident
-	random    *rand.Rand
-	main      outbox
-	bridge    *testkit.Process
-	natsCopy  string // the backup of NATS
-	pushesOut bool   // messages expire because the stream is limited by number
+	pair            pair
+	order           [2]incident
+	random          *rand.Rand
+	main            outbox
+	bridge          *testkit.Process
+	natsCopy        string // the backup of NATS
+	pushesOut       bool   // messages expire because the stream is limited by number
+	bucketsRestored bool   // NATS was restored as a whole
 
 	story []string // what has happened, for the log of a failure
 }
