@@ -196,6 +196,9 @@ func dropPublication(s *system) {
 	if s.table {
 		names = s.choose(names, "tidegate_tables", "tidegate, tidegate_tables")
 	}
+	if names != "tidegate" {
+		s.Role.Expect("permission denied for database") // a session tries to create the tables' publication
+	}
 	testkit.Exec(s, s.URL, "DROP PUBLICATION "+names)
 }
 
