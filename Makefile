@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -155,6 +155,9 @@ bench-stages: setup build bin/released/dedcfe5/tidegate bin/released/dedcfe5/ben
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
 	bench/stages bin/released/dedcfe5 $(ONLY)
+
+bench-recover: setup bin/released/8e3129e8/tidegate ## measure the recovery of 1,000 rows in an outbox of two million, beside the last release's replay
+	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench RecoverAGap -benchtime 1x ./test/repair
 
 bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
 	test/upgrade/build.sh $* ./bench/consumer $@

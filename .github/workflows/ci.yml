@@ -18,5 +18,6 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - run: pipx install ruff==0.16.9
       - run: .ci/run
       - run: make test-chart

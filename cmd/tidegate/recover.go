@@ -144,7 +144,7 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 }
 
 func printResult(w io.Writer, r *restore.Recovery, done *restore.Result) {
-	if !done.Done || !r.Has(recovery.Verify) {
+	if r.Blocked() || !r.Has(recovery.Verify) {
 		return
 	}
 	printRefused(w, verify.Published{Refused: done.Refused})

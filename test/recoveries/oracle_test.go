@@ -77,7 +77,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 			if !r.announces("deleted", table) && !r.announces("not_kept", table) && !(row.parked && r.announces("parked", table)) {
 				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
 			}
-		case len(row.messages) > 0 || row.nature == backdated && s.lacksFloor(r):
+		case len(row.messages) > 0 || row.nature == backdated && s.lacksFloor(r) || s.hasNoRecord(row, r):
 			if unexamined[table]++; unexamined[table] > r.unexamined[table] {
 				faults = append(faults, fmt.Sprintf("%s %s, and is beyond the %d rows announced as not examined", row, what, r.unexamined[table]))
 			}
@@ -106,6 +106,12 @@ func (s *system) hasReusedID(of *row, r *recovery) bool {
 // lacksFloor reports whether no transaction id can show which rows were published. Polling needs none.
 func (s *system) lacksFloor(r *recovery) bool {
 	return !s.mode.Polls() && (!r.hadCheckpoint || s.pair.has(postgresRestored))
+}
+
+// hasNoRecord reports whether nothing can show that a row is unpublished: a work queue cannot, and the checkpoint or the row's entry among
+// the parked ones is gone.
+func (s *system) hasNoRecord(of *row, r *recovery) bool {
+	return s.workQueue && !s.mode.Polls() && (!r.hadCheckpoint || of.parked && s.pair.has(parkedDeleted))
 }
 
 // tableDiffers compares the published table with the copy of a consumer that reads some messages. It returns "" if they are equal.
@@ -141,7 +147,9 @@ func (s *system) hasWitness() bool {
 func (s *system) doubles(r *recovery) (faults []string) {
 	held := map[string]*message{}
 	for _, m := range s.messages {
-		if !m.held {
+		// Without its notes, polling does not look for a pending row in the stream.
+		forgotten := s.mode.Polls() && s.pair.has(parkedDeleted) && s.pair.has(postgresRestored) && m.row != nil && r.uncounted[m.row.outbox.name]
+		if !m.held || forgotten {
 			continue
 		}
 		if first := held[m.id]; first != nil && (first.row == m.row || !s.hasReusedID(m.row, r)) {

@@ -36,7 +36,7 @@ func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 		again, err := r.carryOut(ctx, &done)
 		stuck := isStuck(err) && r.State.Slot == recovery.Free
 		if !again && !stuck {
-			done.Done = err == nil
+			done.Done = err == nil && !r.Has(recovery.FixTable)
 			return done, errorpolicy.ToExit(err)
 		}
 		if err := r.observe(ctx, stuck); err != nil {
