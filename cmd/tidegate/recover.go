@@ -151,7 +151,8 @@ func printResult(w io.Writer, r *restore.Recovery, done *restore.Result) {
 	fmt.Fprintf(w, "Published %s from the outboxes.\n", count(int(done.Published), "row", "rows"))
 	for i := range done.Verified {
 		c := &done.Verified[i]
-		fmt.Fprintf(w, "  %s: %s compared, %d missing, %d stored twice, %d parked\n", c.Table, count(int(c.Rows), "row", "rows"), c.Missing, c.Duplicated, c.Parked)
+		fmt.Fprintf(w, "  %s: %s compared, %d missing, %d stored twice, %d parked; %d older ones not examined\n",
+			c.Table, count(int(c.Rows), "row", "rows"), c.Missing, c.Duplicated, c.Parked, c.NotExamined)
 	}
 	for _, st := range r.State.Streams {
 		if st.Consumed {

@@ -20,6 +20,8 @@ type Server struct {
 	WALEnd    decoder.LSN
 	Confirmed decoder.LSN // the slot's confirmed_flush_lsn
 	History   slot.History
+	// Fork is the LSN from which the server has written WAL a second time on its timeline; 0 unless FindFork has found that.
+	Fork decoder.LSN
 }
 
 // Lacks returns why the server's history cannot contain a transaction at p, or "" if it can.
@@ -31,6 +33,8 @@ func (s *Server) Lacks(p event.Position) string {
 		return fmt.Sprintf("the server is on timeline %d, but events of timeline %d were published", s.Timeline, p.Timeline)
 	case p.Timeline == s.Timeline && p.Commit >= s.WALEnd:
 		return fmt.Sprintf("the server's WAL ends at %s, but events up to %s were published", s.WALEnd, p.Commit)
+	case p.Timeline == s.Timeline && s.Fork != 0 && p.Commit >= s.Fork:
+		return fmt.Sprintf("the server's transactions from %s on are younger than the events up to %s: its data files were restored", s.Fork, p.Commit)
 	case p.Timeline == s.Timeline:
 		return ""
 	}

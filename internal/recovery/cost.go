@@ -38,7 +38,7 @@ func (p *Plan) count(s *State) {
 			"A new row with the id of such an event may count as published, so move the sequences past these ids", plural(s.ForeignEvents, "event"))
 	}
 	if s.diverges(BucketLost) {
-		p.lose("parked", "", 0, "the records of parked and discarded rows are lost; rows that are still in their outbox count as missing")
+		p.lose("parked", "", 0, "the records of parked and discarded rows are lost; such rows count as missing, or as not examined")
 	}
 }
 
@@ -71,7 +71,7 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("consumed", s.toPublish(o), "the stream removes consumed messages, so it cannot show which were published")
 	case st.Emptied || st.Missing:
 		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
-	case s.diverges(CheckpointLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
+	case s.diverges(CheckpointLost) || s.diverges(BucketLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
 		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
 	case s.All:
 		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")

@@ -205,6 +205,8 @@ func dropPublication(s *system) {
 // restorePostgres goes back to the backup: on a new timeline, or as a snapshot of the disk, which keeps timeline and slot.
 func restorePostgres(s *system) {
 	const snapshot = "from a snapshot of the disk"
+	began := time.Now() // only commit times show such a restore, and they may be off by a second
+	defer testkit.Eventually(s, timeout, func() bool { return time.Since(began) > time.Second }, "the restore has taken as long as a real one")
 	if s.choose(snapshot, "on a new timeline", "on a new timeline") == snapshot {
 		s.PG.Restore(s)
 	} else {

@@ -73,6 +73,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 		switch {
 		case s.hasReusedID(row, r):
 		case !row.kept && len(row.messages) > 0 && !r.witnessed: // no trace of it is left
+		case !row.kept && len(row.messages) == 0 && s.mode.Polls(): // the application has deleted it before it was polled, which is no incident
 		case !row.kept:
 			if !r.announces("deleted", table) && !r.announces("not_kept", table) && !(row.parked && r.announces("parked", table)) {
 				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
@@ -108,10 +109,10 @@ func (s *system) lacksFloor(r *recovery) bool {
 	return !s.mode.Polls() && (!r.hadCheckpoint || s.pair.has(postgresRestored))
 }
 
-// hasNoRecord reports whether nothing can show that a row is unpublished: a work queue cannot, and the checkpoint or the row's entry among
+// hasNoRecord reports whether nothing can show that a row is unpublished: a work queue or an expired stream cannot, and the checkpoint or the row's entry among
 // the parked ones is gone.
 func (s *system) hasNoRecord(of *row, r *recovery) bool {
-	return s.workQueue && !s.mode.Polls() && (!r.hadCheckpoint || of.parked && s.pair.has(parkedDeleted))
+	return (s.workQueue || s.pair.has(streamExpired)) && !s.mode.Polls() && (!r.hadCheckpoint || of.parked && s.pair.has(parkedDeleted))
 }
 
 // tableDiffers compares the published table with the copy of a consumer that reads some messages. It returns "" if they are equal.

@@ -25,7 +25,7 @@ type receiver struct {
 	oids          map[uint32]*source.Outbox // by table OID when the session began: a renamed table keeps its OID
 	timeline      func(decoder.LSN) uint32
 	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
-	storedBefore  time.Time      // see coveredBefore
+	storedBefore  time.Time      // see history.CoveredBefore
 	rolledBack    atomic.Bool    // see checkRollback
 	out           *inflight.Queue
 	routed        *inflight.Queue // from the transformer to the loop

@@ -1,22 +1,10 @@
 package pipeline
 
-import (
-	"time"
-
-	"github.com/tidegate-cdc/tidegate/publish"
-)
-
 const (
 	problemRollback = "restore"
 	rollbackWhy     = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
 	rollbackHint    = "run tidegate recover, and tidegate snapshot for each published table; then restart the bridge"
 )
-
-// coveredBefore returns a time before which every transaction that a checkpoint covers has committed. The second allows for clocks that
-// differ, and for commits that overtake each other.
-func coveredBefore(cp *publish.Checkpoint) time.Time {
-	return later(cp.CommittedAt, cp.WrittenAt).Add(time.Second)
-}
 
 // checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were
 // restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the

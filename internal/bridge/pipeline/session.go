@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/features"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -253,7 +254,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if s.transformer.Lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, coveredBefore(&s.saved)
+	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, history.CoveredBefore(&s.saved)
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
 	}

@@ -121,6 +121,9 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		a.refuse(err)
 		a.State.Rival = errors.Unwrap(err).Error() + "; " + exitcode.Hint(err)
 	}
+	if err := a.findFork(ctx, cp, srv); err != nil {
+		return err
+	}
 	a.source.RecallSubjects(cp)
 	found, open, err := a.surveyStreams(ctx, cp, srv)
 	if err != nil {
@@ -167,6 +170,18 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	}
 	a.observeDivergences(cp, srv, found, drifted)
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
+}
+
+func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
+	if cp == nil || a.NoSlot != nil || !cp.Identity.SameSlot(srv.Identity) {
+		return nil
+	}
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	return srv.FindFork(ctx, sql, a.source.Slot, cp)
 }
 
 // lately is the age up to which the checkpoint of another database suggests that its bridge is running. A

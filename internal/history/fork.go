@@ -1,0 +1,52 @@
+package history
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// CoveredBefore returns a time before which every transaction that a checkpoint covers has committed. The second allows for clocks that
+// differ, and for commits that overtake each other.
+func CoveredBefore(cp *publish.Checkpoint) time.Time {
+	if cp.CommittedAt.After(cp.WrittenAt) {
+		return cp.CommittedAt.Add(time.Second)
+	}
+	return cp.WrittenAt.Add(time.Second)
+}
+
+// FindFork sets Fork if the slot holds a transaction that is younger than the checkpoint that covers it. That is the only sign of data
+// files that were restored with their slot and timeline, once the new WAL has outgrown the lost one. The slot must be free, and does not advance.
+func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp *publish.Checkpoint) error {
+	if cp.Position.Timeline != s.Timeline || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
+		return nil
+	}
+	// A Begin message is the letter B, the commit's LSN, and its time in microseconds since 2000.
+	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, 1000000,
+		'proto_version', '1', 'publication_names', quote_ident($3)) WHERE get_byte(data, 0) = 66`, c.Slot, (cp.Position.Commit + 1).String(), c.Publication)
+	var begin []byte
+	shared, covered := s.Confirmed, CoveredBefore(cp).Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()
+	_, err := pgx.ForEachRow(rows, []any{&begin}, func() error {
+		switch commit := decoder.LSN(binary.BigEndian.Uint64(begin[1:])); {
+		case s.Fork != 0 || commit > cp.Position.Commit:
+		case int64(binary.BigEndian.Uint64(begin[9:])) > covered:
+			s.Fork = shared
+		default:
+			shared = commit + 1
+		}
+		return nil
+	})
+	if refusal := (*pgconn.PgError)(nil); err == nil || errors.As(err, &refusal) && refusal.Code == "42704" { // the drift check reports a missing publication
+		return nil
+	}
+	return fmt.Errorf("read what slot %s sends again: %w", c.Slot, err)
+}
