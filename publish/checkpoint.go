@@ -47,7 +47,10 @@ type Checkpoint struct {
 	Tables json.RawMessage
 	// Horizon records which transactions are known to be published, as JSON that is opaque to this package. It is nil if that is not
 	// known, or if an older version wrote the checkpoint.
-	Horizon   json.RawMessage
+	Horizon json.RawMessage
+	// Server names the running server from which the source is published, as JSON that is opaque to this package. It is nil if an older
+	// version wrote the checkpoint.
+	Server    json.RawMessage
 	WrittenAt time.Time
 
 	format1 bool // see Format1
@@ -140,6 +143,7 @@ type checkpointEntry struct {
 	Catalog      json.RawMessage        `json:"catalog,omitempty"`
 	Tables       json.RawMessage        `json:"tables,omitempty"`
 	Horizon      json.RawMessage        `json:"horizon,omitempty"`
+	Server       json.RawMessage        `json:"server,omitempty"`
 	WrittenAt    time.Time              `json:"written_at"`
 	Writer       string                 `json:"writer"` // identifies the process that wrote the entry
 }
@@ -159,7 +163,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Phase:        cp.Phase,
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints, ForeignUpTo: cp.ForeignUpTo, Lost: cp.Lost, AcceptedAt: cp.AcceptedAt, Parked: cp.Parked,
-		Catalog: cp.Catalog, Horizon: cp.Horizon, WrittenAt: cp.WrittenAt,
+		Catalog: cp.Catalog, Horizon: cp.Horizon, Server: cp.Server, WrittenAt: cp.WrittenAt,
 		Overlaps: cp.Overlaps, Writer: writer,
 	}
 	if cp.Tables != nil {
@@ -192,7 +196,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	cp = &Checkpoint{
 		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
 		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
-		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, Horizon: e.Horizon, WrittenAt: e.WrittenAt,
+		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, Horizon: e.Horizon, Server: e.Server, WrittenAt: e.WrittenAt,
 		Overlaps: e.Overlaps,
 	}
 	if e.Version == 1 {

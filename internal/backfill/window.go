@@ -105,6 +105,14 @@ func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 	return nil
 }
 
+// CheckWindow returns an error if a comparison would refuse the window.
+func CheckWindow(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
+	if err := (&side{Side: s}).open(ctx, tx, w); err != nil {
+		return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+	}
+	return nil
+}
+
 // choose sets the condition for a window.
 func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 	if s.t.CreatedName() != "" {

@@ -126,6 +126,12 @@ func TakeoverKey(source, table string) string { return answerKey + source + ".ta
 // GapKey returns the key of the record of a source's open gap.
 func GapKey(source string) string { return answerKey + source + ".gap" }
 
+// OwnerKey returns the key of the record of the server from which a source is polled.
+func OwnerKey(source string) string { return pollKey + source + ".owner" }
+
+// ContestKey returns the key of the note of a bridge that was refused, because the source has an owner.
+func ContestKey(source string) string { return answerKey + source + ".contest" }
+
 // RequestPrefix returns how the keys of a source's requests begin. Operators write no other keys.
 func RequestPrefix(source string) string { return requestKey + source }
 

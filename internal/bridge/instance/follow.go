@@ -32,8 +32,9 @@ func (r *Resources) FollowStreams(ctx context.Context) (err error) {
 	return err
 }
 
-// CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer.
+// CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer, and a contest.
 func (r *Resources) CheckSettings(ctx context.Context) error {
+	r.showContest(ctx)
 	var (
 		seen    []*publish.Stream
 		problem string

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -29,6 +30,10 @@ type Resources struct {
 	Parked  atomic.Pointer[ParkedStats]
 	Began   func() // called when a session begins to publish
 
+	Guard   *owner.Guard
+	Server  owner.Server // that the last start has found
+	contest *contest
+
 	Pool   inflight.Pool
 	hasGap atomic.Bool
 }
@@ -37,6 +42,7 @@ type Resources struct {
 func NewResources(src *source.Source) *Resources {
 	r := &Resources{
 		Source: src, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
+		Guard: src.NewGuard(), contest: &contest{},
 		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
 	}
 	r.Metrics.Registry.MustRegister(r.Health.Collector())
@@ -56,7 +62,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	}
 	return &Resources{
 		Source: src, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
-		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began,
+		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began, Guard: r.Guard, contest: r.contest,
 	}, nil
 }
 

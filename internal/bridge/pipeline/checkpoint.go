@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -31,8 +32,6 @@ type checkpointing struct {
 const (
 	// checkpointEvery is the least time between checkpoints, unless the publisher has to wait for one.
 	checkpointEvery = time.Second
-	// checkpointIdle is the least time between checkpoints if only the end of an idle server's WAL has moved.
-	checkpointIdle = 10 * time.Second
 	// checkpointRetry is the delay after a failed write.
 	checkpointRetry = 250 * time.Millisecond
 	// checkpointTimeout bounds one write.
@@ -59,8 +58,8 @@ func (s *Session) startCheckpoint(now time.Time) {
 	}
 	c := s.nextCheckpoint(now)
 	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog) || s.horizonMoved()
-	idle := c.confirmable > s.saved.Confirmable && (age >= checkpointIdle || s.tracker.lastCommit > s.saved.Confirmable)
-	if !moved && !idle {
+	committed := c.confirmable > s.saved.Confirmable && s.tracker.lastCommit > s.saved.Confirmable
+	if !moved && !committed && age < owner.RenewEvery { // even an idle bridge shows that it owns the source
 		return
 	}
 	s.saving = true

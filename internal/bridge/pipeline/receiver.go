@@ -37,6 +37,8 @@ type receiver struct {
 	pool          *inflight.Pool
 	metrics       *metrics.Metrics
 	log           *slog.Logger
+	contestPrefix string // of the logical message of another source that has tried to take the slot
+	contested     func(by string, at time.Time)
 	started       atomic.Bool // true while rows may be taken
 	saturated     atomic.Bool // true while enough rows are ready to send: reading more would only fill memory
 
@@ -93,6 +95,9 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		s.truncate(m)
 	case decoder.KindLogical:
 		s.metrics.Heartbeat.Received(m.Logical.Prefix, m.Logical.Content, time.Now())
+		if string(m.Logical.Prefix) == s.contestPrefix {
+			s.contested(fmt.Sprintf("source %.64q, which has the same slot.name,", m.Logical.Content), s.begin.CommitTime)
+		}
 	case decoder.KindRelation: // each row refers to its relation
 		s.described = [2]uint32{s.described[1], m.Relation.OID}
 	case decoder.KindOrigin, decoder.KindType:

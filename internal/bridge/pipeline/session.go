@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -124,6 +125,7 @@ func NewSession(b *instance.Resources, o Options) *Session {
 	s.receiver = &receiver{
 		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.Pool,
 		metrics: b.Metrics, log: s.Log, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
+		contestPrefix: owner.ContestPrefix(b.Slot.Slot), contested: b.Contested,
 	}
 	for _, o := range b.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o

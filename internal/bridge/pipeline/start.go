@@ -81,7 +81,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	} else {
 		s.saved.Horizon = nil
 	}
-	s.saved.Identity = me // the database may have been renamed
+	s.saved.Identity, s.saved.Server = me, s.Resources.Server.Encode() // the database may have been renamed
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
 			return err

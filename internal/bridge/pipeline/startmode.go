@@ -60,6 +60,6 @@ func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoin
 			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
 		}
 	}
-	cp.Phase, cp.WrittenAt = next.Phase(), time.Now()
+	cp.Phase, cp.Server, cp.WrittenAt = next.Phase(), r.Server.Encode(), time.Now()
 	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, cp))
 }

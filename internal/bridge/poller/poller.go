@@ -49,10 +49,11 @@ type Poller struct {
 	sendUntil time.Time // when send stops with errTimeIsUp; zero unless it sends the rows of a batch
 	requests
 
-	streams *Streams
-	full    *fullStreams
-	room    *bucket.Room
-	proven  *atomic.Int32 // the pollers of the session that have been through all outboxes
+	presence *presence
+	streams  *Streams
+	full     *fullStreams
+	room     *bucket.Room
+	proven   *atomic.Int32 // the pollers of the session that have been through all outboxes
 
 	budget    *inflight.Budget
 	preparer  *instance.Preparer
@@ -84,6 +85,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		proven  atomic.Int32
 		room    bucket.Room
 		shared  sync.Map
+		present presence
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
@@ -93,7 +95,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	for i := range pollers {
 		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
 		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
-		p.shared, p.asking = &shared, make(chan struct{}, 1)
+		p.shared, p.presence, p.asking = &shared, &present, make(chan struct{}, 1)
 		if err := p.open(ctx); err != nil {
 			p.close()
 			leave(err)
@@ -131,6 +133,9 @@ func (p *Poller) loop(ctx context.Context) error {
 		}
 	})
 	for delay := least; ; {
+		if err := p.showPresence(ctx); err != nil {
+			return err
+		}
 		if err := p.checkStreams(ctx); err != nil {
 			return err
 		}
@@ -244,12 +249,18 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	return errorpolicy.FromNATS(p.loadParked(ctx))
 }
 
-// prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
-func (p *Poller) prepareBucket(ctx context.Context) error {
+// prepareBucket makes sure that the source is not published from a slot too, claims it, and removes old entries from the bucket.
+func (p *Poller) prepareBucket(ctx context.Context) (err error) {
 	if err := p.CheckKind(ctx, p.Conn); err != nil {
 		return err
 	}
 	if err := p.MarkPolled(ctx, p.Conn); err != nil {
+		return err
+	}
+	if err := p.renewClaim(ctx); err != nil {
+		return err
+	}
+	if p.presence.me, err = p.AsPoller(ctx, p.Conn); err != nil {
 		return err
 	}
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.Resources))

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,20 +23,20 @@ import (
 )
 
 // checkpointMissing returns an error if the slot exists and a stream holds events of the source: then this is not a first start,
-// but the checkpoint was lost. It returns the checkpoint if a second read finds it.
-func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) (*publish.Checkpoint, error) {
+// but the checkpoint was lost. The start begins again if a second read finds it.
+func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) error {
 	lost := b.checkNoEvents(ctx, at)
 	if !errorpolicy.IsCoded(lost) {
-		return nil, lost
+		return lost
 	}
 	if err := retry.Sleep(ctx, time.Second); err != nil {
-		return nil, err
+		return err
 	}
-	cp, err := b.Checkpoints.Load(ctx, b.Config.Source.Name)
+	cp, err := b.Conn.ReadCheckpoint(ctx, b.Config.Source.Name)
 	if err != nil || cp != nil {
-		return cp, errorpolicy.FromNATS(err)
+		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
 	}
-	return nil, lost
+	return lost
 }
 
 // checkNoEvents returns an error if a stream holds events of the source.

@@ -4,11 +4,16 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // poll publishes without a slot until something fails. Other instances may do the same at the same time.
 func (b *Relay) poll(ctx context.Context) error {
 	if err := b.dialNATS(ctx); err != nil {
+		return err
+	}
+	if err := b.checkPolling(ctx); err != nil {
 		return err
 	}
 	cp, err := b.polled.Load(ctx, b.Resources)
@@ -25,5 +30,26 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = poller.Run(ctx, b.Resources, &b.polled)
 	}
 	b.polled.Save(ctx, b.Resources, err)
+	return err
+}
+
+// checkPolling finds, before anything is written, whether the source or its rows have another owner.
+func (b *Relay) checkPolling(ctx context.Context) error {
+	sql, err := slot.ConnectSQL(ctx, b.Slot, "poll")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := b.findServer(ctx, sql); err != nil {
+		return err
+	}
+	if err := b.checkServer(ctx, nil); err != nil || b.asked {
+		return err
+	}
+	if err := b.CheckKind(ctx, b.Conn); err != nil {
+		return err
+	}
+	err = poller.CheckAlone(ctx, b.Source, sql, b.Conn)
+	b.asked = err == nil
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
@@ -39,6 +40,11 @@ type Relay struct {
 	replay       *snapshot.ReplayOptions // nil if this is not a replay
 	replaySeenAt time.Time               // when the replay that this instance stands by for last wrote its checkpoint
 	oneShot      bool                    // set for a command, which does not stand by for a replay
+
+	refused    owner.Contest // the last time that this process has found the source published from another server
+	hasHistory bool          // NATS had a checkpoint or an event of the source
+	slotReader string        // that held the slot while it had none
+	asked      bool          // no other source polls the same rows
 
 	walsender    slot.Walsender // of the last session; it may still hold the slot after that session has ended
 	sawPrimary   bool           // postgres.url has led to a primary before

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -35,22 +34,6 @@ func (b *Relay) replayOptions() *snapshot.ReplayOptions {
 		return b.replay
 	}
 	return &snapshot.ReplayOptions{}
-}
-
-// checkReplay checks that the tables can be read as requested, before the slot is dropped.
-func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn) error {
-	tx, _, err := table.Look(ctx, sql)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	o := b.replayOptions()
-	for _, out := range b.Kept() {
-		if err := backfill.Check(ctx, tx, backfill.Side{Table: out.Spec(), Stream: out.Stream, Replay: true}, o.Window); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // gapTimeout bounds the counting of rows for an error message.

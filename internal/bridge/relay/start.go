@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -40,7 +41,13 @@ func (b *Relay) start(ctx context.Context) error {
 	if schemaErr != nil && !errorpolicy.IsSchema(schemaErr) {
 		return schemaErr
 	}
+	if err := b.findServer(ctx, sql); err != nil {
+		return err
+	}
 	if srv.Slot != nil && srv.Slot.ActivePID != 0 {
+		if err := b.checkHolder(ctx, sql, srv.Slot); err != nil {
+			return err
+		}
 		b.terminateOrphan(ctx, sql, srv.Slot)
 		source.CloseSQL(ctx, sql)
 		return b.standBy(ctx)
@@ -48,8 +55,11 @@ func (b *Relay) start(ctx context.Context) error {
 	if err := b.DescribeTables(ctx, sql); err != nil {
 		return err
 	}
-	cp, err := b.loadCheckpoint(ctx)
+	cp, err := b.loadCheckpoint(ctx, srv)
 	if err != nil {
+		if errors.Is(err, errStartAgain) || errorpolicy.IsDrift(err) {
+			return err
+		}
 		if lost != nil && !b.mayReplaceSlot() { // the lost slot is the more serious problem
 			return errorpolicy.Fatal(lost)
 		}
@@ -63,7 +73,10 @@ func (b *Relay) start(ctx context.Context) error {
 			return err
 		}
 		if lost == nil {
-			if cp, err = b.checkpointMissing(ctx, srv.Slot); err != nil {
+			if err := b.checkpointMissing(ctx, srv.Slot); err != nil {
+				return err
+			}
+			if err := b.checkUnread(ctx, sql, srv); err != nil {
 				return err
 			}
 		}
@@ -86,14 +99,17 @@ func (b *Relay) start(ctx context.Context) error {
 	if schemaErr != nil && next.MakesSlot() {
 		return schemaErr
 	}
+	if next == pipeline.ModeReplay {
+		if err := b.checkReplay(ctx, sql, srv, cp); err != nil {
+			return err
+		}
+	}
+	if err := b.openCheckpoints(ctx, cp); err != nil {
+		return err
+	}
 	streams, err := b.ensureStreams(ctx, cp)
 	if err != nil {
 		return err
-	}
-	if next == pipeline.ModeReplay {
-		if err := b.checkReplay(ctx, sql); err != nil {
-			return err
-		}
 	}
 	state := format1.State{Source: b.Source, SQL: sql, NATS: b.Conn, Checkpoint: cp}
 	if err := state.Upgrade(ctx, b.Checkpoints, srv); err != nil {
@@ -167,6 +183,12 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		return err
 	}
 	source.CloseSQL(ctx, sql)
+	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
+		if err := pipeline.SavePhase(ctx, b.Resources, nil, next, streams); err != nil {
+			return err
+		}
+	}
+	b.hasHistory = true
 	err = s.Run(ctx)
 	b.tablesAbsent = errors.Is(err, slot.ErrChangesAbsent)
 	if s.Walsender != (slot.Walsender{}) {
@@ -237,30 +259,44 @@ func (b *Relay) look(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
 	return sql, srv, err
 }
 
-func (b *Relay) loadCheckpoint(ctx context.Context) (*publish.Checkpoint, error) {
-	if err := b.connectNATS(ctx); err != nil {
+// loadCheckpoint returns the checkpoint, unless the source belongs to another server. It creates no bucket.
+func (b *Relay) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publish.Checkpoint, err error) {
+	if err := b.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	cp, err := b.Checkpoints.Load(ctx, b.Config.Source.Name)
-	return cp, errorpolicy.FromNATS(err)
+	if err := b.checkServer(ctx, srv); err != nil {
+		return nil, err
+	}
+	if b.Checkpoints != nil {
+		cp, err = b.Checkpoints.Load(ctx, b.Config.Source.Name)
+	} else {
+		cp, err = owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name)
+	}
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	b.hasHistory = b.hasHistory || cp != nil
+	return cp, b.checkNoCopy(ctx, cp)
 }
 
-// connectNATS connects and opens the checkpoints, unless that is done. The client reconnects by itself.
-func (b *Relay) connectNATS(ctx context.Context) error {
-	if err := b.dialNATS(ctx); err != nil {
-		return err
+// openCheckpoints opens or creates the bucket, unless that is done. It must still have the checkpoint on which the start was decided.
+func (b *Relay) openCheckpoints(ctx context.Context, decided *publish.Checkpoint) error {
+	if b.Checkpoints != nil {
+		return nil
 	}
-	if b.Checkpoints == nil {
-		points, err := publish.OpenCheckpoints(ctx, b.Conn, b.Replicas(), jetstream.FileStorage)
-		if err != nil {
-			return errorpolicy.FromNATS(err)
-		}
-		b.Checkpoints = points
+	points, err := publish.OpenCheckpoints(ctx, b.Conn, b.Replicas(), jetstream.FileStorage)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
 	}
-	return nil
+	b.Checkpoints = points
+	cp, err := points.Load(ctx, b.Config.Source.Name)
+	if err == nil && ((cp == nil) != (decided == nil) || cp != nil && !cp.WrittenAt.Equal(decided.WrittenAt)) {
+		return errorpolicy.ErrConcurrentStart
+	}
+	return errorpolicy.FromNATS(err)
 }
 
-// dialNATS connects without opening the checkpoints.
+// dialNATS connects, unless that is done. The client reconnects by itself.
 func (b *Relay) dialNATS(ctx context.Context) error {
 	if b.Conn == nil {
 		conn, err := b.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Link.Lost, Reconnected: b.Link.Back, Refused: b.Link.Refused}, b.Stall.WriteFence)
@@ -286,8 +322,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		named := cp.Records(sc.Name)
 		s, err := b.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
 		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
-			seen := cp.Fingerprints[sc.Name]
-			lost.From, lost.To, lost.After = max(1, seen.First), cp.Newest(sc.Name), seen.FirstAt
+			setLostRange(lost, cp)
 			err = streamcheck.WithPosition(err, cp)
 		}
 		if err != nil {
@@ -306,6 +341,12 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		return nil, errorpolicy.FromNATS(err)
 	}
 	return append(streams, b.Bucket), nil
+}
+
+// setLostRange adds to the error for a missing stream the messages that the checkpoint records in it.
+func setLostRange(lost *publish.LostError, cp *publish.Checkpoint) {
+	seen := cp.Fingerprints[lost.Stream]
+	lost.From, lost.To, lost.After = max(1, seen.First), cp.Newest(lost.Stream), seen.FirstAt
 }
 
 // identity returns the identity of the slot as far as SQL shows it: SystemID is empty if the role cannot read it.

@@ -121,7 +121,7 @@ func (s startState) first() (pipeline.StartMode, error) {
 		return 0, &exitcode.Error{
 			Code: exitcode.Usage,
 			Err:  fmt.Errorf("publish rows older than slot %s (%s): the snapshot from its creation no longer exists", s.slotName, perTable),
-			Hint: fmt.Sprintf("let the bridge create the slot: run SELECT pg_drop_replication_slot('%s') and start again; or set slot.snapshot: skip", s.slotName),
+			Hint: "let the bridge create a slot: set another slot.name, and drop this one if you have created it for this source; or set slot.snapshot: skip",
 		}
 	}
 	return pipeline.ModeCopy, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
@@ -37,6 +38,7 @@ type Acceptance struct {
 	source  *source.Source
 	drift   *drift.Monitor
 	conn    *publish.Conn
+	server  owner.Server
 	found   *publish.Checkpoint // nil if there is none
 	refusal error               // why tidegate accept cannot apply the plan by itself
 	discard []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
@@ -96,6 +98,10 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
+	contest, err := a.findOwner(ctx)
+	if err != nil {
+		return err
+	}
 	cp, err := a.conn.ReadCheckpoint(ctx, a.source.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
@@ -153,7 +159,12 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		a.discard = append(a.discard, r.Ref())
 	}
 	a.Plan = history.Rebase(a.source.Config.Source.Name, cp, srv, found, events, names, time.Now())
-	a.Next.Catalog = catalog
+	a.Next.Catalog, a.Next.Server = catalog, a.server.Encode()
+	if contest.IsCopy(&a.server, cp) {
+		what := "the source was published from " + contest.Owner.String() + " while this server was running too"
+		a.Findings = append(a.Findings, history.Finding{What: what, Lost: "the rows that only that server has"})
+		a.State.Divergences = append(a.State.Divergences, recovery.OtherDatabase.Incident(what+"; if this is another environment, do not go on, and "+owner.Separate))
+	}
 	if err := a.rebaseTables(ctx, kept, srv); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -172,6 +183,28 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
 
+// findOwner returns an error if the source is being published from another server, and otherwise the last contest.
+func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return owner.Contest{}, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if a.server, err = a.source.ReadServer(ctx, sql); err != nil {
+		return owner.Contest{}, err
+	}
+	guard := a.source.NewGuard()
+	rival, err := a.source.FindRival(ctx, guard, a.conn, &a.server)
+	if err != nil {
+		return owner.Contest{}, err
+	}
+	if rival != nil {
+		return owner.Contest{}, rival.Exit()
+	}
+	contest, err := guard.LastContest(ctx, a.conn)
+	return contest, errorpolicy.FromNATS(err)
+}
+
 func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
 	if cp == nil || a.NoSlot != nil || !cp.Identity.SameSlot(srv.Identity) {
 		return nil
@@ -185,13 +218,13 @@ func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *
 }
 
 // lately is the age up to which the checkpoint of another database suggests that its bridge is running. A
-// running bridge writes one about every ten seconds.
+// running bridge of an earlier release writes one about every ten seconds. For a later one, findOwner knows.
 const lately = time.Minute
 
 // alive returns an error if the checkpoint belongs to another slot or database whose bridge may
 // be running: that slot cannot be inspected from here.
 func alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
-	if cp == nil || cp.Identity == srv.Identity || now.Sub(cp.WrittenAt).Abs() > lately {
+	if cp == nil || cp.Server != nil || cp.Identity == srv.Identity || now.Sub(cp.WrittenAt).Abs() > lately {
 		return nil
 	}
 	return &exitcode.Error{

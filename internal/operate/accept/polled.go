@@ -17,6 +17,9 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
+	if _, err := a.findOwner(ctx); err != nil {
+		return err
+	}
 	if err := a.source.CheckKind(ctx, a.conn); err != nil {
 		return err
 	}

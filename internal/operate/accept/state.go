@@ -64,7 +64,7 @@ func (a *Acceptance) observeDivergences(cp *publish.Checkpoint, srv *history.Ser
 	}
 	switch {
 	case cp == nil:
-		add(recovery.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted)
+		add(recovery.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted+"; if the slot is another environment's, do not go on")
 	case s.Phase == recovery.FirstStart:
 	case cp.Identity != srv.Identity:
 		add(recovery.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)

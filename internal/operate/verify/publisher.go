@@ -46,8 +46,8 @@ const (
 )
 
 // publisher returns a publisher, after waiting for the requests of an earlier command. The caller closes it. Errors are
-// *exitcode.Error. With atOnce it does not wait for another instance to take a free slot.
-func (v *Verifier) publisher(ctx context.Context, atOnce bool) (p *publisher, err error) {
+// *exitcode.Error. With atOnce it does not wait for another instance to take a free slot. check is called before anything is written.
+func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.Conn) error) (p *publisher, err error) {
 	p = &publisher{verifier: v}
 	if atOnce && !v.Polls() {
 		p.free = time.Now().Add(-2 * verifyIdle)
@@ -61,6 +61,12 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool) (p *publisher, er
 		return p, err
 	}
 	if err := v.dialNATS(ctx); err != nil {
+		return p, err
+	}
+	if err := v.CheckOwner(ctx, p.conn, v.conn); err != nil {
+		return p, err
+	}
+	if err := check(p.conn); err != nil {
 		return p, err
 	}
 	if _, err := v.conn.EnsureParkedBucket(ctx, v.Replicas(), false, parking.Prefixes(v.Config.Source.Name)...); err != nil {

@@ -31,14 +31,11 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 	if err := v.RequireKeptRows("replay"); err != nil {
 		return done, err
 	}
-	p, err := v.publisher(ctx, false)
+	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false) })
 	if err != nil {
 		return done, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := v.RequireOrder(ctx, p.conn, r.Unordered); err != nil {
-		return done, errorpolicy.ToExit(err)
-	}
 	return p.publish(ctx, v.chosen(ctx, r), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
 }
 

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"iter"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // RepairOptions select what to repair, and how.
@@ -43,14 +46,11 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if err := v.RequireKeptRows("repair"); err != nil {
 		return nil, err
 	}
-	p, err := v.publisher(ctx, false)
+	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) })
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := v.RequireOrder(ctx, p.conn, o.Unordered); err != nil {
-		return nil, errorpolicy.ToExit(err)
-	}
 	o.attend = p.attend
 	r = &Repaired{}
 	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
@@ -86,4 +86,26 @@ func missingOf(f *backfill.Found) iter.Seq2[wanted, error] {
 			}
 		}
 	}
+}
+
+// checkRows returns an error if the rows of a window cannot be selected in order or, with compare, compared with their streams.
+func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w backfill.Window, unordered, compare bool) error {
+	if err := v.RequireOrder(ctx, sql, unordered); err != nil {
+		return err
+	}
+	tx, _, err := table.Look(ctx, sql)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	for _, o := range v.Kept() {
+		side := backfill.Side{Table: o.Spec()}
+		if compare {
+			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Subjects(o.StreamName)) // the bridge may have to create it first
+		}
+		if err := backfill.CheckWindow(ctx, tx, side, w); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 )
@@ -11,7 +13,7 @@ import (
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
 // again by the time of the second comparison. After a replay, which has published them, it only compares. Errors are *exitcode.Error.
 func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) (r *Repaired, err error) {
-	p, err := v.publisher(ctx, true)
+	p, err := v.publisher(ctx, true, func(*pgx.Conn) error { return nil })
 	if err != nil {
 		return nil, err
 	}

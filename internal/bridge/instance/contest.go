@@ -1,0 +1,49 @@
+package instance
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/owner"
+)
+
+// ProblemContested is the restriction of a bridge whose source, slot or table another environment has tried to take.
+const ProblemContested = "contested"
+
+// contestedFor is how long the restriction outlasts the last attempt. That is long enough for its alert to fire.
+const contestedFor = 20 * time.Minute
+
+// contest is the last attempt that this process knows of.
+type contest struct {
+	mu sync.Mutex
+	by string
+	at time.Time
+}
+
+// Contested reports that another environment has tried to take the source at a time. by describes it.
+func (r *Resources) Contested(by string, at time.Time) {
+	c := r.contest
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !at.After(c.at) || time.Since(at) > contestedFor {
+		return
+	}
+	if by != c.by || at.Sub(c.at) > contestedFor {
+		r.Log.Warn("another environment has tried to take this source; this bridge continues", "rival", by, "hint", "find it, and "+owner.Separate)
+	}
+	c.by, c.at = by, at
+	r.Health.Degrade(ProblemContested, by+" has tried to take this source; "+owner.Separate)
+}
+
+// showContest reports the note of a refused bridge, and ends the restriction after its time.
+func (r *Resources) showContest(ctx context.Context) {
+	if note, err := r.Guard.LastContest(ctx, r.Conn); err == nil && !note.At.IsZero() && r.Guard.Reached(&note.Owner) && !r.Guard.Reached(&note.Rival) {
+		r.Contested("a bridge for "+note.Rival.String(), note.At)
+	}
+	r.contest.mu.Lock()
+	defer r.contest.mu.Unlock()
+	if time.Since(r.contest.at) > contestedFor {
+		r.Health.Degrade(ProblemContested, "")
+	}
+}

@@ -1,0 +1,105 @@
+package poller
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// listenEvery is the least time between two looks for an instance that asks.
+	listenEvery = 100 * time.Millisecond
+	// longestAsk bounds the time for which a starting instance asks.
+	longestAsk = 30 * time.Second
+)
+
+// CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them. Unless an instance answers
+// earlier, it takes twice poll.max_delay.
+func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
+	me, err := src.AsPoller(ctx, conn)
+	if err != nil {
+		return err
+	}
+	peers, err := me.Ask(ctx, sql, min(2*src.Config.Poll.MaxDelay+listenEvery, longestAsk))
+	if err != nil || len(peers) == 0 {
+		return err
+	}
+	if me, err = src.AsPoller(ctx, conn); err != nil { // an instance of this source may have begun meanwhile
+		return err
+	}
+	for _, peer := range peers {
+		switch {
+		case peer.Token == me.Token && strings.HasPrefix(me.Source, peer.Source): // PostgreSQL may have cut the name short
+		case peer.Token == "" && me.Token != "": // it has never polled, and gives way
+		case peer.SameRows:
+			return &exitcode.Error{
+				Code: exitcode.Usage,
+				Err:  fmt.Errorf("poll %s as source %q: %s polls the same rows and keeps its state elsewhere, so each would get a part of the events", peer.Table, me.Source, &peer),
+				Hint: "correct postgres.url, or give each environment a database of its own: see docs/environments.md. " +
+					"Instances of one source need the same source.name and NATS account",
+			}
+		default:
+			src.Log.Warn("another source polls this outbox too, with another outboxes[].only or mark", "table", peer.Table, "other", peer.String(),
+				"hint", "make sure that no row is selected and marked by both")
+		}
+	}
+	return nil
+}
+
+// presence is how the pollers of a session show that they own the source and its rows.
+type presence struct {
+	me       *owner.Poller
+	listenAt atomic.Int64 // when the next look is due, in Unix nanoseconds
+}
+
+// showPresence renews the claim, and answers instances that are starting, if that is due.
+func (p *Poller) showPresence(ctx context.Context) error {
+	if p.Guard.Due() {
+		if err := p.renewClaim(ctx); err != nil {
+			return err
+		}
+	}
+	now, due := time.Now(), p.presence.listenAt.Load()
+	if now.UnixNano() < due || !p.presence.listenAt.CompareAndSwap(due, now.Add(3*listenEvery).UnixNano()) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	peers, err := p.presence.me.Answer(ctx, p.sql)
+	if len(peers) == 0 {
+		p.presence.listenAt.Store(now.Add(listenEvery).UnixNano())
+	}
+	for _, peer := range peers {
+		// An instance of this source may have asked before the first start was recorded.
+		if sibling := peer.Token == p.presence.me.Token || peer.Token == "" && peer.Source == p.presence.me.Source && now.Sub(p.presence.me.Since) < longestAsk; peer.SameRows && !sibling {
+			p.Contested(peer.String()+", which polls "+peer.Table+",", now)
+		}
+	}
+	return err
+}
+
+// renewClaim reads the server each time, because a pooler may have moved the connection.
+func (p *Poller) renewClaim(ctx context.Context) error {
+	here, err := p.ReadServer(ctx, p.sql)
+	if err != nil {
+		return err
+	}
+	owns, err := p.Guard.Renew(ctx, p.Conn, &here)
+	if !owns {
+		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
+	}
+	if err != nil && ctx.Err() == nil { // a full bucket does not stop publishing, and a batch reports other faults
+		p.Log.Debug("cannot renew the claim to the source", "error", err)
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/owner"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// problemOwner is the problem of a bridge that waits, because the source is published from another server.
+const problemOwner = "owner"
+
+// findServer records the server that postgres.url leads to.
+func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
+	if b.Server, err = b.ReadServer(ctx, sql); err == nil {
+		b.Guard.Saw(&b.Server)
+	}
+	return err
+}
+
+// checkServer returns an error if the source is published from another server. If this one could go on from the checkpoint, the bridge waits
+// instead, and the error is errStartAgain: during a failover the former primary may still be running. srv is nil with polling.
+func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
+	rival, err := b.FindRival(ctx, b.Guard, b.Conn, &b.Server)
+	if rival == nil {
+		b.Health.Clear(problemOwner)
+		return err
+	}
+	if b.oneShot || b.replay != nil {
+		return rival.Exit()
+	}
+	if err := b.Guard.Contest(ctx, b.Conn, rival); err != nil {
+		b.Log.Warn("cannot tell the owner of the source about this bridge", "error", err)
+	}
+	if srv == nil || srv.Slot == nil || srv.Slot.Lost() {
+		return rival.Exit()
+	}
+	if cp, err := b.Conn.ReadCheckpoint(ctx, rival.Source); err != nil {
+		return errorpolicy.FromNATS(err)
+	} else if cp != nil && (startState{checkpoint: cp, slot: srv.Slot, here: b.identity(srv)}).isForeign() {
+		return rival.Exit()
+	}
+	if b.refused.At.IsZero() {
+		b.Log.Error("standing by: "+rival.Error(), "hint", rival.Hint())
+	}
+	b.refused = owner.Contest{Owner: rival.Owner, Rival: rival.Here, At: time.Now()}
+	b.Health.Clear("session")
+	b.Health.SetRole(health.RoleStandby, rival.Owner.String())
+	b.Health.Report(problemOwner, rival.Error()+"; "+rival.Hint())
+	return errStartAgain
+}
+
+// checkNoCopy returns an error if this server was seen running beside the one that owns the source, which has stopped since.
+func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
+	note := b.refused
+	if cp == nil || cp.Server == nil {
+		return nil
+	}
+	if note.At.IsZero() {
+		var err error
+		if note, err = b.Guard.LastContest(ctx, b.Conn); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	if !note.IsCopy(&b.Server, cp) {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Drift,
+		Err:  fmt.Errorf("start source %q: it was published from %s while this server was running too, so this is a copy", b.Config.Source.Name, &note.Owner),
+		Hint: "if this is another environment, " + owner.Separate + ". If it is to replace the other server, " + recovery.OtherDatabase.Advice(),
+	}
+}
+
+// savedWithin is how long a bridge of an earlier release may hold a slot before it has saved its first checkpoint.
+const savedWithin = 3 * time.Second
+
+// checkHolder returns an error if a bridge of another source holds the slot. A bridge of this source saves a checkpoint before it takes
+// the slot. If NATS does not answer, checkUnread decides when the slot is free.
+func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, held *slot.State) error {
+	if b.hasHistory || held.Confirmed == 0 { // the second: it is being created
+		return nil
+	}
+	var app, from string
+	err := sql.QueryRow(ctx, "SELECT application_name, concat_ws(', ', 'pid ' || pid, 'role ' || usename, host(client_addr)) FROM pg_stat_activity WHERE pid = $1",
+		held.ActivePID).Scan(&app, &from)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	b.slotReader = fmt.Sprintf("%q (%s)", app, from)
+	for _, wait := range []time.Duration{0, savedWithin} {
+		if err := retry.Sleep(ctx, wait); err != nil {
+			return err
+		}
+		if b.lookForHistory(ctx) != nil || b.hasHistory || app != slot.AppName(b.Slot.Slot) {
+			return nil //nolint:nilerr // a standby needs no NATS
+		}
+	}
+	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)
+}
+
+// lookForHistory sets hasHistory if NATS has a checkpoint or an event of the source.
+func (b *Relay) lookForHistory(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if err := b.dialNATS(ctx); err != nil {
+		return err
+	}
+	cp, err := owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name)
+	if err == nil && cp == nil {
+		err = b.checkNoEvents(ctx, &slot.State{})
+	}
+	if b.hasHistory = cp != nil || errorpolicy.IsCoded(err); b.hasHistory {
+		return nil
+	}
+	return err
+}
+
+// checkUnread returns an error if a free slot, of which this source has no checkpoint, has been read by something else. One that an
+// administrator has created for this source has not.
+func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
+	if b.slotReader != "" && !b.hasHistory {
+		return b.refuseSlot(ctx, sql, "it was held by "+b.slotReader)
+	}
+	if srv.Version < 140000 { // it has no statistics of slots
+		return nil
+	}
+	var sent int64
+	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.Slot.Slot).Scan(&sent); err != nil || sent == 0 {
+		return err
+	}
+	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader", sent))
+}
+
+// refuseSlot returns the error for the slot of another source, and tells that source if the role may.
+func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error {
+	if !b.oneShot {
+		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.Slot.Slot), b.Config.Source.Name)
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage,
+		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.Slot.Slot, b.Config.Source.Name, why),
+		Hint: "set another slot.name, or correct postgres.url: see docs/environments.md. If this source is to take the slot over, as after a move to other NATS servers, " +
+			"stop its reader, and run tidegate accept --yes",
+	}
+}

@@ -1,0 +1,113 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkReplay finds what would end a replay, before it has saved its phase and replaced the slot.
+func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) error {
+	streams, err := b.intactStreams(ctx, cp)
+	if err != nil {
+		return errorpolicy.FromNATS(streamcheck.WithPosition(err, cp))
+	}
+	if err := b.checkHistory(ctx, srv, cp, streams); err != nil {
+		return err
+	}
+	var exists bool
+	if err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", b.Slot.Publication).Scan(&exists); err != nil {
+		return err
+	}
+	if exists || !b.Config.Slot.Create {
+		if err := b.EnsurePublication(ctx, sql, b.Slot.Tables, false); err != nil {
+			return err
+		}
+	}
+	tx, _, err := table.Look(ctx, sql)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	for _, out := range b.Kept() {
+		side := backfill.Side{Table: out.Spec(), Replay: true}
+		if i := slices.IndexFunc(streams, func(st *publish.Stream) bool { return st.Name == out.StreamName }); i >= 0 {
+			side.Stream = streams[i]
+		}
+		if err := backfill.Check(ctx, tx, side, b.replayOptions().Window); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// intactStreams opens the streams that exist, and the bucket. It returns an error if one has lost what the checkpoint records.
+func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (streams []*publish.Stream, err error) {
+	b.RecallSubjects(cp)
+	names := []string{publish.ParkedStream}
+	for _, sc := range b.Config.Streams {
+		if len(b.Subjects(sc.Name)) > 0 {
+			names = append(names, sc.Name)
+		}
+	}
+	for _, name := range names {
+		var st *publish.Stream
+		if name == publish.ParkedStream {
+			st, err = b.Conn.OpenParkedBucket(ctx, parking.Prefixes(cp.Source)...)
+		} else {
+			st, err = b.Conn.OpenStream(ctx, name, b.Subjects(name))
+		}
+		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
+			if !cp.Records(name) {
+				continue
+			}
+			setLostRange(lost, cp)
+		}
+		if err != nil {
+			return nil, err
+		}
+		st.ReadOnly(cp.Subjects[name])
+		if err := streamcheck.New().Add(ctx, st, cp.Fingerprints[name], cp.Streams[name]); err != nil && !errorpolicy.IsNotCovered(err) {
+			return nil, err
+		}
+		streams = append(streams, st)
+	}
+	return streams, nil
+}
+
+// checkHistory returns an error if the server lacks transactions that were published.
+func (b *Relay) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.Checkpoint, streams []*publish.Stream) error {
+	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	stream, err := slot.Connect(asking, b.Slot)
+	if err != nil {
+		return err
+	}
+	server, err := history.ServerOf(asking, stream, srv, b.Slot.Slot)
+	if err := errors.Join(err, stream.Close()); err != nil {
+		return err
+	}
+	if cp.Identity != server.Identity {
+		return history.OfAnother(cp, server.Identity)
+	}
+	parted := server.Diverged(cp)
+	if parted == nil {
+		return nil
+	}
+	if parted.Events, err = server.LackedEvents(ctx, cp.Source, cp, streams); err != nil {
+		b.Log.Warn("cannot list the events that the database does not have", "error", err)
+	}
+	return parted
+}

@@ -1,0 +1,142 @@
+package owner
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
+
+// Sources that poll one table may share nothing but the database. They meet through shared advisory locks, which last for one
+// transaction, because a pooler would leak those of a session. A starting instance holds a lock that asks, and running instances answer.
+// Both hold a lock that describes their rows, and carry their source in application_name.
+
+// Polled is a table with the choice of its rows.
+type Polled struct {
+	Table string
+	Only  string // outboxes[].only, in a form that is equal for equal values
+	Mark  string // the column that polling marks; "" if it deletes rows
+}
+
+// Poller is a polling source.
+type Poller struct {
+	Source string
+	// Token tells sources of one name on different NATS servers apart. It is "" before the first start.
+	Token  string
+	Since  time.Time // of the first start
+	Tables []Polled
+}
+
+// Peer is an instance that polls, or is about to poll, one of a source's tables.
+type Peer struct {
+	Source, Token string
+	Table         string
+	Session       string // where it is connected from
+	SameRows      bool   // it takes the same rows
+}
+
+func (p *Peer) String() string { return fmt.Sprintf("source %q (%s)", p.Source, p.Session) }
+
+const (
+	askLock   = 0x74696465 // "tide"
+	appPrefix = "tidegate:"
+	// answerFor is how long an answer stays visible, and lookEvery how often an asking instance looks for one.
+	answerFor = 200 * time.Millisecond
+	lookEvery = 40 * time.Millisecond
+	markBits  = 0xffff
+)
+
+func hash(text string) int32 {
+	h := fnv.New32a()
+	h.Write([]byte(text))
+	return int32(h.Sum32() >> 1)
+}
+
+func (t *Polled) key() int32 { return hash("tidegate poller of " + t.Table) }
+
+// rows has a hash of Only in its high bits, and one of Mark in its low bits, which are 0 if rows are deleted.
+func (t *Polled) rows() int32 {
+	if t.Mark == "" {
+		return hash(t.Only) &^ markBits
+	}
+	return hash(t.Only)&^markBits | hash(t.Mark)%markBits + 1
+}
+
+// compete reports whether two values of rows mean the same rows.
+func compete(a, b int32) bool {
+	return a == b || a&^markBits == b&^markBits && (a&markBits == 0 || b&markBits == 0)
+}
+
+func (p *Poller) locks() (keys, rows []int32) {
+	for i := range p.Tables {
+		keys, rows = append(keys, p.Tables[i].key()), append(rows, p.Tables[i].rows())
+	}
+	return keys, rows
+}
+
+// Ask returns the instances that show themselves within a time. It returns early once one takes the same rows.
+func (p *Poller) Ask(ctx context.Context, sql *pgx.Conn, within time.Duration) ([]Peer, error) {
+	return p.appear(ctx, sql, true, within+answerFor)
+}
+
+// Answer shows this instance to those that are asking, if there are any, and returns them.
+func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) ([]Peer, error) {
+	keys, _ := p.locks()
+	var asked bool
+	if err := sql.QueryRow(ctx, "SELECT coalesce(bool_or(NOT pg_try_advisory_xact_lock($1, key)), false) FROM unnest($2::int[]) key", int32(askLock), keys).Scan(&asked); err != nil || !asked {
+		return nil, err
+	}
+	return p.appear(ctx, sql, false, answerFor)
+}
+
+// appear holds the locks for a time, and returns the instances that hold theirs meanwhile.
+func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
+	keys, rows := p.locks()
+	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
+			pg_advisory_xact_lock_shared(key, rows), CASE WHEN $4 THEN pg_advisory_xact_lock_shared($5, key) END
+			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
+		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, lookEvery) {
+			var decided bool
+			if peers, decided, err = p.look(ctx, tx, peers); err != nil || asks && decided || time.Now().After(end) {
+				break
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("look for other sources that poll the outboxes: %w", err)
+	}
+	return peers, nil
+}
+
+// look adds the instances that are visible now. decided means that one of them has been polling, and takes the same rows.
+func (p *Poller) look(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Peer, decided bool, err error) {
+	if _, err := tx.Exec(ctx, "SELECT pg_stat_clear_snapshot()"); err != nil {
+		return nil, false, err
+	}
+	keys, _ := p.locks()
+	found, _ := tx.Query(ctx, `SELECT l.classid::int, l.objid::int, a.application_name, concat_ws(', ', 'pid ' || a.pid, 'role ' || a.usename, host(a.client_addr))
+		FROM pg_locks l JOIN pg_stat_activity a USING (pid)
+		WHERE l.locktype = 'advisory' AND l.objsubid = 2 AND l.database = a.datid AND a.datname = current_database() AND l.classid::int = ANY($1)
+			AND l.pid <> pg_backend_pid() AND starts_with(a.application_name, $2)`, keys, appPrefix)
+	var key, rows int32
+	var app, session string
+	_, err = pgx.ForEachRow(found, []any{&key, &rows, &app, &session}, func() error {
+		t := &p.Tables[slices.Index(keys, key)]
+		peer := Peer{Table: t.Table, Session: session, SameRows: compete(rows, t.rows())}
+		peer.Token, peer.Source, _ = strings.Cut(strings.TrimPrefix(app, appPrefix), ":")
+		if !slices.Contains(peers, peer) {
+			peers = append(peers, peer)
+		}
+		decided = decided || peer.SameRows && peer.Token != "" && (peer.Token != p.Token || len(p.Tables) == 1)
+		return nil
+	})
+	return peers, decided, err
+}

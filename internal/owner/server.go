@@ -1,0 +1,55 @@
+// Package owner keeps a second environment from taking over a source. A copy of a database has the identity of its original, so the
+// publishing bridge records which running server it reads, and keeps that record fresh. Sources that share a database but not NATS find
+// each other in PostgreSQL.
+package owner
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Server is a database on a running PostgreSQL server. After a restart it is another one.
+type Server struct {
+	Started  time.Time `json:"started"`
+	OID      uint32    `json:"oid"`
+	Timeline uint32    `json:"timeline,omitempty"` // only with a slot
+
+	// These are for people.
+	Database string `json:"database"`
+	Address  string `json:"address"` // as the bridge has reached it
+	Bridge   string `json:"bridge"`  // the host name of the bridge
+}
+
+// Read returns the server of a connection. Only a primary has a timeline to read.
+func Read(ctx context.Context, sql *pgx.Conn, withTimeline bool) (s Server, err error) {
+	timeline := "0"
+	if withTimeline {
+		timeline = "CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END"
+	}
+	err = sql.QueryRow(ctx, "SELECT pg_postmaster_start_time(), oid, datname, "+timeline+" FROM pg_database WHERE datname = current_database()").
+		Scan(&s.Started, &s.OID, &s.Database, &s.Timeline)
+	if err != nil {
+		return s, fmt.Errorf("read when the server was started: %w", err)
+	}
+	s.Started, s.Address = s.Started.UTC(), sql.PgConn().Conn().RemoteAddr().String()
+	s.Bridge, _ = os.Hostname() // it is only shown
+	return s, nil
+}
+
+// Is reports whether both are the same database of the same running server.
+func (s *Server) Is(o *Server) bool { return s.Started.Equal(o.Started) && s.OID == o.OID }
+
+func (s *Server) String() string {
+	return fmt.Sprintf("database %q at %q (started %s, bridge on host %q)", s.Database, s.Address, s.Started.Format(time.RFC3339), s.Bridge)
+}
+
+// Encode returns the JSON for the checkpoint.
+func (s *Server) Encode() json.RawMessage {
+	data, _ := json.Marshal(s) //nolint:errchkjson // plain data
+	return data
+}
