@@ -26,6 +26,12 @@ func (pg *PG) Standby(t testing.TB) *PG {
 	return Postgres(t, options...)
 }
 
+// Clone starts an independent copy of the latest Backup, with its slots and its timeline.
+func (pg *PG) Clone(t testing.TB) *PG {
+	t.Helper()
+	return Postgres(t, func(o *pgcluster.Options) { o.CopyOf = pg.Cluster })
+}
+
 // SyncsSlots reports whether this version can synchronize logical slots to standbys.
 func (pg *PG) SyncsSlots(t testing.TB) bool {
 	t.Helper()

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
@@ -75,7 +74,7 @@ func restoreUnderBridge(s *system) {
 // upgrade is the worst case: no preparation, and the application continues to write at once.
 func upgrade(s *system) {
 	s.PG.Upgrade(s.T)
-	s.awaitOtherDatabase()
+	s.awaitExit(7)
 }
 
 // dumpAndRestore gives the database, its tables and its publications new OIDs.
@@ -89,11 +88,5 @@ func dumpAndRestore(s *system) {
 		s.Fatal(out)
 	}
 	s.writer, s.bridge = load.Write(s.T, s.URL, 100, 2), s.Launch(s.T)
-	s.awaitOtherDatabase()
-}
-
-func (s *system) awaitOtherDatabase() {
 	s.awaitExit(7)
-	ended := time.Now()
-	testkit.Eventually(s.T, 2*time.Minute, func() bool { return time.Since(ended) > time.Minute }, "accept considers the old bridge gone")
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
@@ -62,3 +63,19 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 
 // Replaying reports whether a replay was started and not finished. Another replay can continue it.
 func Replaying(cp *publish.Checkpoint) bool { return cp != nil && cp.Phase == pipeline.PhaseReplay }
+
+// OwnerError returns the error for a source that is published from another server, or for a slot that another source has read. It does
+// not look for other pollers, because they would report that as a contest.
+func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, srv *slot.Server) error {
+	if err := b.CheckOwner(ctx, sql, conn); err != nil || b.Polls() || srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Database != srv.Database {
+		return err
+	}
+	probe := &Relay{Resources: &instance.Resources{Source: b.Source, Conn: conn}, oneShot: true}
+	if err := probe.lookForHistory(ctx); err != nil || probe.hasHistory {
+		return err
+	}
+	if srv.Slot.ActivePID != 0 {
+		return probe.checkHolder(ctx, sql, srv.Slot)
+	}
+	return probe.checkUnread(ctx, sql, srv)
+}

@@ -145,6 +145,12 @@ func slotChecks() []check {
 			checkStart,
 		},
 		{
+			"owner", "whether the source is being published from another server, or another source has read the slot", "a second environment would take events from production, or publish its own rows there",
+			"[names of its own](environments.md) for each environment",
+			[]need{sql, server, checkpointRead()},
+			checkOwner,
+		},
+		{
 			"history", "whether the checkpoint belongs to this database and its history", "a copy of production must not publish as production; a promoted or restored server may lack published rows",
 			"`source.name`; or `tidegate recover`",
 			[]need{withSlot(), sql, server, replicating(), checkpointRead()},

@@ -84,6 +84,8 @@ func (c *Cluster) fill(ctx context.Context) error {
 	makeData := c.makeData
 	if c.options.StandbyOf != nil {
 		makeData = c.copyPrimary
+	} else if from := c.options.CopyOf; from != nil {
+		makeData = func(ctx context.Context) error { return c.replace(ctx, from.backupDir(), c.DataDir()) }
 	}
 	if err := makeData(ctx); err != nil {
 		return err

@@ -20,6 +20,8 @@ type Options struct {
 	// StandbyOf, if not nil, is a cluster with a Backup. The new cluster starts from that backup and streams from the
 	// other cluster. It uses the programs of the other cluster, and ignores BinDir.
 	StandbyOf *Cluster
+	// CopyOf, if not nil, is a cluster with a Backup. The new cluster starts from that backup, as from a snapshot of its disk.
+	CopyOf *Cluster
 }
 
 // TLS holds the server's certificate and key, and the authority that issues client certificates, all in PEM.

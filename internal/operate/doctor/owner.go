@@ -1,0 +1,20 @@
+package doctor
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// checkOwner reports what run would find out about another owner of the source, the slot or the polled rows.
+func checkOwner(ctx context.Context, f *Facts) []Finding {
+	err := f.bridge.OwnerError(ctx, f.sql, f.nats, f.server)
+	switch {
+	case errorpolicy.IsCoded(err):
+		return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))
+	case err != nil:
+		return one(unseen("whether the source has another owner", err))
+	}
+	return one(ok("no other environment was found"))
+}
