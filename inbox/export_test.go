@@ -5,7 +5,7 @@ import "time"
 // UseShortIntervals shortens the intervals of a consumer's background work, and lets it hold only 100 events in memory.
 func (c *Consumer) UseShortIntervals() *Consumer {
 	c.tuning = tuning{
-		beat: 50 * time.Millisecond, expiry: time.Second, standby: 20 * time.Millisecond,
+		beat: 50 * time.Millisecond, expiry: time.Second, standby: 20 * time.Millisecond, notice: 500 * time.Millisecond,
 		watch: 50 * time.Millisecond, clean: 50 * time.Millisecond, pause: 20 * time.Millisecond, silence: time.Second, patience: 100 * time.Millisecond, events: 100,
 	}
 	return c

@@ -48,8 +48,8 @@ const (
 		ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, state = excluded.state RETURNING holder::text`
 )
 
-// updateGroup changes the group under the lock of the consumer's row, and renews the lease.
-func (c *Consumer) updateGroup(ctx context.Context, conn Store, change func(*group)) (_ *group, err error) {
+// updateGroup changes the group under the lock of the consumer's row, and renews the lease. id is this instance.
+func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, change func(*group)) (_ *group, err error) {
 	// A statement that is cancelled would close the connection, which is still needed to leave the group.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
@@ -72,6 +72,9 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, change func(*gro
 	}
 	if err := json.Unmarshal(state, &g); err != nil {
 		return nil, fmt.Errorf("read tidegate_inbox.sharing: %w", err)
+	}
+	if g.rank(id) < 0 && !c.streams[at.Stream] && c.admitted != (tenure{at.Stream, g.holder}) {
+		return nil, errOtherStream
 	}
 	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects()
 	switch {

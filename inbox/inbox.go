@@ -36,7 +36,7 @@ const StartAtEnd = ^uint64(0)
 
 // Config configures a Consumer. Name and Stream are required.
 type Config struct {
-	Name   string // identifies the consumer in its database. A consumer with another name starts over
+	Name   string // identifies the consumer in its database, for one stream at a time. A consumer with another name starts over
 	Stream string
 	// Subjects selects messages, such as "outbox.order.>". They must not overlap. Empty: the whole stream. Several need nats-server 2.10.
 	// A subject that is added later begins at the consumer's present position. To read it from the start, use another Name.
@@ -80,6 +80,9 @@ type Consumer struct {
 	log   *slog.Logger
 	stats stats
 	tuning
+
+	streams  map[string]bool // the streamIDs that Config.Stream has had for this instance
+	admitted tenure          // what admit found last
 }
 
 // tuning holds the intervals of background work, and the limits of memory. Tests make them smaller.
@@ -87,6 +90,7 @@ type tuning struct {
 	beat     time.Duration // saving the position, and looking for parked events that are due
 	expiry   time.Duration // a standby takes over from an instance that has not saved anything for this long
 	standby  time.Duration // looking whether to take over
+	notice   time.Duration // how long an active instance may take to notice another stream; the waits of admit are multiples
 	watch    time.Duration // looking at the stream
 	clean    time.Duration // removing old ids
 	pause    time.Duration // before the second attempt of a failed event
@@ -145,17 +149,18 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 	}
 	cfg.Workers = cmp.Or(cfg.Workers, 8)
 	return &Consumer{
-		js: js, store: store, cfg: cfg, log: log,
+		js: js, store: store, cfg: cfg, log: log, streams: map[string]bool{},
 		tuning: tuning{
-			beat: time.Second, expiry: 5 * time.Second, standby: 500 * time.Millisecond,
+			beat: time.Second, expiry: 5 * time.Second, standby: 500 * time.Millisecond, notice: 5 * time.Second,
 			watch: 5 * time.Second, clean: time.Minute, pause: time.Second, silence: 2 * time.Second, patience: 5 * time.Second, events: events,
 		},
 	}, nil
 }
 
 // Run applies events until ctx ends. It then completes the handlers that are running, saves the position, lets a standby take
-// over, and returns nil. Run returns an error only for what an operator has to change, such as missing tables or
-// overlapping subjects. While PostgreSQL or NATS cannot be reached, or the stream does not exist, it tries again. A Consumer can run once at a time.
+// over, and returns nil. Run returns an error only for what an operator has to change, such as missing tables,
+// overlapping subjects, or running instances of this Name that read another stream.
+// While PostgreSQL or NATS cannot be reached, or the stream does not exist, it tries again. A Consumer can run once at a time.
 func (c *Consumer) Run(ctx context.Context) error {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		began := time.Now()

@@ -31,10 +31,11 @@ const (
 
 	knownSQL = `SELECT count(*) FROM tidegate_inbox.reader WHERE consumer = $1`
 
-	// acquireSQL returns the former subjects, because a statement does not see its own changes.
+	// acquireSQL returns the former subjects, because a statement does not see its own changes. $4 and $5 are what admit found.
 	acquireSQL = `WITH taken AS (UPDATE tidegate_inbox.reader
 			SET holder = gen_random_uuid(), server = pg_postmaster_start_time(), beat = now(), subjects = $3
 			WHERE consumer = $1 AND (beat < now() - $2 * interval '1 ms' OR beat > now() + interval '1 min' OR server <> pg_postmaster_start_time())
+				AND stream = $4 AND coalesce(holder::text, '') = $5
 			RETURNING *),
 		fence AS (INSERT INTO tidegate_inbox.active SELECT consumer, holder, server FROM taken
 			ON CONFLICT (consumer) DO UPDATE SET holder = excluded.holder, server = excluded.server)
@@ -55,8 +56,11 @@ const (
 func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 	l := &lease{consumer: c.cfg.Name}
 	for warned := false; ; {
+		if err := c.admit(ctx, conn); err != nil {
+			return nil, err
+		}
 		err := query(ctx, conn, []any{&l.holder, &l.stream, &l.done.seq, &l.done.stored, &l.seen, &l.subjects},
-			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects())
+			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects(), c.admitted.stream, c.admitted.holder)
 		if !errors.Is(err, sql.ErrNoRows) {
 			l.saved = l.done.seq
 			return l, err

@@ -16,17 +16,18 @@ import (
 // session is the time during which this instance is the active one.
 type session struct {
 	*Consumer
-	lease    *lease
-	share    *share // nil without partitions
-	stream   jetstream.Stream
-	until    uint64 // the stream's last sequence at the start
-	queue    *queue
-	keepIDs  time.Duration // 0: no limit
-	block    int64         // of the table processed: where removeIDs continues
-	blocks   int64         // its size
-	reader   atomic.Pointer[reader]
-	seen     atomic.Uint64 // the next lease.seen; what was dropped up to here is counted
-	reported uint64        // stats.missed as last logged
+	lease     *lease
+	share     *share // nil without partitions
+	stream    jetstream.Stream
+	until     uint64 // the stream's last sequence at the start
+	queue     *queue
+	keepIDs   time.Duration // 0: no limit
+	block     int64         // of the table processed: where removeIDs continues
+	blocks    int64         // its size
+	reader    atomic.Pointer[reader]
+	seen      atomic.Uint64 // the next lease.seen; what was dropped up to here is counted
+	reported  uint64        // stats.missed as last logged
+	contested bool          // at the last beat
 }
 
 // session stands by until this instance is the active one, and then applies events until ctx ends or an error occurs.
@@ -141,6 +142,7 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	if err != nil {
 		return err
 	}
+	s.reportContest(ctx, conn)
 	if s.share.counts() {
 		s.stats.parked.Store(failed)
 		s.stats.waiting.Store(all - failed)

@@ -28,11 +28,14 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 	defer func() {
 		c.stats.partitions.Store(0)
 		// If this fails, the others take over as from a killed instance.
-		_, _ = c.updateGroup(ctx, conn, func(g *group) { g.leave(id) })
+		_, _ = c.updateGroup(ctx, conn, id, func(g *group) { g.leave(id) })
 	}()
 	var reported time.Time
 	for !ended(ctx) {
-		g, err := c.updateGroup(ctx, conn, func(g *group) { g.beat(id); g.balance(id) })
+		if err := c.admit(ctx, conn); err != nil {
+			return err
+		}
+		g, err := c.updateGroup(ctx, conn, id, func(g *group) { g.beat(id); g.balance(id) })
 		switch {
 		case errors.Is(err, errDisagree):
 			if time.Since(reported) > time.Minute {
@@ -78,7 +81,7 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 	if !last {
 		at.Marker = sh.marker.Load()
 	}
-	g, err := s.updateGroup(ctx, conn, func(g *group) {
+	g, err := s.updateGroup(ctx, conn, sh.member, func(g *group) {
 		g.beat(sh.member)
 		if !slices.Equal(g.owned(sh.member), sh.latest.Load().owned(sh.member)) { // taken over, or the table was restored
 			g.leave(sh.member)
@@ -89,7 +92,7 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 			s.stats.partitions.Store(0)
 		}
 	})
-	if errors.Is(err, errDisagree) || err == nil && len(g.owned(sh.member)) == 0 {
+	if errors.Is(err, errDisagree) || errors.Is(err, errOtherStream) || err == nil && len(g.owned(sh.member)) == 0 {
 		return errTakenOver
 	}
 	if err != nil {

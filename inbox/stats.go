@@ -19,6 +19,7 @@ type Stats struct {
 	Delay      time.Duration // of the last event, from the producer's commit to the consumer's
 	Stalled    int64         // handlers, or a start, that are still running after Config.Timeout; the log names them
 	Partitions int           // how many this instance has: see Config.Partitions
+	Contested  uint64        // times that an instance of this Name was seen being refused, because it reads another stream
 }
 
 // Stats returns the current numbers. While the instance stands by, Parked, Waiting and Lag are 0.
@@ -27,7 +28,7 @@ func (c *Consumer) Stats() Stats {
 	s := Stats{
 		Active: c.stats.active.Load(), Handled: c.stats.handled.Load(), Duplicates: c.stats.duplicates.Load(), Stale: c.stats.stale.Load(),
 		Failures: c.stats.failures.Load(), Missed: c.stats.missed.Load(), Delay: time.Duration(c.stats.delay.Load()),
-		Stalled: c.stats.stalled.Load(), Partitions: int(c.stats.partitions.Load()),
+		Stalled: c.stats.stalled.Load(), Partitions: int(c.stats.partitions.Load()), Contested: c.stats.contested.Load(),
 	}
 	if s.Active {
 		s.Parked, s.Waiting, s.Lag = c.stats.parked.Load(), c.stats.waiting.Load(), c.stats.lag.Load()
@@ -39,5 +40,5 @@ type stats struct {
 	active                                       atomic.Bool
 	handled, duplicates, stale, failures, missed atomic.Uint64
 	parked, waiting, delay, stalled, partitions  atomic.Int64
-	lag                                          atomic.Uint64
+	lag, contested                               atomic.Uint64
 }

@@ -132,6 +132,7 @@ func (s *session) open(ctx context.Context) error {
 	s.seen.Store(max(done.seq, min(seen, info.State.LastSeq)))
 	s.missed(0, dropped(info))
 	s.reportMissed()
+	s.streams[streamID(info)], s.streams[""] = true, true // "": a group that is following a new stream keeps its members
 	s.lease.stream, s.lease.done, s.queue = streamID(info), done, newQueue(done, s.events)
 	return nil
 }
