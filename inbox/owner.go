@@ -20,7 +20,7 @@ type tenure struct {
 var errOtherStream = errors.New("an instance that reads another stream has become active")
 
 const (
-	tenureSQL = `SELECT stream, coalesce(holder::text, ''), extract(epoch FROM beat)::text FROM tidegate_inbox.reader WHERE consumer = $1`
+	tenureSQL = `SELECT stream, coalesce(holder::text, ''), extract(epoch FROM beat)::text, seq, stored FROM tidegate_inbox.reader WHERE consumer = $1`
 
 	// A refused instance shows itself by a lock that blocks nobody. It ends with the transaction, so nothing stays in a pooled session.
 	contestSQL = `SELECT count(pg_sleep($2::bigint / 1000.0)) WHERE pg_try_advisory_xact_lock_shared(hashtext('tidegate_inbox'), hashtext($1))`
@@ -40,10 +40,11 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 	for {
 		var found tenure
 		var beat string
-		if err := query(ctx, conn, []any{&found.stream, &found.holder, &beat}, tenureSQL, c.cfg.Name); err != nil {
+		var at mark
+		if err := query(ctx, conn, []any{&found.stream, &found.holder, &beat, &at.seq, &at.stored}, tenureSQL, c.cfg.Name); err != nil {
 			return err
 		}
-		own, err := c.compare(ctx, found.stream)
+		own, err := c.compare(ctx, found.stream, at)
 		if err != nil {
 			return err
 		}
@@ -71,17 +72,24 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 	}
 }
 
-// compare looks up this instance's stream and returns its id, unless stored is already known as one of its streams.
-func (c *Consumer) compare(ctx context.Context, stored string) (string, error) {
-	if c.streams[stored] {
-		return stored, nil
+// compare adds the stream of a stored position to c.streams if this instance reads it. It describes the one that this instance reads.
+func (c *Consumer) compare(ctx context.Context, id string, at mark) (string, error) {
+	if c.streams[id] {
+		return id, nil
 	}
-	_, info, err := c.lookUp(ctx)
+	stream, info, err := c.lookUp(ctx)
 	if err != nil {
 		return "", err
 	}
-	c.streams[streamID(info)] = true
-	return streamID(info), nil
+	if own := streamID(info); own != id {
+		return own, nil
+	}
+	same, err := c.unchanged(ctx, stream, at) // a copy from a backup keeps the creation time
+	if !same {
+		return fmt.Sprintf("a copy of %s without its message %d", id, at.seq), err
+	}
+	c.streams[id] = true
+	return id, nil
 }
 
 // refuse lets the owner see this instance for two of its beats, and returns the error for the operator.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/natstest"
 )
 
 // elsewhere returns an environment with the same database, and a stream OUTBOX on another server.
@@ -100,6 +102,33 @@ func TestRefusedInstanceChangesNoRow(t *testing.T) {
 		if got := <-result; !strings.Contains(got, "read OUTBOX@") || !strings.Contains(got, "reads PREVIEW@") {
 			t.Errorf("the newcomer ended with: %s", got)
 		}
+	})
+}
+
+func TestInstanceOfACopyOfTheStreamIsRefused(t *testing.T) {
+	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
+		e.publish(t, message("a", 1))
+		server, backup := natstest.Start(t, nil), t.TempDir()
+		other := newEnvOn(t, testkit.SharedPostgres(t), server, jetstream.StreamConfig{})
+		other.url = e.url
+		e.server.Stop()
+		server.Stop()
+		if err := os.CopyFS(backup, os.DirFS(e.server.Options.StoreDir)); err != nil {
+			t.Fatal(err)
+		}
+		server.Options.StoreDir = backup
+		e.server.Restart()
+		server.Restart()
+		other.publish(t, message("x", 1))
+		e.publish(t, message("a", 2))
+		start(t, e.consumer(t, cfg, record))
+		testkit.Eventually(t, 20*time.Second, func() bool {
+			return testkit.Value[bool](t, e.url, "SELECT EXISTS (SELECT FROM tidegate_inbox.reader WHERE seq >= 2)")
+		}, "the position is beyond the backup")
+		if got := refusal(t, other.consumer(t, cfg, record))(); !strings.Contains(got, "reads a copy of OUTBOX@") {
+			t.Errorf("the newcomer ended with: %s", got)
+		}
+		e.waitApplied(t, "x")
 	})
 }
 

@@ -112,7 +112,7 @@ func (s *session) open(ctx context.Context) error {
 		s.keepIDs = max(s.keepIDs, info.Config.MaxAge+24*time.Hour)
 	}
 	done, seen := s.lease.done, s.lease.seen
-	same, err := s.unchanged(ctx, done)
+	same, err := s.unchanged(ctx, s.stream, done)
 	if err != nil {
 		return err
 	}
@@ -150,25 +150,25 @@ func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
 }
 
 // unchanged returns false if the stream has another message at this place, or none yet, because it was restored from a backup.
-func (s *session) unchanged(ctx context.Context, m mark) (bool, error) {
+func (c *Consumer) unchanged(ctx context.Context, stream jetstream.Stream, m mark) (bool, error) {
 	if m.stored == 0 {
 		return true, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 	// The state comes first: a restored stream may reach the sequence between the two requests.
-	info, err := s.stream.Info(ctx)
+	info, err := stream.Info(ctx)
 	if err != nil {
-		return false, fmt.Errorf("look up stream %s: %w", s.cfg.Stream, err)
+		return false, fmt.Errorf("look up stream %s: %w", c.cfg.Stream, err)
 	}
-	stored, err := s.storedAt(ctx, s.stream, m.seq)
+	stored, err := c.storedAt(ctx, stream, m.seq)
 	if err == nil {
 		return stored == m.stored, nil
 	}
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return info.State.LastSeq >= m.seq, nil // deleted since
 	}
-	return false, fmt.Errorf("read message %d of stream %s: %w", m.seq, s.cfg.Stream, err)
+	return false, fmt.Errorf("read message %d of stream %s: %w", m.seq, c.cfg.Stream, err)
 }
 
 // reader is a JetStream consumer, and the last message of it that was queued.
@@ -213,13 +213,13 @@ func (s *session) resume(ctx context.Context, last mark) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	same, err := s.unchanged(ctx, last)
+	same, err := s.unchanged(ctx, s.stream, last)
 	if same {
 		return r, nil
 	}
 	deleteReader(ctx, s.stream, r)
 	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) {
-		if same, err = s.unchanged(ctx, last); same {
+		if same, err = s.unchanged(ctx, s.stream, last); same {
 			return s.newReader(ctx, s.stream, last)
 		}
 	}
