@@ -31,15 +31,13 @@ const (
 // claim says from which server a bridge publishes a source. With a slot, it is a part of the checkpoint.
 type claim struct {
 	Server
-	At    time.Time     `json:"at"`
-	Pause time.Duration `json:"pause,omitempty"` // how much longer than RenewEvery an idle poller may take
+	At time.Time `json:"at"`
 }
 
 // Guard compares the server of this process with the one that owns the source. It is safe for concurrent use.
 type Guard struct {
 	Source string
 	Polls  bool
-	Pause  time.Duration // the longest wait of an idle poller
 
 	mu      sync.Mutex
 	seen    []Server // to which postgres.url has led this process
@@ -80,7 +78,7 @@ const Separate = "give it a source.name, streams and NATS credentials of its own
 
 // Hint returns what to change.
 func (e *RivalError) Hint() string {
-	return "if this is a copy, such as staging, " + Separate + ". If it replaces the other server, stop the bridge there first"
+	return "if this is another database, such as a copy of production, " + Separate + ". If it replaces the other server, stop the bridge there first"
 }
 
 // Exit returns the error with its exit code.
@@ -98,7 +96,7 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 	}
 	lease := slotLease
 	if g.Polls {
-		lease = pollLease + first.Pause
+		lease = pollLease
 	}
 	left := min(lease, lease-time.Since(first.At))
 	if left < -clockDoubt {
@@ -106,7 +104,7 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 		return nil, nil
 	}
 	waits(&first.Server)
-	for end := time.Now().Add(max(left, RenewEvery*3/2+first.Pause)); time.Now().Before(end); {
+	for end := time.Now().Add(max(left, RenewEvery*3/2)); time.Now().Before(end); {
 		if err := retry.Sleep(ctx, watchEvery); err != nil {
 			return nil, err
 		}
@@ -184,7 +182,7 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 		if !old.Started.IsZero() && !g.knows(&old) && !g.hasOutlived(&old) {
 			return false, nil
 		}
-		data, err := json.Marshal(claim{Server: *here, At: time.Now(), Pause: g.Pause})
+		data, err := json.Marshal(claim{Server: *here, At: time.Now()})
 		if err != nil {
 			return true, err
 		}

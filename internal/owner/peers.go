@@ -82,7 +82,7 @@ func (p *Poller) locks() (keys, rows []int32) {
 
 // Ask returns the instances that show themselves within a time. It returns early once one takes the same rows.
 func (p *Poller) Ask(ctx context.Context, sql *pgx.Conn, within time.Duration) ([]Peer, error) {
-	return p.appear(ctx, sql, true, within+answerFor)
+	return p.appear(ctx, sql, true, within)
 }
 
 // Answer shows this instance to those that are asking, if there are any, and returns them.

@@ -15,11 +15,7 @@ import (
 
 // NewGuard returns a guard that has seen no server yet.
 func (s *Source) NewGuard() *owner.Guard {
-	g := &owner.Guard{Source: s.Config.Source.Name, Polls: s.Polls()}
-	if s.Polls() {
-		g.Pause = s.Config.Poll.MaxDelay
-	}
-	return g
+	return &owner.Guard{Source: s.Config.Source.Name, Polls: s.Polls()}
 }
 
 // ReadServer returns the running server of a connection.

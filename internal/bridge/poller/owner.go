@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -12,25 +13,25 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 const (
-	// listenEvery is the least time between two looks for an instance that asks.
-	listenEvery = 100 * time.Millisecond
-	// longestAsk bounds the time for which a starting instance asks.
-	longestAsk = 30 * time.Second
+	// listenEvery is the time between two looks for an instance that asks. Pollers look between batches, and while they rest.
+	listenEvery = 250 * time.Millisecond
+	// askFor is how long a starting instance asks.
+	askFor = 3 * listenEvery
 )
 
-// CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them. Unless an instance answers
-// earlier, it takes twice poll.max_delay.
+// CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
 func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
 	me, err := src.AsPoller(ctx, conn)
 	if err != nil {
 		return err
 	}
-	peers, err := me.Ask(ctx, sql, min(2*src.Config.Poll.MaxDelay+listenEvery, longestAsk))
+	peers, err := me.Ask(ctx, sql, askFor)
 	if err != nil || len(peers) == 0 {
 		return err
 	}
@@ -70,22 +71,29 @@ func (p *Poller) showPresence(ctx context.Context) error {
 		}
 	}
 	now, due := time.Now(), p.presence.listenAt.Load()
-	if now.UnixNano() < due || !p.presence.listenAt.CompareAndSwap(due, now.Add(3*listenEvery).UnixNano()) {
+	if now.UnixNano() < due || !p.presence.listenAt.CompareAndSwap(due, now.Add(listenEvery).UnixNano()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	peers, err := p.presence.me.Answer(ctx, p.sql)
-	if len(peers) == 0 {
-		p.presence.listenAt.Store(now.Add(listenEvery).UnixNano())
-	}
 	for _, peer := range peers {
 		// An instance of this source may have asked before the first start was recorded.
-		if sibling := peer.Token == p.presence.me.Token || peer.Token == "" && peer.Source == p.presence.me.Source && now.Sub(p.presence.me.Since) < longestAsk; peer.SameRows && !sibling {
+		if sibling := peer.Token == p.presence.me.Token || peer.Token == "" && peer.Source == p.presence.me.Source && now.Sub(p.presence.me.Since) < time.Minute; peer.SameRows && !sibling {
 			p.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}
 	return err
+}
+
+// rest waits for a time, during which the first poller stays present.
+func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
+	for ; p.first && lasts > listenEvery; lasts -= listenEvery {
+		if err := cmp.Or(retry.Sleep(ctx, listenEvery), p.showPresence(ctx)); err != nil {
+			return err
+		}
+	}
+	return retry.Sleep(ctx, lasts)
 }
 
 // renewClaim reads the server each time, because a pooler may have moved the connection.

@@ -181,7 +181,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		case published:
 			delay = least
 		}
-		if err := retry.Sleep(ctx, delay); err != nil {
+		if err := p.rest(ctx, delay); err != nil {
 			return err
 		}
 		if !published {
@@ -246,18 +246,18 @@ func (p *Poller) open(ctx context.Context) (err error) {
 	if err := p.checkStreams(ctx); err != nil {
 		return err
 	}
-	return errorpolicy.FromNATS(p.loadParked(ctx))
+	if err := p.loadParked(ctx); err != nil || !p.first {
+		return errorpolicy.FromNATS(err)
+	}
+	return p.renewClaim(ctx)
 }
 
-// prepareBucket makes sure that the source is not published from a slot too, claims it, and removes old entries from the bucket.
+// prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
 func (p *Poller) prepareBucket(ctx context.Context) (err error) {
 	if err := p.CheckKind(ctx, p.Conn); err != nil {
 		return err
 	}
 	if err := p.MarkPolled(ctx, p.Conn); err != nil {
-		return err
-	}
-	if err := p.renewClaim(ctx); err != nil {
 		return err
 	}
 	if p.presence.me, err = p.AsPoller(ctx, p.Conn); err != nil {

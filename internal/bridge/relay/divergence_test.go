@@ -373,7 +373,7 @@ func TestCloneOfTheDatabaseIsRefused(t *testing.T) {
 	testkit.Exec(t, clone, outboxTable)
 	cfg := load(t, eventConfig+"slot: {name: clone}\n", map[string]string{"PG": clone, "NATS": s.nats.URL()})
 	err := start(t, cfg).wait(t, 20*time.Second)
-	if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), "it belongs to system") || !strings.Contains(exitcode.Hint(err), "such as a copy of production") {
+	if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), "is being published from") || !strings.Contains(exitcode.Hint(err), "such as a copy of production") {
 		t.Fatalf("ended with %v (code %d, hint %q)", err, exitcode.Code(err), exitcode.Hint(err))
 	}
 	testkit.Exec(t, clone, "SELECT pg_create_logical_replication_slot('clone', 'pgoutput')")

@@ -3,7 +3,6 @@ package relay_test
 import (
 	"context"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -83,17 +82,6 @@ func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 	}
 }
 
-// runHint runs the function call that the hint of an error gives, once no slot is in use.
-func runHint(t *testing.T, url string, err error) {
-	t.Helper()
-	sql := regexp.MustCompile(`SELECT \w+\([^)]*\)`).FindString(exitcode.Hint(err))
-	if sql == "" {
-		t.Fatalf("got %v, with no SQL in its hint %q", err, exitcode.Hint(err))
-	}
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active") == 0 }, "the slots are free")
-	testkit.Exec(t, url, sql)
-}
-
 func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
@@ -102,7 +90,10 @@ func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 	testkit.Exec(t, url, insertRow)
 	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
-	runHint(t, url, start(t, cfg).wait(t, 20*time.Second))
+	if hint := exitcode.Hint(start(t, cfg).wait(t, 20*time.Second)); !strings.Contains(hint, "set another slot.name") || strings.Contains(hint, "pg_drop") {
+		t.Fatalf("hint: %s", hint)
+	}
+	cfg.Slot.Name = "tidegate_2"
 	b, js := start(t, cfg), nats.JetStream(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	if err := b.end(t); err != nil {
