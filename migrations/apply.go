@@ -39,19 +39,27 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 	return nil
 }
 
-// endStep commits behind a pooler, and takes the lock again. Keeping the table locks of several steps could deadlock with the
+// endStep commits, and behind a pooler takes the lock again. Keeping the table locks of several steps could deadlock with the
 // application. Another migration may run in between.
 func endStep(ctx context.Context, conn *pgx.Conn) error {
-	if !pgsession.Pooled(conn.PgConn()) {
-		return nil
-	}
-	if err := commit(ctx, conn); err != nil {
+	if err := commit(ctx, conn); err != nil || !pgsession.Pooled(conn.PgConn()) {
 		return err
 	}
 	return lock(ctx, conn, nil)
 }
 
-// commit commits the transaction that lock has begun behind a pooler, if it is still open.
+// begin begins a transaction, unless lock has done so.
+func begin(ctx context.Context, conn *pgx.Conn) error {
+	if conn.PgConn().TxStatus() != 'I' {
+		return nil
+	}
+	if _, err := conn.Exec(ctx, "BEGIN"); err != nil {
+		return fmt.Errorf("begin migration: %w", err)
+	}
+	return nil
+}
+
+// commit commits the open transaction, if there is one.
 func commit(ctx context.Context, conn *pgx.Conn) error {
 	if conn.PgConn().TxStatus() == 'I' {
 		return nil

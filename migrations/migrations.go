@@ -114,6 +114,10 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	if err := lock(ctx, guard, o.Waiting); err != nil {
 		return nil, err
 	}
+	// The preparations are committed with the first step, so a role that may not migrate leaves nothing behind.
+	if err := begin(ctx, guard); err != nil {
+		return nil, err
+	}
 	gis, err := prepare(ctx, guard, o)
 	if err != nil {
 		return nil, err

@@ -65,7 +65,7 @@ func (s *State) check(c Config, database string) error {
 		return refuse("it is a physical slot", "set slot.name to another name")
 	case s.Plugin != Plugin:
 		return refuse(fmt.Sprintf("its output plug-in is %s, not %s", s.Plugin, Plugin),
-			"set slot.name to another name, or drop the slot if it is unused: SELECT pg_drop_replication_slot('"+c.Slot+"')")
+			"set slot.name to another name")
 	case s.Database != database:
 		return refuse(fmt.Sprintf("it belongs to database %s, not %s", s.Database, database),
 			"set slot.name to another name, or change the database in postgres.url to "+s.Database)
@@ -73,8 +73,7 @@ func (s *State) check(c Config, database string) error {
 		return refuse("it is temporary", "set slot.name to another name")
 	case s.TwoPhase:
 		return refuse("it was created with two_phase: prepared transactions would arrive before they commit",
-			"drop it and let tidegate create it: SELECT pg_drop_replication_slot('"+c.Slot+"'); or set slot.name to another name. "+
-				"PostgreSQL 18 and later can also change it, on a replication connection: ALTER_REPLICATION_SLOT "+c.Slot+" (TWO_PHASE false)")
+			"set slot.name to another name: tidegate creates no such slot, so another program may need this one")
 	case s.Lost():
 		return &LostError{Slot: c.Slot, Confirmed: s.Confirmed, Reason: s.reason()}
 	}

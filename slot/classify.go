@@ -85,7 +85,7 @@ func publicationGone(publication string, err error) error {
 		Object: "publication " + publication,
 		Seen:   "it does not exist at the slot's position in the WAL",
 		Fix: "the publication was dropped, or created after the slot: create it again. If the error remains, " +
-			"drop and recreate the slot; the rows committed in between are only in the outbox table",
+			"the source needs a new slot, and tidegate doctor shows how to get one; the rows committed in between are only in the outbox table",
 		Err: err,
 	}
 }

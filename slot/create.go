@@ -68,7 +68,7 @@ func (e *CreateTimeoutError) Hint() string {
 	if oldest.Prepared != "" {
 		return fmt.Sprintf("COMMIT PREPARED or ROLLBACK PREPARED '%s', then start again", oldest.Prepared)
 	}
-	return fmt.Sprintf("let the transaction end, or SELECT pg_terminate_backend(%d), then start again", oldest.PID)
+	return fmt.Sprintf("let the transaction end, then start again. If its owner agrees that its work is rolled back, pg_terminate_backend(%d) ends it", oldest.PID)
 }
 
 // CreateSlot creates the slot and, with export, a snapshot that meets the stream without gap or overlap. The publication must
@@ -192,7 +192,7 @@ func (k creation) giveUp(ctx context.Context, done <-chan creationResult, why er
 	if err == nil || errors.As(err, &missing) {
 		return why
 	}
-	return fmt.Errorf("%w (the slot may still exist: %w; drop it with SELECT pg_drop_replication_slot('%s'))", why, err, k.cfg.Slot)
+	return fmt.Errorf("%w (the slot may still exist: %w; look for %s in pg_replication_slots, and find out whether another program created it before you drop it)", why, err, k.cfg.Slot)
 }
 
 // terminate ends the walsender that is creating the slot, and waits until it is gone.

@@ -84,6 +84,8 @@ type DriftError struct {
 	Fix    string   // SQL
 	Tables []string // whose rows may be missing; nil if unknown
 	Err    error
+	// Overwrites is set if Fix replaces settings of the publication on which another reader may rely.
+	Overwrites bool
 }
 
 func (e *DriftError) Error() string { return fmt.Sprintf("check %s: %s", e.Object, e.Seen) }
@@ -92,7 +94,12 @@ func (e *DriftError) Error() string { return fmt.Sprintf("check %s: %s", e.Objec
 func (e *DriftError) Unwrap() error { return e.Err }
 
 // Hint returns the SQL that fixes it.
-func (e *DriftError) Hint() string { return e.Fix }
+func (e *DriftError) Hint() string {
+	if e.Overwrites {
+		return "if another program reads this publication, configure another one. Only if none does: " + e.Fix
+	}
+	return e.Fix
+}
 
 // ActiveError means that another session holds the slot. It is transient: WaitFree waits for the slot.
 type ActiveError struct {

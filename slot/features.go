@@ -88,13 +88,14 @@ func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []
 	case listed:
 		return &DriftError{
 			Object: "publication " + name, Seen: "it has a column list for " + table + ", which can make the application's UPDATE and DELETE fail",
-			Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)),
+			Overwrites: true,
+			Fix:        fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)),
 		}
 	}
 	return &RefusedError{
 		Check: "table " + table,
 		Seen:  "it has no replica identity: in publication " + name + ", the application's UPDATE and DELETE fail",
 		Fix: fmt.Sprintf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL, which writes the old row to the WAL with every change; "+
-			"if the table is already published, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", quoteTable(table), quoteIdent(name)),
+			"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", quoteTable(table), quoteIdent(name)),
 	}
 }

@@ -123,7 +123,7 @@ func TestSlotOfAnotherDatabaseOrPluginIsRefused(t *testing.T) {
 func TestTwoPhaseSlotIsRefused(t *testing.T) {
 	c := newConfig(t, testkit.SharedPostgres(t))
 	testkit.Exec(t, c.URL, `SELECT pg_create_logical_replication_slot($1, 'pgoutput', false, true)`, c.Slot)
-	wantRefused(t, inspect(t, c).Check(c), "two_phase", "pg_drop_replication_slot('"+c.Slot+"')")
+	wantRefused(t, inspect(t, c).Check(c), "two_phase", "set slot.name to another name")
 }
 
 func TestWrongPasswordAndDatabaseAreRefused(t *testing.T) {

@@ -182,22 +182,27 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	drift := func(seen, fix string, err error) error {
 		return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Err: err}
 	}
+	// wider keeps the operations that the publication sends now, because another reader may need them.
+	const query = `SELECT pubinsert AND (pubupdate AND pubdelete OR $2), pubviaroot, concat_ws(', ', 'insert',
+		CASE WHEN pubupdate OR NOT $2 THEN 'update' END, CASE WHEN pubdelete OR NOT $2 THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END)
+		FROM pg_publication WHERE pubname = $1`
 	var sends, root bool
-	err := conn.QueryRow(ctx, `SELECT pubinsert AND (pubupdate AND pubdelete OR $2), pubviaroot FROM pg_publication WHERE pubname = $1`,
-		name, publish == inserts).Scan(&sends, &root)
+	var wider string
+	err := conn.QueryRow(ctx, query, name, publish == inserts).Scan(&sends, &root, &wider)
+	widen := fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s')", quoteIdent(name), wider)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		fix := createSQL(name, tables, publish)
 		if publish == inserts {
-			fix += "; a slot that is older than the publication must be recreated"
+			fix += "; a slot that is older than the publication cannot use it"
 		}
 		return drift("it does not exist", fix, errNoPublication)
 	case err != nil:
 		return err
 	case !sends && publish == inserts:
-		return drift("it does not publish inserts", "ALTER PUBLICATION "+quoteIdent(name)+" SET (publish = 'insert')", nil)
+		return drift("it does not publish inserts", widen, nil)
 	case !sends:
-		return drift("it does not publish inserts, updates and deletes", fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s')", quoteIdent(name), publish), nil)
+		return drift("it does not publish inserts, updates and deletes", widen, nil)
 	}
 	published, err := publishedTables(ctx, conn, name)
 	if err != nil {
@@ -207,21 +212,19 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		filter, ok := published[table]
 		switch {
 		case !ok:
-			seen, fix, err := notPublished(ctx, conn, name, table, root)
-			if err != nil {
-				return err
-			}
-			return drift(seen, fix, nil)
+			return notPublished(ctx, conn, name, table, root)
 		case filter != "":
-			return drift("it publishes only the rows of "+table+" with "+filter, fmt.Sprintf(
-				"ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)), nil)
+			return &DriftError{
+				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + filter, Overwrites: true,
+				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)),
+			}
 		}
 	}
 	return nil
 }
 
-// notPublished describes why the publication does not yield a table under its own name, and the fix.
-func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root bool) (seen, fix string, err error) {
+// notPublished returns a *DriftError that says why the publication does not yield a table under its own name.
+func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root bool) error {
 	const query = `SELECT c.relkind = 'p', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE p.pubname = $1 AND r.prrelid = c.oid),
 		ARRAY(SELECT (pg_identify_object('pg_class'::regclass, r.prrelid, 0)).identity FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
@@ -230,25 +233,26 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	var partitioned, held bool
 	var parents []string
 	if err := conn.QueryRow(ctx, query, name, quoteTable(table)).Scan(&partitioned, &held, &parents); err != nil {
-		return "", "", err
+		return err
 	}
-	seen = "it does not publish " + table
 	var fixes []string
 	if !held {
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", quoteIdent(name), quoteTable(table)))
 	}
 	if partitioned && !root {
-		seen += " under that name"
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = true)", quoteIdent(name)))
 	}
 	if root && len(parents) > 0 {
-		seen += " under that name"
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", quoteIdent(name), strings.Join(parents, ", ")))
 	}
 	if len(fixes) == 0 { // its parent is published with a whole schema
-		return seen + " under that name", fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", quoteIdent(name)), nil
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", quoteIdent(name)))
 	}
-	return seen, strings.Join(fixes, "; "), nil
+	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; ")}
+	if e.Overwrites = held || len(fixes) > 1; e.Overwrites { // adding the table is not enough
+		e.Seen += " under that name"
+	}
+	return e
 }
 
 // publishedTables returns the row filter of each published table, by the name that the stream uses.

@@ -55,7 +55,10 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		fix, _, _ := strings.Cut(Explain(err), "; a slot")
+		if overwrites := strings.Contains(drift.Fix, "DROP"); overwrites != strings.Contains(Explain(err), "another program reads") {
+			t.Errorf("hint %q", Explain(err))
+		}
+		fix, _, _ := strings.Cut(drift.Fix, "; a slot")
 		testkit.Exec(t, c.URL, fix)
 		if _, err := ensure(t, c, false); err != nil {
 			t.Errorf("%s: after %s: %v", name, fix, err)

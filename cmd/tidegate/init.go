@@ -22,7 +22,7 @@ import (
 type initFlags struct {
 	url, output, provider, role, format, kind, passwordFile string
 	outboxes, tables                                        []string
-	force, sql, nats                                        bool
+	force, sql, nats, namesSlot                             bool
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -119,6 +119,7 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	if err != nil {
 		return err
 	}
+	f.namesSlot = given.Values["slot.name"] != ""
 	r := &initReport{File: cmp.Or(f.output, config.DefaultFile), Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
 	d, err := f.draft(cmd.Context(), cmd.ErrOrStderr(), r)
 	if err != nil {
@@ -126,7 +127,8 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	maps.Copy(d.Values, given.Values)
 	d.Notes = append(d.Notes, given.Notes...)
-	if err := f.addPassword(&d, r); err != nil {
+	newPasswordFile, err := f.addPassword(&d, r)
+	if err != nil {
 		return err
 	}
 	r.Notes, r.SourceKind = append([]string{}, d.Notes...), cmp.Or(d.Values["source.kind"], "wal")
@@ -137,9 +139,14 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	if r.File != "-" {
 		r.Next = f.next(r)
 	}
-	if asJSON && r.File == "-" {
-		r.Config = page.String()
-	} else if err := f.write(cmd, r.File, page.String()); err != nil {
+	err = withPassword(newPasswordFile, func() error {
+		if asJSON && r.File == "-" {
+			r.Config = page.String()
+			return nil
+		}
+		return f.write(cmd, r.File, page.String())
+	})
+	if err != nil {
 		return err
 	}
 	delete(d.Values, "postgres.password_file") // the preview logs in with --url

@@ -23,6 +23,9 @@ import (
 
 const exampleURL = "postgres://localhost:5432/app"
 
+// defaultSlot is the default of slot.name.
+const defaultSlot = "tidegate"
+
 // lookTimeout bounds the search for outboxes in a database.
 const lookTimeout = 30 * time.Second
 
@@ -67,6 +70,10 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	r.undecided = d.Values["slot.snapshot"] == ""
 	if why != "" {
 		d.Notes = append([]string{why}, d.Notes...)
+	}
+	if name := detect.FreeSlotName(defaultSlot, seen.database, seen.foreignSlots); name != defaultSlot && !polls && !f.namesSlot {
+		d.Values["slot.name"] = name
+		d.Notes = append(d.Notes, "The server has a slot "+defaultSlot+" of another database or program, so this source uses the slot "+name+".")
 	}
 	if !sourceName.MatchString(seen.database) {
 		d.Values["source.name"] = suggestSource(seen.database)
@@ -194,12 +201,13 @@ func loginAs(conn, role string) (at string, hadPassword bool, err error) {
 
 // seen is what init finds in a database.
 type seen struct {
-	finds    []detect.Find
-	skipped  []detect.Skipped
-	tables   []detect.Table
-	layers   []string
-	database string // its name
-	signs    detect.Signs
+	finds        []detect.Find
+	skipped      []detect.Skipped
+	tables       []detect.Table
+	layers       []string
+	database     string // its name
+	signs        detect.Signs
+	foreignSlots []string
 }
 
 func look(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
@@ -211,6 +219,9 @@ func look(ctx context.Context, at string, outboxes, tables []string) (s seen, er
 		s.database = conn.Config().Database
 		if s.signs, err = detect.ReadSigns(ctx, conn); err == nil {
 			s.tables, s.layers, err = detect.Tables(ctx, conn, tables)
+		}
+		if err == nil {
+			s.foreignSlots, err = detect.ForeignSlots(ctx, conn)
 		}
 		if err == nil && (len(tables) == 0 || len(outboxes) > 0) {
 			s.finds, s.skipped, err = detect.Outboxes(ctx, conn, outboxes...)

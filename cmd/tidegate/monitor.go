@@ -145,7 +145,7 @@ func remarks(r *slotmonitor.Report) []string {
 		}
 	}
 	if r.Orphan != "" {
-		lines = append(lines, "orphan? "+r.Orphan+"; to drop it and free its WAL: SELECT pg_drop_replication_slot('"+r.Slot+"')")
+		lines = append(lines, "orphan? "+r.Orphan+"; find out who owns slot "+r.Slot+": dropping it frees its WAL, but its reader loses every change that it has not read")
 	}
 	return lines
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ type parkedRequest struct {
 }
 
 const requestHelp = "\nThe running bridge carries out the request, and the command waits for it. If no bridge is running, the next one does.\n" +
+	"If a named row does not exist, or its state rules the request out, nothing is requested for any row.\n" +
 	"Exit code 3: the bridge refused rows (the reason for each is printed), or did not answer in time."
 
 func newParkedRetryCmd(s *settings) *cobra.Command {
@@ -127,12 +129,35 @@ func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, e
 	return rows, nil
 }
 
-// send writes requests for the rows, waits for the answers and prints them.
-func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
+// resolve asks the bridge. If the state of one row rules the action out, it refuses all rows and writes no request.
+func (q *parkedRequest) resolve(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) (*parking.Outcome, error) {
+	if i := slices.IndexFunc(rows, func(r *parking.Row) bool { return q.whyNot(r) != "" }); i >= 0 {
+		refused := map[uint64]string{}
+		for _, r := range rows {
+			refused[r.Queue] = cmp.Or(q.whyNot(r), fmt.Sprintf("it was named together with row %d; repeat the command without that row", rows[i].Queue))
+		}
+		return &parking.Outcome{Answered: true, Refused: refused}, nil
+	}
 	waiting := newProgress(cmd.ErrOrStderr(), *q.json || q.timeout == 0)
 	waiting.show("waiting for the bridge", "at most "+q.timeout.String())
-	outcome, err := parking.Resolve(ctx, p.conn, p.source, q.action, rows, q.timeout)
-	waiting.end()
+	defer waiting.end()
+	return parking.Resolve(ctx, p.conn, p.source, q.action, rows, q.timeout)
+}
+
+// whyNot returns why the state of a row rules the action out, or "".
+func (q *parkedRequest) whyNot(r *parking.Row) string {
+	switch {
+	case q.action == parking.Forget && r.State != parking.Discarded:
+		return "it is " + string(r.State) + ", not discarded"
+	case q.action == parking.Retry && r.State == parking.Discarded, q.action == parking.Discard && r.State == parking.Released:
+		return "it is " + string(r.State) + " already"
+	}
+	return ""
+}
+
+// send writes requests for the rows, waits for the answers and prints them.
+func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
+	outcome, err := q.resolve(ctx, cmd, p, rows)
 	if err != nil {
 		return natsError(err)
 	}

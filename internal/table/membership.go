@@ -14,9 +14,10 @@ import (
 
 // Membership is how the tables' publication holds a table.
 type Membership struct {
-	Signature changes.Signature
-	Seen, Fix string // why it does not send every change under the table's name, and the SQL for that; "" if it does
-	Absent    bool   // Fix only creates or extends the publication
+	Signature  changes.Signature
+	Seen, Fix  string // why it does not send every change under the table's name, and the SQL for that; "" if it does
+	Absent     bool   // Fix only creates or extends the publication
+	Overwrites bool   // Fix replaces settings on which another reader of the publication may rely
 }
 
 // membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
@@ -84,11 +85,12 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	case !exists:
 		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE ONLY "+quoted+" WITH ("+options+")", true
 	case !sends:
-		m.Seen, m.Fix = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")"
+		m.Seen, m.Fix, m.Overwrites = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")", true
 	case !held:
 		m.Seen, m.Fix, m.Absent = "it is not in publication "+publication, add, true
 	case partial:
 		m.Seen, m.Fix = "publication "+publication+" has a row filter or column list for it", "ALTER PUBLICATION "+pub+" DROP TABLE "+quoted+"; "+add
+		m.Overwrites = true
 	}
 	return m, err
 }

@@ -173,7 +173,7 @@ func TestPublicationWithoutTheTableIsDrift(t *testing.T) {
 	s.awaitStored(t, 20*time.Second)
 	stop(t, p)
 	testkit.Exec(t, s.url, "ALTER PUBLICATION p SET (publish = 'update')")
-	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "inserts"}, "SET (publish = 'insert')"})
+	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "inserts"}, "SET (publish = 'insert, update')"})
 	testkit.Exec(t, s.url, "ALTER PUBLICATION p SET (publish = 'insert')")
 	s.insert(t, 2)
 	s.wantRefusal(t, wrong, refusal{exitcode.Drift, []string{"publication p", "it was altered", "committed between"}, "tidegate recover"})

@@ -86,7 +86,7 @@ func TestRecoverPrintsWhatTheRoleMayNotDoAndChangesNothing(t *testing.T) {
 	testkit.Exec(t, s.URL, "CREATE ROLE "+role+" LOGIN REPLICATION; ALTER PUBLICATION tidegate SET (publish = 'update')")
 	s.insert(5, "now()")
 	s.Env["TIDEGATE_POSTGRES_URL"] = s.URL + "&user=" + role
-	grant, alter := "GRANT SELECT ON public.outbox TO "+role, `ALTER PUBLICATION "tidegate" SET (publish = 'insert')`
+	grant, alter := "GRANT SELECT ON public.outbox TO "+role, `ALTER PUBLICATION "tidegate" SET (publish = 'insert, update')`
 	s.want(3, "you: let the bridge's role read the outboxes "+grant+"; 2. you: make the publication yield every row "+alter, "recover", "--yes")
 	s.wantPublished(10)
 	testkit.Exec(t, s.URL, grant+"; "+alter)

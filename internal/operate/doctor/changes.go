@@ -56,6 +56,8 @@ func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding 
 		return ok("%s: the next start of tidegate run adds it", in.Seen)
 	case in.Absent:
 		in.Seen += ", and " + why
+	case in.Overwrites:
+		return found(Fail, in.Seen, f.unlessShared("slot.tables_publication", stepsOf(in.Fix))...)
 	}
 	return found(Fail, in.Seen, stepsOf(in.Fix)...)
 }

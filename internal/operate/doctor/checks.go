@@ -44,7 +44,7 @@ func serverChecks() []check {
 		},
 		{
 			"postgres-capacity", "whether a replication slot and a walsender are free", "the bridge needs one of each; a second bridge that takes over needs another walsender",
-			"raise the setting and restart, or drop unused slots",
+			"raise the setting and restart, or find out whether the owner of a slot still needs it",
 			[]need{withSlot(), sql, server},
 			checkCapacity,
 		},

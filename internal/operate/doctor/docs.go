@@ -40,7 +40,8 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 
 The exit code is 0 if no check fails, 3 if one does, and 2 if the configuration is invalid. ` + "`--json`" + ` prints
 ` + "`{\"findings\": [{\"check\", \"object\", \"level\", \"seen\", \"why\", \"fix\": [{\"kind\", \"text\"}]}]}`" + `. Except for kind ` + "`do`" + ` and placeholders in angle brackets,
-the text of a fix can be used as it is.
+the text of a fix can be used as it is. A slot counts as the source's own only if the source's checkpoint names it in this database. Where a fix
+could harm another slot, its reader or another session, the doctor proposes another name, or says what to find out first.
 
 The doctor needs only the permissions that ` + "`tidegate init`" + ` prints. With ` + "`pg_monitor`" + ` it also sees what other sessions do. Only the monitoring port
 of nats-server shows ` + "`sync_interval`" + `: pass its URL with ` + "`--nats-monitor`" + `. With ` + "`source.kind: poll`" + ` the checks of slots are left out.

@@ -50,10 +50,10 @@ func (d *database) slot(name string) *slotRow {
 	return nil
 }
 
-// otherReaders returns the names of other slots that may read through the bridge's publication.
+// otherReaders returns the names of the slots that may read through the bridge's publications, except one that is provably the bridge's.
 func (f *Facts) otherReaders() (names []string) {
 	for _, s := range f.database.slots {
-		if s.Plugin == slot.Plugin && s.Database == f.server.Database && s.Name != f.slot.Slot {
+		if s.Plugin == slot.Plugin && s.Database == f.server.Database && (s.Name != f.slot.Slot || !f.ownsSlot()) {
 			names = append(names, s.Name)
 		}
 	}

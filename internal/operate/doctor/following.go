@@ -33,7 +33,7 @@ func checkFollowing(ctx context.Context, f *Facts) []Finding {
 	if err == nil && !p.exists && f.server.Slot == nil && f.mayNotPublish(f.slot.FeatureTables) == "" {
 		return one(ok("publication %s does not exist yet: tidegate run creates it, before the slot", name))
 	}
-	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), statements(drift.Fix)...))
+	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), f.driftFix("slot.features_publication", drift)...))
 }
 
 // identify returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be

@@ -15,7 +15,7 @@ import (
 // replaceSlot returns the steps that create the slot, again or for the first time, and publish the rows that no slot has sent.
 func (f *Facts) replaceSlot() []Step {
 	if f.checkpoint == nil {
-		return append(f.dropSlot(), f.copyOlder()...)
+		return append(f.leaveSlot(), f.copyOlder()...)
 	}
 	return f.recover()
 }
@@ -24,11 +24,16 @@ func makeSlot(name string) Step {
 	return step(SQL, "SELECT pg_create_logical_replication_slot(%s, %s)", literal(name), literal(slot.Plugin))
 }
 
-func (f *Facts) dropSlot() []Step {
-	if f.server.Slot == nil {
+// leaveSlot returns the steps that move the source away from an existing slot, which no checkpoint shows to be its own.
+func (f *Facts) leaveSlot() []Step {
+	switch {
+	case f.server.Slot == nil:
 		return nil
+	case f.checkpointErr != nil:
+		return []Step{step(Do, "first make the checkpoint readable (nats-checkpoint): it shows whether slot %s is this source's", f.slot.Slot)}
 	}
-	return []Step{step(SQL, "SELECT pg_drop_replication_slot(%s)", literal(f.slot.Slot))}
+	return append(f.otherSlot(), step(Do, "find out who uses slot %s: no checkpoint of source %s names it, and it retains WAL until it is read or dropped",
+		f.slot.Slot, f.config.Source.Name))
 }
 
 // keepsRows reports whether committed rows stay in the outboxes, so that they can be read from there.
@@ -37,12 +42,12 @@ func (f *Facts) keepsRows() bool {
 }
 
 // publishOlder returns the steps with which a first start publishes the rows that already exist. If the slot exists
-// too, it no longer shows which rows are older than it. So the bridge creates the slot again, unless slot.create is
+// too, it no longer shows which rows are older than it. So the bridge creates another slot, unless slot.create is
 // false or the slot holds rows that have been deleted from the table.
 func (f *Facts) publishOlder() []Step {
 	switch {
 	case f.server.Slot == nil, f.config.Slot.Create && f.keepsRows():
-		return append(f.dropSlot(), f.copyOlder()...)
+		return append(f.leaveSlot(), f.copyOlder()...)
 	case !f.keepsRows():
 		return []Step{step(Config, "slot.snapshot: skip")}
 	}
@@ -61,8 +66,15 @@ func (f *Facts) orderRows() (fix []Step) {
 	return fix
 }
 
-// recover returns the step that leads back from any incident.
-func (f *Facts) recover() []Step { return []Step{step(Command, "%s --yes", recovery.Command)} }
+// recover returns the step that leads back from any incident. A recovery may replace the slot and the checkpoint, so it is a command
+// only if they belong together.
+func (f *Facts) recover() []Step {
+	if f.checkpoint != nil && !f.ownsSlot() {
+		return []Step{step(Do, "find out whether this database and slot have replaced those of the checkpoint (%s). If so, %s prints a plan; "+
+			"if not, set another source.name and slot.name", f.checkpoint.Identity, recovery.Command)}
+	}
+	return []Step{step(Command, "%s --yes", recovery.Command)}
+}
 
 // openGap reports a gap that is open.
 func (f *Facts) openGap(ctx context.Context) []Finding {

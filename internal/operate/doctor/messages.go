@@ -37,7 +37,9 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 	case anybody && f.provider != own:
 		return one(ok("every role may write logical messages, and this service does not allow changing that"))
 	case anybody:
-		return one(found(Warn, "every role can write logical messages", step(SQL, "REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC", list), grant,
+		return one(found(Warn, "every role can write logical messages",
+			step(Do, "if other roles write logical messages, such as those of Debezium or another bridge, first grant them these functions"),
+			step(SQL, "REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC", list), grant,
 			step(Do, "run both in every other database of the server too")))
 	}
 	return one(ok("role %s may write logical messages, and PUBLIC may not", f.database.role))

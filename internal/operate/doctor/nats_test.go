@@ -81,7 +81,10 @@ func streamCases() []fixCase {
 		},
 		{
 			name: "memory storage", do: with(func(c *jetstream.StreamConfig) { c.Storage = jetstream.MemoryStorage }),
-			want: expected{check: "stream-storage", level: doctor.Warn, seen: "memory"},
+			want: expected{check: "stream-storage", level: doctor.Warn, seen: "memory", byHand: func(s *setup) {
+				name := strings.ToUpper(s.get("source.name"))
+				s.natsCommand("nats stream edit " + name + " --subjects=retired." + name)
+			}},
 		},
 	}
 }

@@ -3,6 +3,7 @@ package doctor_test
 import (
 	"log/slog"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -148,6 +149,8 @@ func publicationCases() []fixCase {
 	}
 }
 
+var destructive = regexp.MustCompile(`pg_drop|pg_terminate|DROP|SET \(publish = 'insert'\)`)
+
 // TestNoFixHarmsOtherReadersOrTheApplication checks that no proposed fix harms another reader of the publication or the application's
 // tables.
 func TestNoFixHarmsOtherReadersOrTheApplication(t *testing.T) {
@@ -173,6 +176,44 @@ func TestNoFixHarmsOtherReadersOrTheApplication(t *testing.T) {
 			}
 		}
 	})
+	const (
+		ownSlot   = "SELECT pg_create_logical_replication_slot('s_NAME', 'pgoutput')"
+		neighbour = "SELECT pg_create_logical_replication_slot('s_NAME_neighbour', 'pgoutput')"
+		publish   = "CREATE PUBLICATION tidegate FOR TABLE outbox"
+	)
+	for _, c := range []struct {
+		name      string
+		sql       []string
+		elsewhere bool // the statements run in another database
+	}{
+		{name: "other_database", sql: []string{ownSlot}, elsewhere: true},
+		{name: "unproven_slot", sql: []string{publish, ownSlot}},
+		{name: "slot_without_publication", sql: []string{ownSlot}},
+		{name: "row_filter", sql: []string{publish + " WHERE (id > 5) WITH (publish = 'insert')", neighbour}},
+		{name: "column_list", sql: []string{publish + " (id) WITH (publish = 'insert')", neighbour}},
+		{name: "only_updates", sql: []string{publish + " WITH (publish = 'update')", neighbour}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSetup(t, pg, nats, c.name, pg.PlainDatabase(t))
+			s.insert()
+			url := s.url
+			if c.elsewhere {
+				url = pg.PlainDatabase(t)
+			}
+			for _, sql := range c.sql {
+				testkit.Exec(t, url, s.withOwnNames(strings.ReplaceAll(sql, "NAME", c.name)))
+			}
+			s.openTransaction("SELECT txid_current()")
+			s.option.LongTransaction = time.Nanosecond
+			for _, f := range s.runDoctor() {
+				for _, sql := range sqlOf(f) {
+					if destructive.MatchString(sql) {
+						t.Errorf("%s proposes %s", f.Check, sql)
+					}
+				}
+			}
+		})
+	}
 	t.Run("a table that is not an outbox", func(t *testing.T) {
 		s := newSetup(t, pg, nats, "business", pg.PlainDatabase(t))
 		s.exec("CREATE TABLE orders (id bigint PRIMARY KEY, customer text, total numeric)")
@@ -339,7 +380,9 @@ func settingCases() []fixCase {
 		{name: "long transaction", do: func(s *setup) {
 			s.openTransaction("INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('a', '1', 'e')")
 			s.option.LongTransaction = time.Millisecond
-		}, want: expected{check: "postgres-transactions", level: doctor.Warn, seen: "idle in transaction"}},
+		}, want: expected{check: "postgres-transactions", level: doctor.Warn, seen: "idle in transaction", byHand: func(s *setup) {
+			s.admin("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction'")
+		}}},
 	}
 }
 

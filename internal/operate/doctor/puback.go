@@ -28,7 +28,7 @@ func (f *Facts) replace(s *stream) []Step {
 	other := s.name + "_FILE"
 	steps := []Step{
 		step(Do, "stop the bridge, and let consumers read the stream to its end"),
-		step(NATS, "nats stream edit %s --force --subjects=%q", s.name, "retired."+s.name),
+		step(Do, "find out who else publishes to %s, and move them too. Then free its subjects with nats stream edit %[1]s --subjects=%q", s.name, "retired."+s.name),
 		step(Config, "streams[%d].name: %s", f.streamAt(s.name), other),
 	}
 	return append(steps, f.moveTo(s.name, other)...)
@@ -88,7 +88,7 @@ func checkPubAck(ctx context.Context, f *Facts) []Finding {
 		switch {
 		case s.review.Unsynced:
 			return found(Fail, "persist_mode async: a message is acknowledged before it is written, and a killed server loses it",
-				step(Do, "recreate the stream without --persist-mode=async"))
+				step(Do, "publish to a new stream that is created without --persist-mode=async"))
 		case c.Storage == jetstream.MemoryStorage:
 			return ok("%s in memory: see stream-storage", copies(c.Replicas))
 		case err != nil:

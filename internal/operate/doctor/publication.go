@@ -52,7 +52,7 @@ func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
 func (f *Facts) noPublication() Finding {
 	name := f.slot.Publication
 	statement := step(SQL, "%s", slot.CreatePublicationSQL(name, f.slot.Tables))
-	if f.ourSlot() {
+	if f.usableSlot() {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot use one that is created after it", name, f.slot.Slot),
 			append([]Step{statement}, f.replaceSlot()...)...)
 	}
@@ -88,16 +88,17 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 	)
 	switch {
 	case errors.As(err, &drift):
-		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), statements(drift.Fix)...)
+		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), f.driftFix("slot.publication", drift)...)
 	case errors.As(err, &refused):
 		return found(Unknown, "not checked: "+refused.Seen+" (table)")
 	case err != nil:
 		return unseen("whether the publication includes the table", err)
 	}
 	if missing, needed := f.leftOut(table); len(missing) > 0 {
-		finding := found(Warn, "the publication's column list leaves out "+strings.Join(missing, ", "),
+		finding := found(Warn, "the publication's column list leaves out "+strings.Join(missing, ", "), f.unlessShared("slot.publication", []Step{
 			step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", ident(f.slot.Publication), relation(table)),
-			step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", ident(f.slot.Publication), relation(table)))
+			step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", ident(f.slot.Publication), relation(table)),
+		})...)
 		if needed {
 			finding.Level = Fail
 		} else {
@@ -106,6 +107,29 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 		return finding
 	}
 	return ok("every insert is published")
+}
+
+// driftFix returns the fix for the publication named by key.
+func (f *Facts) driftFix(key string, drift *slot.DriftError) []Step {
+	if drift.Overwrites {
+		return f.unlessShared(key, statements(drift.Fix))
+	}
+	return statements(drift.Fix)
+}
+
+// unlessShared returns a fix that overwrites settings of the publication named by key, if no other slot may read it. Otherwise it returns
+// what to find out first.
+func (f *Facts) unlessShared(key string, fix []Step) []Step {
+	readers := f.otherReaders()
+	if len(readers) == 0 {
+		return fix
+	}
+	texts := make([]string, len(fix))
+	for i, s := range fix {
+		texts[i] = s.Text
+	}
+	return []Step{step(Do, "find out whether another program reads this publication through slot %s. If so, set %s to another name; only if not, run %s",
+		strings.Join(readers, " or "), key, strings.Join(texts, "; "))}
 }
 
 // leftOut returns the mapped columns that the publication omits, and whether the outbox needs one of them.

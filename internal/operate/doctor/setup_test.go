@@ -56,7 +56,7 @@ func newSetup(t *testing.T, pg *testkit.PG, nats *testkit.NATSServer, name, data
 		"publish":  map[string]any{"max_row": "1MiB"},
 	}
 	s.Cleanup(func() {
-		s.admin("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 's_" + name + "' AND database = current_database() AND NOT active")
+		s.admin("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('s_" + name + "', left('s_" + name + "_' || database, 56)) AND database = current_database() AND NOT active")
 	})
 	return s
 }
@@ -343,6 +343,8 @@ type expected struct {
 	alsoFailing   []string // other checks that fail for the same cause
 	// unstored is set if the outbox has a row that is in neither slot nor stream. After the fix, a bridge must store every row once.
 	unstored bool
+	// byHand does what the manual steps of the fix describe. It runs before the other steps.
+	byHand func(*setup)
 }
 
 // checkFix expects this problem and no other, applies its fix, and expects that no check fails any more and this one is ok.
@@ -361,7 +363,10 @@ func (s *setup) checkFix(want expected) {
 	if s.Failed() {
 		return
 	}
-	applied := false
+	applied := want.byHand != nil
+	if applied {
+		want.byHand(s)
+	}
 	for _, step := range problem.Fix {
 		s.apply(step)
 		applied = applied || step.Kind != doctor.Do

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -45,16 +46,29 @@ func (f *Facts) lost() *slot.LostError {
 	return nil
 }
 
-// ourSlot reports whether the slot exists and belongs to the bridge. It may be lost.
-func (f *Facts) ourSlot() bool { return f.server.Slot != nil && f.refused("slot "+f.slot.Slot) == nil }
+// usableSlot reports whether the slot exists and is of a kind that the bridge can read. It may be lost, or another source's.
+func (f *Facts) usableSlot() bool {
+	return f.server.Slot != nil && f.refused("slot "+f.slot.Slot) == nil
+}
 
-// otherSlot returns the step that configures another slot name and leaves the existing slot alone.
-func (f *Facts) otherSlot() []Step {
-	name := f.slot.Slot + "_" + strings.ToLower(f.server.Database)
-	if slot.ValidName(name) != nil || f.database.slot(name) != nil {
-		name = "tidegate_2"
+// ownsSlot reports whether the source's checkpoint names the configured slot in this database. Nothing else proves whose a slot is.
+func (f *Facts) ownsSlot() bool {
+	switch {
+	case f.checkpoint == nil || f.server == nil:
+		return false
+	case f.walsender != nil: // it shows the system identifier to every role
+		return f.checkpoint.Identity.SameSlot(f.walsender.Identity)
 	}
-	return []Step{step(Config, "slot.name: %s", name)}
+	return f.checkpoint.Identity.SameSlot(publish.Identity{SystemID: f.server.SystemID, DatabaseOID: f.server.DatabaseOID, Slot: f.slot.Slot})
+}
+
+// otherSlot returns the step that configures a free slot name and leaves the existing slot alone.
+func (f *Facts) otherSlot() []Step {
+	taken := []string{f.slot.Slot}
+	for _, s := range f.database.slots {
+		taken = append(taken, s.Name)
+	}
+	return []Step{step(Config, "slot.name: %s", detect.FreeSlotName(f.slot.Slot, f.server.Database, taken))}
 }
 
 // holder returns the finding for the process that reads the slot: a bridge or another program.
@@ -67,8 +81,11 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	if *app == slot.AppName(f.slot.Slot) {
 		return ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)
 	}
-	return found(Fail, fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app),
-		step(SQL, "SELECT pg_terminate_backend(%d)", pid))
+	seen := fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app)
+	if f.ownsSlot() {
+		return found(Fail, seen, step(Do, "stop that program, and give it a slot of its own: the checkpoint of source %s names this one", f.config.Source.Name))
+	}
+	return found(Fail, seen, f.leaveSlot()...)
 }
 
 func checkRetained(ctx context.Context, f *Facts) []Finding {

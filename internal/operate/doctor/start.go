@@ -22,6 +22,9 @@ func (f *Facts) start(ctx context.Context) []Finding {
 	if f.lost() != nil {
 		return one(found(Unknown, "not checked: the slot is lost (slot)"))
 	}
+	if f.server.Slot != nil && !f.usableSlot() {
+		return one(found(Unknown, "not checked: the slot cannot be used (slot)"))
+	}
 	if f.sourceNameErr != nil {
 		return one(found(Unknown, "not checked: source.name may be wrong (history)"))
 	}

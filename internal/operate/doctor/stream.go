@@ -61,7 +61,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	}
 	if other := f.inLocalDomain(ctx, s); other != "" {
 		return found(Fail, fmt.Sprintf("stream %s in the JetStream domain of the connected server takes the same subjects, and would acknowledge events too", other),
-			step(Do, "remove the subjects from that stream, or change outboxes[].subject"))
+			step(Do, "change outboxes[].subject, or ask the owner of that stream to give up the subjects"))
 	}
 	switch {
 	case !r.Exists:

@@ -23,7 +23,8 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		case b.Prepared != "" && long: // its coordinator may have promised to commit it
 			all = append(all, found(Warn, b.String(), step(Do, "finish it as its transaction manager decided: COMMIT PREPARED %s, or ROLLBACK PREPARED %[1]s", literal(b.Prepared))))
 		case b.Prepared == "" && long:
-			all = append(all, found(Warn, b.String(), step(SQL, "SELECT pg_terminate_backend(%d)", b.PID)))
+			all = append(all, found(Warn, b.String(),
+				step(Do, "find out whose transaction it is, and let it end. If its work may be rolled back, pg_terminate_backend(%d) ends it", b.PID)))
 		case b.Prepared == "" && b.Age == 0:
 			hidden = append(hidden, b)
 		}
