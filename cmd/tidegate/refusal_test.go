@@ -74,7 +74,7 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		{"parked forget 2", app, exitcode.Usage, "without --yes"},
 		{"parked forget 2 1 --yes --timeout 0", app, exitcode.Found, "it is parked, not discarded"},
 		{"snapshot orders", app, exitcode.Usage, "the configuration has only"},
-		{"snapshot orders", configOf("other", "") + "tables: [{table: public.orders}]", exitcode.Found, "no bridge has run"},
+		{"snapshot orders", configOf("other", "") + "tables: [{table: public.orders, columns: [total]}]", exitcode.Found, "no bridge has run"},
 		{"doctor", configOf("other", ", {table: public.missing, kind: event}"), exitcode.Found, "does not exist"},
 		{"area --bbox 1,2,3", app, exitcode.Usage, "bbox"},
 	} {
