@@ -39,7 +39,7 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		DO $$ BEGIN EXECUTE 'DROP TABLE outbox_p' || to_char(now() AT TIME ZONE 'UTC' + interval '5 days', 'YYYYMMDD'); END $$`)
 	testkit.Exec(t, empty, `CREATE ROLE refused LOGIN PASSWORD 'p'; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 		DO $$ BEGIN EXECUTE format('GRANT CREATE ON DATABASE %I TO refused', current_database()); END $$`)
-	t.Cleanup(func() { testkit.Exec(t, empty, "DROP OWNED BY refused; DROP ROLE refused") })
+	defer testkit.Exec(t, empty, "DROP OWNED BY refused; DROP ROLE refused")
 	existing := filepath.Join(dir, "existing.yaml")
 	if err := os.WriteFile(existing, nil, 0o600); err != nil {
 		t.Fatal(err)
