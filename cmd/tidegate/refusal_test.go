@@ -36,7 +36,8 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 	app := configOf("app", "")
 	parkRows(t, url, app)
 	testkit.Exec(t, url, `CREATE TABLE orders (id int PRIMARY KEY, total int);
-		DO $$ BEGIN EXECUTE 'DROP TABLE outbox_p' || to_char(now() AT TIME ZONE 'UTC' + interval '5 days', 'YYYYMMDD'); END $$`)
+		DO $$ BEGIN EXECUTE 'DROP TABLE ' || (SELECT string_agg(tablename, ', ') FROM pg_tables
+			WHERE tablename ~ '^outbox_p' AND tablename > to_char(now() + interval '2 days', '"outbox_p"YYYYMMDD')); END $$`) // maintain has work
 	testkit.Exec(t, empty, `CREATE ROLE refused LOGIN PASSWORD 'p'; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 		DO $$ BEGIN EXECUTE format('GRANT CREATE ON DATABASE %I TO refused', current_database()); END $$`)
 	defer testkit.Exec(t, empty, "DROP OWNED BY refused; DROP ROLE refused")
