@@ -208,7 +208,7 @@ func streamError(name string, err error) error {
 	case code == codeNoStorage, code == codeMaxBytesTooHigh:
 		e.Fix = "set " + sizingOf(name).key + " to a size that the account has room for; `nats account info` shows its limits"
 	case code == codeMaxStreams:
-		e.Fix = "delete an unused stream, or raise the account's max_streams; each KV bucket counts as a stream"
+		e.Fix = "raise the account's max_streams, or ask the owners of its streams whether one can go; each KV bucket counts as a stream"
 	case code == codeNoPeers:
 		e.Reason = "the cluster has too few servers for its replicas: " + api.Description
 		e.Fix = "start the missing servers, or lower streams[].replicas"

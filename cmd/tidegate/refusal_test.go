@@ -65,7 +65,6 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		{"migrate capture orders --url $URL --columns total,missing", "", exitcode.Usage, "missing"},
 		{"migrate capture orders --url $URL --columns total --outbox missing", "", exitcode.Usage, "missing"},
 		{"migrate capture missing --url $URL --remove", "", exitcode.Usage, "missing"},
-		{"maintain", configOf("app", ", {table: public.missing, kind: event}"), exitcode.Usage, "missing"},
 		{"maintain --every 1m --dry-run", app, exitcode.Usage, "--every"},
 		{"parked retry 1 77", app, exitcode.Usage, "not found"},
 		{"parked retry 1 2 --timeout 0", app, exitcode.Found, "it is discarded already"},

@@ -124,6 +124,9 @@ func (p *Plan) prepare(s *State) {
 	if s.Publication.SQL != "" {
 		step := p.add(FixPublication, "make the publication yield every row")
 		step.SQL, step.ByHand = s.Publication.SQL, !s.Publication.Allowed
+		if s.Publication.Overwrites {
+			step.What = "unless another program relies on the publication as it is, " + step.What
+		}
 	}
 	if s.needsAccept() {
 		p.add(Accept, "record which rows may be missing, and accept the present state of database and streams")

@@ -59,8 +59,9 @@ const (
 
 // Statement is SQL that has to be run.
 type Statement struct {
-	SQL, Why string
-	Allowed  bool // the bridge's role may run it
+	SQL, Why   string
+	Allowed    bool // the bridge may run it
+	Overwrites bool // it replaces settings on which another reader may rely
 }
 
 // Stream is a configured stream that outboxes or tables are published to.

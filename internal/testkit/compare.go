@@ -34,6 +34,10 @@ func AllStored(t testing.TB, timeout time.Duration, url string, server *NATSServ
 	t.Helper()
 	deadline := time.Now().Add(timeout)
 	c := newComparison(t, url, server, stream, tables)
+	Eventually(t, timeout, func() bool {
+		_, err := c.js.Stream(t.Context(), stream)
+		return err == nil
+	}, "stream %s exists", stream)
 	report := c.run(t)
 	Eventually(t, timeout+compareTimeout, func() bool {
 		late := time.Now().After(deadline)

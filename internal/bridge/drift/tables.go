@@ -100,6 +100,9 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, shape *changes.Sh
 	if err != nil {
 		return seen, err
 	}
+	if in.Overwrites {
+		in.Fix += "; -- only if no other program reads this publication"
+	}
 	if in.Seen != "" {
 		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 	}

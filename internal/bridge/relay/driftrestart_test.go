@@ -177,7 +177,7 @@ func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	err := d.wantDrift(t, before, "does not publish inserts")
 	survey := func() error { _, err := surveyDivergence(t, d.cfg); return err }
-	if err := survey(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert'); then run the command again") {
+	if err := survey(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert, update'); then run the command again") {
 		t.Fatalf("got %v: %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, d.url, "ALTER PUBLICATION tidegate SET (publish = 'insert')")

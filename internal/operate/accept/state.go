@@ -108,6 +108,7 @@ func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*
 	if fix.Allowed, err = a.mayPublish(ctx, c.Publication, c.Tables); err != nil {
 		return nil, nil, err
 	}
+	fix.Allowed, fix.Overwrites = fix.Allowed && !unfit.Overwrites, unfit.Overwrites
 	a.State.Publication = fix
 	return &history.Finding{What: fix.Why}, nil, nil
 }

@@ -81,6 +81,9 @@ func (a *Acceptance) observeTables(ctx context.Context) error {
 			if t.Problem, t.Fix = in.Seen, in.Fix; creates || strings.HasPrefix(in.Fix, "ALTER ") {
 				t.Fix, t.SQL, created = "", in.Fix, created || creates
 			}
+			if in.Overwrites {
+				t.Fix = "unless another program relies on the publication as it is, run this as the table's owner"
+			}
 		}
 		a.State.Tables = append(a.State.Tables, t)
 	}

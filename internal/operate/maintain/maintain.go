@@ -44,8 +44,7 @@ type Result struct {
 	DeadRows   int64 `json:"dead_rows"`
 }
 
-// Run maintains every outbox once. If the configuration of one is wrong, nothing is changed. If one cannot be read, the others are
-// maintained. Errors are *exitcode.Error.
+// Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	if len(m.Outboxes) == 0 {
@@ -66,18 +65,11 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	var failed []error
 	for _, o := range m.Outboxes {
 		t, err := m.open(ctx, o)
-		switch {
-		case err == nil:
-			tables = append(tables, t)
-		case exitcode.Code(err) == exitcode.Usage:
-			return nil, err
-		default:
-			failed = append(failed, err)
+		if err == nil {
+			tables, results = append(tables, t), append(results, &t.Result)
+			err = m.createAhead(ctx, t) // needs no proof, and must not wait for one
 		}
-	}
-	for _, t := range tables {
-		results = append(results, &t.Result)
-		failed = append(failed, m.createAhead(ctx, t)) // needs no proof, and must not wait for one
+		failed = append(failed, err)
 	}
 	failed = append(failed, m.clean(ctx, tables))
 	for _, t := range tables {
