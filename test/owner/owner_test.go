@@ -110,7 +110,7 @@ func TestCopyWithTheSlotWaitsAndNeverTakesOver(t *testing.T) {
 	p.wantEnd(p.start(config, "doctor"), 3, rival)
 
 	staging := p.start(config, "run")
-	staging.WaitLog(t, timeout, "standing by: source")
+	staging.WaitLog(t, timeout, "the source has another owner")
 	p.bridge.WaitLog(t, timeout, contested)
 	p.wantPublishing()
 

@@ -53,7 +53,7 @@ func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
 		return rival.Exit()
 	}
 	if b.refused.At.IsZero() {
-		b.Log.Error("standing by: "+rival.Error(), "hint", rival.Hint())
+		b.Log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
 	}
 	b.refused = owner.Contest{Owner: rival.Owner, Rival: rival.Here, At: time.Now()}
 	b.Health.Clear("session")
