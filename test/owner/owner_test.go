@@ -178,6 +178,26 @@ func TestSlotOfAnotherSourceIsNotTaken(t *testing.T) {
 	p.AwaitActive(t, p.start(p.elsewhere(other), "run"))
 }
 
+// The checkpoint of an interrupted first start names no slot, and the start would go on by replacing the one that it finds.
+func TestFirstStartThatBeganElsewhereDropsNoSlot(t *testing.T) {
+	p := newProduction(t, env.Options{})
+	url, _ := p.clone()
+	other := testkit.NATS(t)
+	testkit.DropSlots(t, url)
+	testkit.Exec(t, url, "TRUNCATE outbox")
+	open := testkit.Connect(t, url)
+	if _, err := open.Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()"); err != nil {
+		t.Fatal(err)
+	}
+	staging := p.start(testkit.ConfigText(t, env.Config, map[string]string{"PG": url, "NATS": other.URL()}), "run")
+	staging.WaitLog(t, timeout, "slot creation is waiting")
+	staging.Kill(t)
+
+	p.wantEnd(p.start(p.elsewhere(other), "run"), 2, "a bridge holds it")
+	env.Stop(t, p.bridge)
+	p.wantRefused(p.URL, p.elsewhere(other), 2, "transactions to another reader", "run")
+}
+
 func TestSecondPollerOfAnOutboxIsRefusedThroughPgBouncer(t *testing.T) {
 	const only = "outboxes: [{table: public.outbox, only: {aggregate_type: order},"
 	p := newProduction(t, env.Options{

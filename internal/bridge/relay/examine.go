@@ -70,12 +70,18 @@ func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	if err := b.CheckOwner(ctx, sql, conn); err != nil || b.Polls() || srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Database != srv.Database {
 		return err
 	}
-	probe := &Relay{Resources: &instance.Resources{Source: b.Source, Conn: conn}, oneShot: true}
-	if err := probe.lookForHistory(ctx); err != nil || probe.hasHistory {
+	probe := &Relay{Resources: &instance.Resources{Source: b.Source, Conn: conn, Guard: b.NewGuard()}, oneShot: true}
+	if err := probe.lookForHistory(ctx, srv); err != nil || probe.hasHistory {
 		return err
 	}
 	if srv.Slot.ActivePID != 0 {
-		return probe.checkHolder(ctx, sql, srv.Slot)
+		return probe.checkHolder(ctx, sql, srv)
 	}
-	return probe.checkUnread(ctx, sql, srv)
+	if err := probe.findServer(ctx, sql); err != nil {
+		return err
+	}
+	if err := probe.checkUnread(ctx, sql, srv); !errors.Is(err, errStartAgain) {
+		return err
+	}
+	return nil
 }

@@ -1,7 +1,9 @@
 package relay
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -74,7 +76,7 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 			return errorpolicy.FromNATS(err)
 		}
 	}
-	if !note.IsCopy(&b.Server, cp) {
+	if !note.IsCopy(&b.Server, cp) || b.Guard.Reached(&note.Owner) { // the second: this process has followed a failover
 		return nil
 	}
 	return &exitcode.Error{
@@ -84,12 +86,12 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 }
 
-// savedWithin is how long a bridge of an earlier release may hold a slot before it has saved its first checkpoint.
+// savedWithin is how long a bridge may hold a slot before its checkpoint names that slot.
 const savedWithin = 3 * time.Second
 
-// checkHolder returns an error if a bridge of another source holds the slot. A bridge of this source saves a checkpoint before it takes
-// the slot. If NATS does not answer, checkUnread decides when the slot is free.
-func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, held *slot.State) error {
+// checkHolder returns an error if a bridge of another source holds the slot. If NATS does not answer, checkUnread decides when the slot is free.
+func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
+	held := srv.Slot
 	if b.hasHistory || held.Confirmed == 0 { // the second: it is being created
 		return nil
 	}
@@ -106,15 +108,15 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, held *slot.State
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		if b.lookForHistory(ctx) != nil || b.hasHistory || app != slot.AppName(b.Slot.Slot) {
+		if b.lookForHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Slot.Slot) {
 			return nil //nolint:nilerr // a standby needs no NATS
 		}
 	}
 	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)
 }
 
-// lookForHistory sets hasHistory if NATS has a checkpoint or an event of the source.
-func (b *Relay) lookForHistory(ctx context.Context) error {
+// lookForHistory sets hasHistory if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
+func (b *Relay) lookForHistory(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if err := b.dialNATS(ctx); err != nil {
@@ -124,13 +126,24 @@ func (b *Relay) lookForHistory(ctx context.Context) error {
 	if err == nil && cp == nil {
 		err = b.checkNoEvents(ctx, &slot.State{})
 	}
-	if b.hasHistory = cp != nil || errorpolicy.IsCoded(err); b.hasHistory {
+	if b.hasHistory = b.namesSlot(cp, srv) || errorpolicy.IsCoded(err); b.hasHistory {
 		return nil
 	}
 	return err
 }
 
-// checkUnread returns an error if a free slot, of which this source has no checkpoint, has been read by something else. One that an
+func (b *Relay) namesSlot(cp *publish.Checkpoint, srv *slot.Server) bool {
+	return cp != nil && cp.Identity.DatabaseOID != 0 && !(startState{checkpoint: cp, slot: srv.Slot, here: b.identity(srv)}).isForeign()
+}
+
+// isUnproven reports whether nothing shows that a slot is this source's. The checkpoint of a first start names no slot until that is
+// taken, but it names the server.
+func (b *Relay) isUnproven(cp *publish.Checkpoint) bool {
+	var begunOn owner.Server
+	return cp == nil || cp.Identity.DatabaseOID == 0 && json.Unmarshal(cp.Server, &begunOn) == nil && !begunOn.Is(&b.Server)
+}
+
+// checkUnread returns an error if a free slot that is not proven to be this source's has been read by something else. One that an
 // administrator has created for this source has not.
 func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
 	if b.slotReader != "" && !b.hasHistory {
@@ -143,12 +156,15 @@ func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.Slot.Slot).Scan(&sent); err != nil || sent == 0 {
 		return err
 	}
+	if cp, err := owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name); err != nil || !b.isUnproven(cp) { // another instance has just taken it
+		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
+	}
 	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader", sent))
 }
 
 // refuseSlot returns the error for the slot of another source, and tells that source if the role may.
 func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error {
-	if !b.oneShot {
+	if !b.oneShot && b.replay == nil {
 		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.Slot.Slot), b.Config.Source.Name)
 	}
 	return &exitcode.Error{

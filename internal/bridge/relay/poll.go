@@ -43,13 +43,11 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.findServer(ctx, sql); err != nil {
 		return err
 	}
-	if err := b.checkServer(ctx, nil); err != nil || b.asked {
+	if err := b.checkServer(ctx, nil); err != nil {
 		return err
 	}
 	if err := b.CheckKind(ctx, b.Conn); err != nil {
 		return err
 	}
-	err = poller.CheckAlone(ctx, b.Source, sql, b.Conn)
-	b.asked = err == nil
-	return err
+	return poller.CheckAlone(ctx, b.Source, sql, b.Conn) // each time: between two sessions, this instance has answered nobody
 }

@@ -42,9 +42,8 @@ type Relay struct {
 	oneShot      bool                    // set for a command, which does not stand by for a replay
 
 	refused    owner.Contest // the last time that this process has found the source published from another server
-	hasHistory bool          // NATS had a checkpoint or an event of the source
+	hasHistory bool          // NATS has shown that the slot is this source's
 	slotReader string        // that held the slot while it had none
-	asked      bool          // no other source polls the same rows
 
 	walsender    slot.Walsender // of the last session; it may still hold the slot after that session has ended
 	sawPrimary   bool           // postgres.url has led to a primary before

@@ -26,6 +26,12 @@ func (b *Relay) standBy(ctx context.Context) error {
 	last := 0
 	err := slot.WaitFree(ctx, b.Slot, func(h slot.Holder) {
 		b.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+		if last != 0 { // the server may have been restarted
+			if sql, err := slot.ConnectSQL(ctx, b.Slot, "setup"); err == nil {
+				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
+				source.CloseSQL(ctx, sql)
+			}
+		}
 		if h.PID != last {
 			last = h.PID
 			b.Log.Info("standing by: another instance holds the slot", "slot", b.Slot.Slot, "pid", h.PID, "application", h.Application)

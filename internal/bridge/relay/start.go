@@ -45,7 +45,7 @@ func (b *Relay) start(ctx context.Context) error {
 		return err
 	}
 	if srv.Slot != nil && srv.Slot.ActivePID != 0 {
-		if err := b.checkHolder(ctx, sql, srv.Slot); err != nil {
+		if err := b.checkHolder(ctx, sql, srv); err != nil {
 			return err
 		}
 		b.terminateOrphan(ctx, sql, srv.Slot)
@@ -76,9 +76,11 @@ func (b *Relay) start(ctx context.Context) error {
 			if err := b.checkpointMissing(ctx, srv.Slot); err != nil {
 				return err
 			}
-			if err := b.checkUnread(ctx, sql, srv); err != nil {
-				return err
-			}
+		}
+	}
+	if srv.Slot != nil && lost == nil && b.isUnproven(cp) {
+		if err := b.checkUnread(ctx, sql, srv); err != nil {
+			return err
 		}
 	}
 	found := b.startState(ctx, sql, srv, cp)
@@ -275,7 +277,7 @@ func (b *Relay) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publi
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	b.hasHistory = b.hasHistory || cp != nil
+	b.hasHistory = b.hasHistory || b.namesSlot(cp, srv)
 	return cp, b.checkNoCopy(ctx, cp)
 }
 
