@@ -196,7 +196,7 @@ func TestUnsuitableSlotIsRefused(t *testing.T) {
 	t.Cleanup(func() { dropSlot(s.pg.URL("postgres"), name+"_physical") })
 	for slot, tc := range map[string]refusal{
 		name + "_elsewhere": {exitcode.Postgres, []string{name + "_elsewhere", "belongs to database", name}, "slot.name"},
-		name + "_decoding":  {exitcode.Postgres, []string{name + "_decoding", "test_decoding", "pgoutput"}, "pg_drop_replication_slot('" + name + "_decoding')"},
+		name + "_decoding":  {exitcode.Postgres, []string{name + "_decoding", "test_decoding", "pgoutput"}, "slot.name"},
 		name + "_physical":  {exitcode.Postgres, []string{name + "_physical", "physical"}, "slot.name"},
 	} {
 		t.Run(slot, func(t *testing.T) { s.wantRefusal(t, change{"TIDEGATE_SLOT_NAME": slot}, tc) })

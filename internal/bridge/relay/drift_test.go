@@ -94,6 +94,9 @@ func (d *driftEnv) wantDrift(t *testing.T, before decoder.LSN, wantText string) 
 func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 	t.Helper()
 	sql, accepted, _ := strings.Cut(exitcode.Hint(err), "; "+recovery.PublicationAltered.Headline())
+	if _, fix, guarded := strings.Cut(sql, "Only if none does: "); guarded {
+		sql = fix
+	}
 	sql, _, _ = strings.Cut(sql, "; if the bridge still reports it missing")
 	sql, _, _ = strings.Cut(sql, "; a slot that is older")
 	if regexp.MustCompile(`^(ALTER|CREATE)`).MatchString(sql) {
