@@ -57,7 +57,11 @@ func checkFixes(t *testing.T, pg *testkit.PG, nats *testkit.NATSServer, prefix s
 }
 
 func TestProposedFixesResolveRoleAndTableProblems(t *testing.T) {
-	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "a", true, append(append(roleCases(), publicationCases()...), tableCases()...))
+	publications := publicationCases()
+	for i := range publications { // their fixes depend on the other slots of the database
+		publications[i].own = !publications[i].spatial
+	}
+	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "a", true, slices.Concat(roleCases(), publications, tableCases()))
 }
 
 func TestProposedFixesResolveFeatureProblems(t *testing.T) {
