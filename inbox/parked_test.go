@@ -152,7 +152,13 @@ func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 	e.publish(t, message("quick", 1))
 	release := make(chan struct{})
 	var released atomic.Bool
+	var slow, slowFirst atomic.Int64 // counted here, because the test's own queries may be delayed
 	c := e.consumer(t, inbox.Config{}, func(ctx context.Context, tx pgx.Tx, event *inbox.Event) error {
+		if event.AggregateID == "slow" {
+			slow.Add(1)
+		} else {
+			slowFirst.Store(slow.Load())
+		}
 		if event.AggregateID == "slow" && event.Version > 1 && !released.Load() {
 			select {
 			case <-release:
@@ -163,7 +169,7 @@ func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 	})
 	start(t, c)
 	e.waitApplied(t, "quick", 1)
-	if n := len(e.applied(t, "slow")); n > 50 {
+	if n := slowFirst.Load(); n > 50 {
 		t.Errorf("%d events of the slow aggregate were applied first", n)
 	}
 	released.Store(true)
