@@ -52,6 +52,10 @@ type Signature struct {
 	File    uint32 `json:"file"`
 	// Labels has the versions of the values of enums in those columns, oldest value first. So an added value only extends it.
 	Labels string `json:"labels,omitempty"`
+	// Geometry is the column by which rows are routed, or "none". Routing is the configuration that decides stream, subject and body.
+	// Both are empty if an older version has written the checkpoint.
+	Geometry string `json:"geometry,omitempty"`
+	Routing  string `json:"routing,omitempty"`
 }
 
 // Drift returns why the published rows may differ from the table's, or "". A new file alone comes from TRUNCATE or VACUUM FULL, and a new
@@ -62,6 +66,8 @@ func (s Signature) Drift(now Signature) string {
 		return "the table was recreated, or its publication was altered"
 	case s.Content != now.Content:
 		return "its published columns, key or partitions have changed"
+	case s.Routing != "" && s.Routing != now.Routing:
+		return "its stream, subject, format or place is configured differently"
 	case s.Columns != now.Columns && s.File != now.File:
 		return "a published column was rewritten"
 	case !strings.HasPrefix(now.Labels, s.Labels):

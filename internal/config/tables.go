@@ -2,6 +2,9 @@ package config
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,6 +50,15 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 		o.Subject = strings.NewReplacer("{table}", t.token, "{collection}", t.token, "{aggregate_type}", t.token).Replace(o.Subject)
 	}
 	return o
+}
+
+// Routing returns a digest of the settings that decide where the table's rows go, and what their messages say.
+func (t Table) Routing(hasGeometry bool) string {
+	t.token = "" // it changes only the wildcards
+	o := t.Outbox(hasGeometry)
+	settings, _ := json.Marshal([]any{o.Stream, o.Subject, o.Format, o.Feature.Collection, o.H3Resolution, o.H3Point, o.Tiles, o.Feature.AssumeSRID}) //nolint:errchkjson // plain data
+	sum := sha256.Sum256(settings)
+	return hex.EncodeToString(sum[:8])
 }
 
 // Outboxes returns the one or two results of Outbox that the configuration allows, kind feature first. The catalog decides between two.

@@ -64,6 +64,7 @@ type Outbox struct {
 
 	spec           table.Spec
 	unmappedLogged bool
+	geometry       string   // the value of tables[].geometry that was found for a table that does not set it
 	storedUnder    []string // see RecallSubjects
 	unnamedLogged  bool
 }

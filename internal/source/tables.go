@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -29,6 +30,7 @@ func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
 			return err
 		}
 		if o.Shape, o.Refused = nil, err; err == nil {
+			o.geometry = GeometryOf(shape)
 			if err := s.SetShape(o, shape); err != nil {
 				return err
 			}
@@ -45,7 +47,7 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 	for _, other := range s.Config.Tables {
 		others = append(others, other.Table)
 	}
-	shape, err := table.ReadShape(ctx, q, t.Table, t.Columns, t.Key, t.Geometry, others...)
+	shape, err := table.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
 	if err != nil {
 		return nil, err
 	}
@@ -57,6 +59,27 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "subject " + c.Subject + " " + seen, Fix: "change tables[].subject"}
 	}
 	return shape, nil
+}
+
+// GeometryOf returns the value of tables[].geometry that selects the geometry of a shape.
+func GeometryOf(shape *changes.Shape) string {
+	if shape.Geometry < 0 {
+		return config.NoGeometry
+	}
+	return shape.Columns[shape.Geometry].Name
+}
+
+// DescribeTablesOf is DescribeTables with the geometry columns that the tables have had according to a checkpoint, which may be nil. A
+// column that was added since is published only if the configuration names it.
+func (s *Source) DescribeTablesOf(ctx context.Context, q table.Querier, cp *publish.Checkpoint) error {
+	var ledger changes.Ledger
+	if cp != nil {
+		ledger, _ = changes.DecodeLedger(cp.Tables) // a start reports a ledger that cannot be read
+	}
+	for _, o := range s.Tables {
+		o.geometry = ledger.Tables[o.Changes.Table].Signature.Geometry
+	}
+	return s.DescribeTables(ctx, q)
 }
 
 // SetShape makes a published table route its rows as shape requires.

@@ -29,15 +29,17 @@ type Attribute struct {
 	Name              string
 	Type              uint32
 	NotNull, Readable bool
-	Unsent            bool // it is generated, and this server cannot send it
-	Spatial           bool // geometry or geography
-	NoSRID            bool // a geometry whose type prescribes no SRID
+	Unsent            bool   // it is generated, and this server cannot send it
+	Spatial           bool   // geometry or geography
+	NoSRID            bool   // a geometry whose type prescribes no SRID
+	ClosedSchema      string // the quoted schema of its type, if the role may not use that
 }
 
 // UniqueKey is a unique index on plain columns that covers all rows.
 type UniqueKey struct {
 	Columns             []string
 	Primary, Deferrable bool
+	Recollated          bool // it tells values apart that the collation of their column calls equal
 }
 
 // Part is a table or one of its partitions.
@@ -73,10 +75,14 @@ func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error
 		(SELECT json_agg(json_build_object('Name', attname, 'Type', atttypid::int8, 'NotNull', attnotnull,
 			'Readable', has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, attnum, 'SELECT'),
 			'Unsent', attgenerated = 'v' OR attgenerated = 's' AND current_setting('server_version_num')::int < 180000,
+			'ClosedSchema', (SELECT b.typnamespace::regnamespace::text FROM pg_type b
+				WHERE b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND NOT has_schema_privilege(b.typnamespace, 'USAGE')),
 			'Spatial', proname IN ('geometry_out', 'geography_out'),
 			'NoSRID', proname = 'geometry_out' AND greatest(atttypmod, typtypmod, 0) >> 8 = 0) ORDER BY attnum)
 			FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput WHERE attrelid = c.oid AND attnum > 0),
-		(SELECT json_agg(json_build_object('Columns', ` + indexed + `, 'Primary', indisprimary, 'Deferrable', NOT indimmediate)
+		(SELECT json_agg(json_build_object('Columns', ` + indexed + `, 'Primary', indisprimary, 'Deferrable', NOT indimmediate,
+			'Recollated', EXISTS (SELECT FROM unnest(i.indkey::int2[], i.indcollation::oid[]) k(num, used) JOIN pg_attribute ON attrelid = i.indrelid AND attnum = k.num
+				JOIN pg_collation l ON l.oid = attcollation WHERE NOT l.collisdeterministic AND k.used <> l.oid))
 			ORDER BY indisprimary DESC, indexrelid)
 			FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL),
 		(SELECT json_agg(json_build_object('Name', format('%s.%I', p.relnamespace::regnamespace, p.relname), 'Kind', p.relkind,

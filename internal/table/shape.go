@@ -170,10 +170,14 @@ func (r *Relation) checkKey(key []string) error {
 	seen := "has no unique index"
 	for _, k := range r.Keys {
 		if covers(key, k.Columns) && covers(k.Columns, key) {
-			if !k.Deferrable {
+			switch {
+			case k.Deferrable:
+				seen = "is deferrable, so two rows can have it at once"
+			case k.Recollated:
+				seen = "is unique only in another collation than that of its column, so a copy would skip rows"
+			default:
 				return nil
 			}
-			seen = "is deferrable, so two rows can have it at once"
 		}
 	}
 	return r.refuse(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
@@ -225,6 +229,12 @@ func (r *Relation) checkAccess(s *changes.Shape) error {
 		if !r.Column(c.Name).Readable {
 			return r.refuse("role "+r.Role+" may not read column "+c.Name,
 				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", identifiers(schema), r.Role, r.Parts[0].Name))
+		}
+	}
+	for _, i := range s.Key { // a copy names the key's type
+		if c := r.Column(s.Columns[i].Name); c.ClosedSchema != "" {
+			return r.refuse("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
+				"GRANT USAGE ON SCHEMA "+c.ClosedSchema+" TO "+r.Role+";")
 		}
 	}
 	if r.Hidden {

@@ -31,6 +31,9 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{sql: plain + "ALTER TABLE @ ALTER name SET NOT NULL, REPLICA IDENTITY FULL; CREATE UNIQUE INDEX ON @ (name) WHERE id > 0", key: "name", seen: "no unique index"},
 		{sql: plain + "ALTER TABLE @ ALTER name SET NOT NULL, ADD UNIQUE (name) INCLUDE (id)", key: "name", seen: "does not include the key"},
 		{sql: "CREATE TABLE @ (id int PRIMARY KEY DEFERRABLE, name text); ALTER TABLE @ REPLICA IDENTITY FULL", seen: "deferrable"},
+		{sql: `CREATE COLLATION anycase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+			CREATE TABLE @ (id int, name text COLLATE anycase NOT NULL); CREATE UNIQUE INDEX ON @ (name COLLATE "C"); ALTER TABLE @ REPLICA IDENTITY FULL`, key: "name", seen: "another collation"},
+		{sql: "CREATE SCHEMA hidden; CREATE TYPE hidden.code AS ENUM ('a', 'b'); CREATE TABLE @ (id int, name hidden.code PRIMARY KEY)", seen: "may not use schema hidden"},
 		{sql: layer, seen: "has no place"},
 		{sql: parted + part + "ALTER TABLE @ ADD g geography, REPLICA IDENTITY FULL", seen: "part has a geometry"},
 		{sql: plain + "ALTER TABLE @ SET UNLOGGED", seen: "unlogged"},

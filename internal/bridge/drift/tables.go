@@ -62,6 +62,9 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, s
 		if err == nil {
 			seen, err = w.see(ctx, sql, shape)
 		}
+		if err == nil {
+			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
+		}
 		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
 			seen.Problem = refused.Seen + "; to fix it: " + refused.Fix
 		} else if err != nil {

@@ -18,13 +18,15 @@ type tableInput struct {
 	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
 
 	relation *decoder.Relation
-	reader   *changes.Reader // of relation; nil if that does not identify rows
+	reader   *changes.Reader // of relation; nil if that has another name, or does not identify rows
 }
 
 func (t *tableInput) bind(rel *decoder.Relation) {
 	if t.outbox != nil && t.relation != rel {
-		t.relation = rel
-		t.reader, _ = t.outbox.Shape.Bind(rel)
+		t.relation, t.reader = rel, nil
+		if rel.Namespace+"."+rel.Name == t.outbox.Shape.Name { // under another name it is not the table, as after a swap
+			t.reader, _ = t.outbox.Shape.Bind(rel)
+		}
 	}
 }
 

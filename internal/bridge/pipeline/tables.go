@@ -109,7 +109,7 @@ func (s *Session) suspendMisread() {
 	for _, t := range s.receiver.tables {
 		if t.misread.Swap(false) {
 			if state, live := s.TableState(t.outbox.Changes.Table); live {
-				state.Problem = "changes have arrived with other columns, partitions or replica identity"
+				state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
 				s.SetTableState(t.outbox.Changes.Table, state)
 			}
 		}

@@ -52,9 +52,6 @@ func (b *Relay) start(ctx context.Context) error {
 		source.CloseSQL(ctx, sql)
 		return b.standBy(ctx)
 	}
-	if err := b.DescribeTables(ctx, sql); err != nil {
-		return err
-	}
 	cp, err := b.loadCheckpoint(ctx, srv)
 	if err != nil {
 		if errors.Is(err, errStartAgain) || errorpolicy.IsDrift(err) {
@@ -63,6 +60,9 @@ func (b *Relay) start(ctx context.Context) error {
 		if lost != nil && !b.mayReplaceSlot() { // the lost slot is the more serious problem
 			return errorpolicy.Fatal(lost)
 		}
+		return err
+	}
+	if err := b.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return err
 	}
 	if err := cmp.Or(b.CheckKind(ctx, b.Conn), b.checkOutboxesKept(cp)); err != nil {

@@ -109,6 +109,9 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if err := a.source.CheckKind(ctx, a.conn); err != nil {
 		return err
 	}
+	if err := a.describeTables(ctx, cp); err != nil {
+		return err
+	}
 	if a.observeCheckpoint(cp, srv); a.State.Slot == recovery.Held {
 		return nil
 	}
@@ -305,8 +308,8 @@ func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	defer cancel()
 	_ = slot.WaitFree(leaving, a.source.Slot, nil) // if the slot is still held, that is found below
 	sql, srv, err := a.source.Inspect(ctx)
-	if a.NoSlot = source.LostSlot(err); err == nil || a.NoSlot != nil {
-		err = a.source.DescribeTables(ctx, sql) // their subjects depend on it
+	if a.NoSlot = source.LostSlot(err); a.NoSlot != nil {
+		err = nil
 	}
 	if sql != nil {
 		source.CloseSQL(ctx, sql)

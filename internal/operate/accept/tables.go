@@ -89,3 +89,16 @@ func (a *Acceptance) observeTables(ctx context.Context) error {
 	}
 	return nil
 }
+
+// describeTables reads the published tables, because their subjects depend on them.
+func (a *Acceptance) describeTables(ctx context.Context, cp *publish.Checkpoint) error {
+	if len(a.source.Tables) == 0 {
+		return nil
+	}
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	return a.source.DescribeTablesOf(ctx, sql, cp)
+}

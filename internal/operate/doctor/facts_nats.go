@@ -74,6 +74,9 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
+	if f.checkpoint != nil && f.tablesErr == nil {
+		f.tablesErr = f.bridge.DescribeTablesOf(ctx, f.sql, f.checkpoint)
+	}
 	for _, o := range f.bridge.All() {
 		for _, filter := range o.Filters() {
 			for _, subject := range f.config.SubjectsWithin(o.StreamName, filter) {

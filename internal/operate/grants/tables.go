@@ -24,7 +24,7 @@ END`, literal(name), ident(name))
 	s.usePostGIS()
 	for _, t := range s.cfg.Tables {
 		s.do(publishTable, literal(relation(t.Table)), relation(t.Table), ident(schemasOf([]string{t.Table})[0]), ident(s.role),
-			literal(name), ident(name), table.PartsSQL("wanted"), table.NotFullSQL("wanted"))
+			literal(name), ident(name), table.PartsSQL("wanted"), table.NotFullSQL("wanted"), literal(s.role))
 	}
 }
 
@@ -51,6 +51,12 @@ BEGIN
   END LOOP;
   GRANT USAGE ON SCHEMA %[3]s TO %[4]s;
   GRANT SELECT ON %[2]s TO %[4]s;
+  FOR member IN SELECT DISTINCT b.typnamespace::regnamespace AS name FROM pg_index i, pg_attribute a, pg_type t, pg_type b
+    WHERE i.indrelid = wanted AND i.indisunique AND a.attrelid = wanted AND a.attnum = ANY (i.indkey) AND t.oid = a.atttypid
+      AND b.oid = coalesce(nullif(t.typbasetype, 0), t.oid) AND NOT has_schema_privilege(%[9]s, b.typnamespace, 'USAGE')
+  LOOP
+    EXECUTE format('GRANT USAGE ON SCHEMA %%s TO %%I', member.name, %[9]s); -- it has the type of a key
+  END LOOP;
   IF NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[5]s AND r.prrelid = wanted) THEN
     ALTER PUBLICATION %[6]s ADD TABLE ONLY %[2]s;
   END IF;
