@@ -98,8 +98,11 @@ func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) ([]Peer, error) {
 // appear holds the locks for a time, and returns the instances that hold theirs meanwhile.
 func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
 	keys, rows := p.locks()
-	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
+	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) (err error) {
+		if peers, _, err = p.look(ctx, tx, nil); err != nil { // an instance that asks leaves as soon as it has seen the answer
+			return err
+		}
+		_, err = tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
 			pg_advisory_xact_lock_shared(key, rows), CASE WHEN $4 THEN pg_advisory_xact_lock_shared($5, key) END
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
 		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, lookEvery) {
