@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Server is a database on a running PostgreSQL server. After a restart it is another one.
@@ -43,6 +45,12 @@ func Read(ctx context.Context, sql *pgx.Conn, withTimeline bool) (s Server, err 
 
 // Is reports whether both are the same database of the same running server.
 func (s *Server) Is(o *Server) bool { return s.Started.Equal(o.Started) && s.OID == o.OID }
+
+// Differs reports whether a checkpoint names another server than s. A checkpoint of an earlier release names none.
+func (s *Server) Differs(cp *publish.Checkpoint) bool {
+	var named Server
+	return json.Unmarshal(cp.Server, &named) == nil && !named.Is(s)
+}
 
 func (s *Server) String() string {
 	return fmt.Sprintf("database %q at %q (started %s, bridge on host %q)", s.Database, s.Address, s.Started.Format(time.RFC3339), s.Bridge)

@@ -134,6 +134,16 @@ func TestCopyWithoutTheSlotCannotReplay(t *testing.T) {
 	p.wantPublishing()
 }
 
+// Both read the same running server, so only the age of the checkpoint shows the owner.
+func TestSameSourceWithAnotherSlotCannotTakeTheCheckpoint(t *testing.T) {
+	p := newProduction(t, env.Options{})
+	testkit.Exec(t, p.URL, "SELECT pg_create_logical_replication_slot('staging', 'pgoutput')")
+	config := p.Config + "slot: {name: staging}\n"
+	p.wantEnd(p.start(config, "accept", "--yes"), 7, "its bridge may still be running")
+	p.wantEnd(p.start(config, "recover", "--yes"), 3, "its bridge may still be running")
+	p.wantPublishing()
+}
+
 func TestPollerOfACopyIsRefused(t *testing.T) {
 	p := newProduction(t, env.Options{Mode: env.Mark})
 	url, config := p.clone()

@@ -126,7 +126,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := alive(cp, srv, time.Now()); err != nil {
+	if err := a.alive(cp, srv, time.Now()); err != nil {
 		a.refuse(err)
 		a.State.Rival = errors.Unwrap(err).Error() + "; " + exitcode.Hint(err)
 	}
@@ -220,14 +220,14 @@ func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *
 	return srv.FindFork(ctx, sql, a.source.Slot, cp)
 }
 
-// lately is the age up to which the checkpoint of another database suggests that its bridge is running. A
-// running bridge of an earlier release writes one about every ten seconds. For a later one, findOwner knows.
+// lately is the age up to which the checkpoint of another slot or database suggests that its bridge is running. A
+// running bridge writes one at least about every ten seconds.
 const lately = time.Minute
 
 // alive returns an error if the checkpoint belongs to another slot or database whose bridge may
-// be running: that slot cannot be inspected from here.
-func alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
-	if cp == nil || cp.Server != nil || cp.Identity == srv.Identity || now.Sub(cp.WrittenAt).Abs() > lately {
+// be running. A checkpoint that names another server passes, because findOwner has watched it.
+func (a *Acceptance) alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
+	if cp == nil || a.server.Differs(cp) || cp.Identity == srv.Identity || now.Sub(cp.WrittenAt).Abs() > lately {
 		return nil
 	}
 	return &exitcode.Error{
