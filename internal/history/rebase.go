@@ -25,6 +25,11 @@ type Stream struct {
 	Fingerprint publish.Fingerprint
 }
 
+// SetLostRange adds to the error for a missing stream what the stream held: the messages from the first that was seen up to newest.
+func SetLostRange(lost *publish.LostError, seen publish.Fingerprint, newest uint64) {
+	lost.From, lost.To, lost.After = max(1, seen.First), newest, seen.FirstAt
+}
+
 // Finding is one disagreement between database, streams and checkpoint, and what is lost by accepting it.
 type Finding struct {
 	What string `json:"what"`

@@ -93,3 +93,24 @@ func TestRecoverPrintsWhatTheRoleMayNotDoAndChangesNothing(t *testing.T) {
 	s.want(0, "Published 5 rows", "recover", "--yes")
 	s.wantHealthy(15)
 }
+
+func TestRecoverKnowsWhichRowsADeletedStreamHeld(t *testing.T) {
+	for _, mode := range []env.Mode{env.Slot, env.Mark} {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			s := &gapSystem{T: t, System: env.New(t, env.Options{Mode: mode})}
+			s.bridge = s.Start(t)
+			for _, rows := range []int{10, 5} { // the first ten are older than the first message
+				s.insert(rows, "now()")
+				s.AwaitAll(t, time.Minute)
+				s.AwaitConfirmed(t, time.Minute)
+			}
+			env.Stop(t, s.bridge)
+			if err := s.JS.DeleteStream(t.Context(), env.Stream); err != nil {
+				t.Fatal(err)
+			}
+			s.want(3, "(public.outbox: 15)", "recover")
+			s.want(3, "(public.outbox: 5)", "recover", "--dismiss")
+		})
+	}
+}

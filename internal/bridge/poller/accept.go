@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -132,7 +133,7 @@ func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *
 	case !errors.As(err, &lost):
 		return err
 	case s == nil:
-		lost.From, lost.To = max(1, r.Fingerprint.First), r.Mark.Seq
+		history.SetLostRange(lost, r.Fingerprint, r.Mark.Seq)
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)

@@ -73,7 +73,7 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 			if !cp.Records(name) {
 				continue
 			}
-			setLostRange(lost, cp)
+			history.SetLostRange(lost, cp.Fingerprints[name], cp.Newest(name))
 		}
 		if err != nil {
 			return nil, err

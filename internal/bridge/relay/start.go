@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -324,7 +325,7 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		named := cp.Records(sc.Name)
 		s, err := b.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
 		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
-			setLostRange(lost, cp)
+			history.SetLostRange(lost, cp.Fingerprints[sc.Name], cp.Newest(sc.Name))
 			err = streamcheck.WithPosition(err, cp)
 		}
 		if err != nil {
@@ -343,12 +344,6 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		return nil, errorpolicy.FromNATS(err)
 	}
 	return append(streams, b.Bucket), nil
-}
-
-// setLostRange adds to the error for a missing stream the messages that the checkpoint records in it.
-func setLostRange(lost *publish.LostError, cp *publish.Checkpoint) {
-	seen := cp.Fingerprints[lost.Stream]
-	lost.From, lost.To, lost.After = max(1, seen.First), cp.Newest(lost.Stream), seen.FirstAt
 }
 
 // identity returns the identity of the slot as far as SQL shows it: SystemID is empty if the role cannot read it.

@@ -29,7 +29,7 @@ func (a *Acceptance) surveyStreams(ctx context.Context, cp *publish.Checkpoint, 
 		if gone := (*publish.LostError)(nil); errors.As(err, &gone) {
 			f.Missing = true
 			if cp.Records(name) {
-				gone.From, gone.To = max(1, cp.Fingerprints[name].First), cp.Newest(name)
+				history.SetLostRange(gone, cp.Fingerprints[name], cp.Newest(name))
 				f.Lost = gone
 			}
 			found = append(found, f)
