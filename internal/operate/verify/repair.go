@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -29,6 +30,8 @@ type Repaired struct {
 	After     *backfill.Found // the comparison after it; the same as Before if nothing was missing
 	// ClosedGap is set if the repair has closed a gap: its rows are stored, except those before the start that the window names.
 	ClosedGap bool
+
+	firstGap *source.OpenGap // the gap that Before has examined; the second comparison reads it again
 }
 
 // Close removes the temporary files of the comparisons.
@@ -51,26 +54,42 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
+	if r, err = v.fillIn(ctx, p, o, true); err != nil {
+		return nil, err
+	}
+	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
+		return v.closeRepaired(ctx, r, v.gap)
+	}
+	return r, nil
+}
+
+// fillIn compares. If publish is set and rows are missing, it publishes them and compares again.
+func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, publish bool) (r *Repaired, err error) {
 	o.attend = p.attend
 	r = &Repaired{}
 	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, err
 	}
-	if r.After = r.Before; r.Before.Missing() > 0 {
-		if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
-			o.Each = nil
-			r.After, err = v.Verify(ctx, o.Options)
-		}
-		if err != nil {
-			return nil, errors.Join(err, r.Before.Close())
-		}
+	r.firstGap = v.gap
+	if r.After = r.Before; !publish || r.Before.Missing() == 0 {
+		return r, nil
 	}
-	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
-		if err := v.CloseGap(ctx, v.conn, v.gap); err != nil {
-			return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
-		}
-		v.gap, r.ClosedGap = nil, true
+	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
+		o.Each = nil
+		r.After, err = v.Verify(ctx, o.Options)
 	}
+	if err != nil {
+		return nil, errors.Join(err, r.Before.Close())
+	}
+	return r, nil
+}
+
+// closeRepaired closes a gap and records that in r. After an error, r is closed.
+func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap) (*Repaired, error) {
+	if err := v.CloseGap(ctx, v.conn, gap); err != nil {
+		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
+	}
+	v.gap, r.ClosedGap = nil, true
 	return r, nil
 }
 
