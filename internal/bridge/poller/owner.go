@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -89,7 +88,10 @@ func (p *Poller) showPresence(ctx context.Context) error {
 // rest waits for a time, during which the first poller stays present.
 func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 	for ; p.first && lasts > listenEvery; lasts -= listenEvery {
-		if err := cmp.Or(retry.Sleep(ctx, listenEvery), p.showPresence(ctx)); err != nil {
+		if err := retry.Sleep(ctx, listenEvery); err != nil {
+			return err
+		}
+		if err := p.showPresence(ctx); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -60,9 +59,6 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 	}
 	return nil
 }
-
-// Replaying reports whether a replay was started and not finished. Another replay can continue it.
-func Replaying(cp *publish.Checkpoint) bool { return cp != nil && cp.Phase == pipeline.PhaseReplay }
 
 // OwnerError returns the error for a source that is published from another server, or for a slot that another source has read. It does
 // not look for other pollers, because they would report that as a contest.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
@@ -105,7 +106,12 @@ func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*
 		return nil, nil, err
 	}
 	a.refuse(err)
-	if fix.Allowed, err = a.mayPublish(ctx, c.Publication, c.Tables); err != nil {
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if fix.Allowed, err = a.mayPublish(ctx, sql, c.Publication, c.Tables); err != nil {
 		return nil, nil, err
 	}
 	fix.Allowed, fix.Overwrites = fix.Allowed && !unfit.Overwrites, unfit.Overwrites
@@ -114,12 +120,7 @@ func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*
 }
 
 // mayPublish reports whether the configuration and the role's rights let the bridge create or alter a publication of some tables.
-func (a *Acceptance) mayPublish(ctx context.Context, publication string, tables []string) (may bool, err error) {
-	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
-	if err != nil {
-		return false, err
-	}
-	defer source.CloseSQL(ctx, sql)
+func (a *Acceptance) mayPublish(ctx context.Context, sql *pgx.Conn, publication string, tables []string) (may bool, err error) {
 	err = sql.QueryRow(ctx, `SELECT coalesce((SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = $1),
 			has_database_privilege(current_database(), 'CREATE'))
 		AND NOT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace

@@ -75,7 +75,7 @@ func (a *Acceptance) observeTables(ctx context.Context) error {
 			t.Problem, t.Fix = refused.Seen, refused.Fix
 		} else if in, err := table.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
 			return err
-		} else if may, err := a.mayPublish(ctx, c.TablesPublication, []string{t.Name}); err != nil {
+		} else if may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name}); err != nil {
 			return err
 		} else if creates := strings.HasPrefix(in.Fix, "CREATE "); in.Seen != "" && (!in.Absent || !may) && (!creates || !created) { // only one can create it
 			if t.Problem, t.Fix = in.Seen, in.Fix; creates || strings.HasPrefix(in.Fix, "ALTER ") {
