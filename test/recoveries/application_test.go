@@ -7,8 +7,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// outbox is a table of events. The payload of each row holds a number that no other row of the run has, so a message shows which row
-// it is of, whatever its id.
+// outbox is a table of events. The payload of each row holds a number that no other row of the run has, so a message shows to which row
+// it belongs, even if its id differs.
 type outbox struct {
 	name    string
 	mapping string // further keys of its entry in outboxes
