@@ -2,6 +2,8 @@
 package changes
 
 import (
+	"cmp"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/features"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
@@ -18,11 +20,17 @@ type Shape struct {
 	Parts          []uint32 // the OIDs of the table and its partitions
 }
 
-// Column is a column of a Shape.
+// Column is a column of a Shape. Its JSON is part of Signature.Content, so a new field must be omitted while it is empty.
 type Column struct {
 	Name    string
 	TypeOID uint32 // pg_attribute.atttypid
 	Type    pgjson.Type
+	As      string `json:",omitempty"` // its name in messages; "": Name
+}
+
+// appendName appends the column's name in messages as a JSON string.
+func (c *Column) appendName(dst []byte) []byte {
+	return pgjson.AppendString(dst, []byte(cmp.Or(c.As, c.Name)))
 }
 
 // Action is what a Change does. It is the event type of its message.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/pgjson"
 )
 
 // A change travels, and is parked, as a row of text columns that needs no Shape. Their names are stored with parked rows. Event.Column
@@ -128,7 +127,7 @@ func (s *Shape) appendMembers(dst []byte, columns []Column, c *Change) []byte {
 	dst = append(dst, `,"unchanged":[`...)
 	for i, v := range c.New {
 		if unknown(v) {
-			dst = append(pgjson.AppendString(dst, []byte(columns[i].Name)), ',')
+			dst = append(columns[i].appendName(dst), ',')
 		}
 	}
 	return append(dst[:len(dst)-1], ']')
@@ -141,7 +140,7 @@ func appendObject(dst []byte, columns []Column, indexes []int, row decoder.Tuple
 		if unknown(row[i]) {
 			continue
 		}
-		dst = append(pgjson.AppendString(dst, []byte(columns[i].Name)), ':')
+		dst = append(columns[i].appendName(dst), ':')
 		if row[i].Kind == decoder.ValueNull {
 			dst = append(dst, "null,"...)
 		} else {

@@ -57,6 +57,12 @@ func (l *loader) set(path string, field reflect.Value) {
 		return
 	case key.Path == orderBy && given.raw == "":
 		return
+	case key.Path == tableColumns:
+		columns, _, err := parseTableColumns(given.raw)
+		if field.Set(reflect.ValueOf(columns)); err != nil {
+			l.problem(path, err.reason, err.hint)
+		}
+		return
 	}
 	if err := parseValue(field, given.raw); err != nil {
 		l.problem(path, err.reason, err.hint)

@@ -162,7 +162,9 @@ func Keys() []Key {
 			"instead."},
 
 		{Path: "tables[].table", Doc: "A table whose inserts, updates, deletes and truncates are published, as `schema.table`. Required."},
-		{Path: "tables[].columns", Default: "[]", Doc: "The columns to publish as `properties`. Required, so that a new column is never published by accident."},
+		{Path: "tables[].columns", Default: "[]", Doc: "" +
+			"The columns to publish as `properties`. Required, so that a new column is never published by accident. `[name, {owner: owner_name}]` " +
+			"publishes the column `owner_name` as `owner`."},
 		{Path: "tables[].key", Default: "[]", Doc: "The columns that identify a row: unique and NOT NULL. Default: the primary key."},
 		{Path: "tables[].geometry", Doc: "The geometry or geography column by which rows are routed, or `none`. Default: the only one, if the table has one."},
 		{Path: "tables[].collection", Doc: "The aggregate type. Default: the table's name without its schema."},

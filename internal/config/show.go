@@ -56,6 +56,11 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 		if general(path) == orderBy && v.Len() == 0 {
 			v = reflect.ValueOf("")
 		}
+		if general(path) == tableColumns {
+			if columns, names, _ := parseTableColumns(o.values[path].raw); names != nil {
+				v = reflect.ValueOf(shownColumns(columns, names))
+			}
+		}
 		if group, isGroup := o.values[path].raw.(map[string]any); isGroup && keys[general(path)].isField() {
 			f, _ := parseField(group) // Load has accepted it
 			v = reflect.ValueOf(f)
@@ -82,7 +87,7 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 	case reflect.Slice:
 		n.Kind, n.Style = yaml.SequenceNode, yaml.FlowStyle
 		for i := range v.Len() {
-			n.Content = append(n.Content, yamlValue(v.Index(i), typed))
+			n.Content = append(n.Content, yamlValue(reflect.ValueOf(v.Index(i).Interface()), typed))
 		}
 	case reflect.Map:
 		n.Kind, n.Style = yaml.MappingNode, yaml.FlowStyle

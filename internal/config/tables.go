@@ -17,8 +17,8 @@ const NoGeometry = "none"
 
 // Table is a table whose changes are published from the WAL.
 type Table struct {
-	Table        string   `key:"table"` // schema.table
-	Columns      []string `key:"columns"`
+	Table        string   `key:"table"`    // schema.table
+	Columns      []string `key:"columns"`  // as the table names them
 	Key          []string `key:"key"`      // empty: the primary key
 	Geometry     string   `key:"geometry"` // a column or NoGeometry; "": the only geometry column, if any
 	Collection   string   `key:"collection"`
@@ -29,6 +29,8 @@ type Table struct {
 	H3Point      string   `key:"h3_point"`
 	AssumeSRID   int      `key:"assume_srid"`
 	Tiles        Tiles    `key:"tiles"`
+
+	names map[string]string // see PublishedName
 
 	// token replaces the placeholders of the collection if there are several streams, whose wildcard subjects would overlap. The only stream
 	// keeps its wildcards, so that adding a table changes neither it nor the permissions.
@@ -86,6 +88,7 @@ func (l *loader) deriveTables(c *Config) {
 	for i := range c.Tables {
 		t, path := &c.Tables[i], fmt.Sprintf("tables[%d].", i)
 		l.setDefault("slot.tables_publication", &c.Slot.TablesPublication, c.Slot.Publication+"_tables", "default, from slot.publication")
+		_, t.names, _ = parseTableColumns(l.values[path+"columns"].raw) // set has reported an error
 		if len(c.Streams) == 1 {
 			l.setDefault(path+"stream", &t.Stream, c.Streams[0].Name, "default, the only stream")
 		}
@@ -120,6 +123,7 @@ func (l *loader) checkTables(c *Config) {
 		l.require(l.isGiven(path+"columns"), path+"columns", "is missing", "list the columns to publish, such as [name, owner], or write [] for none")
 		l.checkColumnNames(path+"columns", t.Columns)
 		l.checkColumnNames(path+"key", t.Key)
+		l.checkPublishedNames(path+"columns", t)
 		l.checkOutboxStream(c, path+"stream", t.Stream)
 		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
 		l.checkTableSubject(c, path, t)

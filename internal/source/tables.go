@@ -39,7 +39,8 @@ func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
 	return nil
 }
 
-// ReadShape is table.ReadShape, and also refuses a table whose subject does not fit it. It may be called during a session.
+// ReadShape is table.ReadShape, and also gives the columns their published names. It refuses a table that those names or its subject do
+// not fit. It may be called during a session.
 func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table) (*changes.Shape, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
@@ -51,6 +52,9 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 	if err != nil {
 		return nil, err
 	}
+	if err := nameColumns(t, shape); err != nil {
+		return nil, err
+	}
 	if c := t.Outbox(shape.Geometry >= 0); !s.Config.Reaches(c) {
 		seen := "is not among those of stream " + c.Stream
 		if config.SubjectsOf(c) == "" {
@@ -59,6 +63,21 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "subject " + c.Subject + " " + seen, Fix: "change tables[].subject"}
 	}
 	return shape, nil
+}
+
+// nameColumns gives the columns of a shape their published names. The error is a *slot.RefusedError.
+func nameColumns(t *config.Table, shape *changes.Shape) error {
+	columns := make([]string, len(shape.Columns))
+	for i, c := range shape.Columns {
+		columns[i] = c.Name
+		if name := t.PublishedName(c.Name); name != c.Name {
+			shape.Columns[i].As = name
+		}
+	}
+	if clash := t.NameClash(columns); clash != "" {
+		return &slot.RefusedError{Check: "table " + t.Table, Seen: clash, Fix: "give one of them another name in tables[].columns"}
+	}
+	return nil
 }
 
 // GeometryOf returns the value of tables[].geometry that selects the geometry of a shape.
@@ -82,8 +101,11 @@ func (s *Source) DescribeTablesOf(ctx context.Context, q table.Querier, cp *publ
 	return s.DescribeTables(ctx, q)
 }
 
-// SetShape makes a published table route its rows as shape requires.
+// SetShape makes a published table route its rows as shape requires, and gives its columns their published names.
 func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
+	if err := nameColumns(o.Changes, shape); err != nil {
+		return err
+	}
 	if c := o.Changes.Outbox(shape.Geometry >= 0); c.Kind != o.Config.Kind {
 		n, err := s.newOutbox(&c, o.Changes)
 		if err != nil {

@@ -1,0 +1,75 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+)
+
+const tableColumns = "tables[].columns"
+
+// PublishedName returns the name that a column of the table has in messages.
+func (t Table) PublishedName(column string) string { return cmp.Or(t.names[column], column) }
+
+// parseTableColumns reads tables[].columns. Each item is a column, or {name: column}. names is nil if no column has another name.
+func parseTableColumns(raw any) (columns []string, names map[string]string, err *valueError) {
+	const hint = "write it like [name, {owner: owner_name}], which publishes the column owner_name as owner"
+	items, isList := raw.([]any)
+	if !isList && raw != "[]" { // the default of a list
+		items = []any{raw}
+	}
+	for _, item := range items {
+		name := ""
+		pair, isPair := item.(map[string]any)
+		if isPair && len(pair) != 1 {
+			return nil, nil, &valueError{"has braces that do not hold exactly one name with its column", hint}
+		}
+		for key, value := range pair {
+			name, item = key, value
+		}
+		column, isText := item.(string)
+		switch {
+		case !isText:
+			return nil, nil, &valueError{"has an item that is neither a column nor a name with its column", hint + "; put a number in quotes"}
+		case isPair && (name == "" || len(name) > 63):
+			return nil, nil, &valueError{"has a published name that is empty or longer than 63 bytes", hint}
+		case isPair && name != column:
+			if names == nil {
+				names = map[string]string{}
+			}
+			names[column] = name
+		}
+		columns = append(columns, column)
+	}
+	return columns, names, nil
+}
+
+// shownColumns returns tables[].columns in the form that parseTableColumns reads.
+func shownColumns(columns []string, names map[string]string) []any {
+	items := make([]any, len(columns))
+	for i, column := range columns {
+		if items[i] = column; names[column] != "" {
+			items[i] = map[string]string{names[column]: column}
+		}
+	}
+	return items
+}
+
+// NameClash describes two different columns that have the same published name. It returns "" if there are none.
+func (t Table) NameClash(columns []string) string {
+	for i, column := range columns {
+		name := t.PublishedName(column)
+		if at := slices.IndexFunc(columns[:i], func(c string) bool { return c != column && t.PublishedName(c) == name }); at >= 0 {
+			return "columns " + columns[at] + " and " + column + " are both published as " + name
+		}
+	}
+	return ""
+}
+
+func (l *loader) checkPublishedNames(path string, t Table) {
+	columns := slices.Concat(t.Key, t.Columns)
+	if t.Geometry != "" && t.Geometry != NoGeometry {
+		columns = append(columns, t.Geometry)
+	}
+	clash := t.NameClash(columns)
+	l.require(clash == "", path, "uses a name twice: "+clash, "give one of them another name")
+}
