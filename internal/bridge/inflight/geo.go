@@ -137,12 +137,13 @@ func (r *Row) previousPlace() *geometry.Feature {
 	return point
 }
 
-// lookedUpPrevious returns the previous geometry, or nil if its published form has not changed. If a message has no room for both
-// geometries, only the bounding box and the point of the previous one are returned.
+// lookedUpPrevious returns the previous geometry, or nil if neither its published form nor its cell has changed. If a message has no
+// room for both geometries, only the bounding box and the point of the previous one are returned.
 func (r *Row) lookedUpPrevious() *geometry.Feature {
 	now, before := &r.geo.feature, &r.geo.before.feature
 	r.Previous, r.geo.before.lookup.Geometry = nil, nil
-	if placeless := !now.HasBBox && !before.HasBBox; (placeless || now.JSON != nil) && bytes.Equal(now.JSON, before.JSON) {
+	placeless := !now.HasBBox && !before.HasBBox
+	if (placeless || now.JSON != nil) && bytes.Equal(now.JSON, before.JSON) && r.Outbox.SameCell(r.Event.RoutingKey, now, before) {
 		return nil
 	}
 	if most := r.Outbox.Features.MaxBytes; most > 0 && len(now.JSON)+len(before.JSON) > most {
