@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,11 @@ const shownChanges = 10
 func (x *explaining) explainKey(ctx context.Context) error {
 	out := x.out
 	out.IsKey = true
-	if err := x.readKey(ctx); err != nil {
+	ledger, err := x.ReadLedger(ctx, x.conn)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if err := x.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
 		return err
 	}
 	newest, err := x.findChanges(ctx)
@@ -37,6 +42,9 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	}
 	if err := x.findObstacles(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
+	}
+	if s := ledger.Status(out.Table); s.State != changes.Streaming {
+		out.Notes = append(out.Notes, strings.TrimSuffix("the table's state is "+s.State+": "+s.Problem, ": "))
 	}
 	switch {
 	case out.Parked != nil:
@@ -55,9 +63,11 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	return nil
 }
 
-// readKey looks for the row in its table, and spells its key as messages do.
-func (x *explaining) readKey(ctx context.Context) error {
-	shape, err := x.ReadShape(ctx, x.sql, x.outbox.Changes)
+// readKey looks for the row in its table, and spells its key as messages do. geometry is the column that the checkpoint records, or "".
+func (x *explaining) readKey(ctx context.Context, geometry string) error {
+	t := *x.outbox.Changes // a copy, because the console explains several rows at once
+	t.Geometry = cmp.Or(t.Geometry, geometry)
+	shape, err := x.ReadShape(ctx, x.sql, &t)
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
 		x.out.Notes = append(x.out.Notes, "the table was not searched: "+err.Error())
 		return nil
@@ -109,7 +119,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 	return newest, nil
 }
 
-// findObstacles looks for a parked change of the key, and notes the state of a table that is not simply streaming.
+// findObstacles looks for a parked change of the key.
 func (x *explaining) findObstacles(ctx context.Context) error {
 	rows, err := parking.List(ctx, x.conn, x.Config.Source.Name)
 	if err != nil {
@@ -124,9 +134,5 @@ func (x *explaining) findObstacles(ctx context.Context) error {
 			x.out.Notes = append(x.out.Notes, fmt.Sprintf("a change of this key was discarded: tidegate parked show %d", r.Queue))
 		}
 	}
-	ledger, err := x.ReadLedger(ctx, x.conn)
-	if s := ledger.Status(x.out.Table); s.State != changes.Streaming {
-		x.out.Notes = append(x.out.Notes, strings.TrimSuffix("the table's state is "+s.State+": "+s.Problem, ": "))
-	}
-	return err
+	return nil
 }
