@@ -1,6 +1,7 @@
 package area
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -25,8 +26,12 @@ type Options struct {
 	// area, wherever its routing point lies. Points need none.
 	Reach float64
 	// Markers adds a last filter, beyond Max, for the markers of a published table: truncated, snapshot_begin and snapshot_end. They
-	// have no place, and every follower of a table needs them. A value for the event type or the key in Subject excludes them.
+	// have no place, and every follower of a table needs them. A value for the event type, the key or a column in Subject excludes
+	// them, unless MarkerSubject is set.
 	Markers bool
+	// MarkerSubject is the template for the filter of Markers; "" means Subject. If Subject has a value in place of {column:tenant}, give
+	// the table's own template here, because markers have $all in that place.
+	MarkerSubject string
 }
 
 // Cover is the set of subject filters with which a consumer follows an area.
@@ -60,6 +65,9 @@ func (a *Area) Cover(o Options) (*Cover, error) {
 		c.Filters = append(c.Filters, t.filter(cell, o.Resolution))
 	}
 	if o.Markers {
+		if t, err = parseTemplate(cmp.Or(o.MarkerSubject, o.Subject)); err != nil {
+			return nil, fmt.Errorf("cover markers: %w", err)
+		}
 		c.Filters = append(c.Filters, t.markers(o.Resolution))
 	}
 	return c, nil

@@ -38,7 +38,7 @@ func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
 
 // coversAll reports whether the current message stands for every value of a token.
 func (r *Route) coversAll(t token) bool {
-	return r.cell == everywhere && (t == h3Cells || t == routingKey) || r.marker && (t == aggregateID || t == partition)
+	return r.cell == everywhere && (t == h3Cells || t == routingKey) || r.marker && (t == aggregateID || t == partition || t == keyColumn)
 }
 
 // appendAll appends allToken for each token of the subject that t expands to.

@@ -105,8 +105,8 @@ func New(c Config) (*Route, error) {
 // Subjects returns the wildcard subject that covers every subject of the template, such as "outbox.*.*".
 func (r *Route) Subjects() string { return r.filter }
 
-// Open reports whether the template names a column or keeps the dots of a value. Rows then choose their destination, and a stream
-// may take only a part of Subjects.
+// Open reports whether the template names a column of an outbox, or keeps the dots of a value. Rows then choose their destination, and a
+// stream may take only a part of Subjects.
 func (r *Route) Open() bool { return r.open }
 
 // Fill makes m the message of ev, which must belong to the outbox of r. m does not alias memory of ev or g. g is the
@@ -116,6 +116,11 @@ func (r *Route) Open() bool { return r.open }
 func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) error {
 	m.Reset()
 	r.locate(ev, g)
+	if r.config.Table.Changes {
+		if err := r.readKeyColumns(ev); err != nil {
+			return err
+		}
+	}
 	r.text, r.fields = r.appendSubject(r.text[:0], ev), r.fields[:0]
 	subject := len(r.text)
 	if subject > r.config.MaxSubject {

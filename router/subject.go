@@ -71,6 +71,8 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 			dst = e.appendValue(dst, r.key)
 		case column:
 			dst = e.appendValue(dst, ev.Column(e.text))
+		case keyColumn:
+			dst = AppendToken(dst, e.value)
 		case h3Cells:
 			dst = geometry.AppendCellTokens(dst, r.cell, r.config.H3Resolution)
 		case partition:

@@ -17,6 +17,7 @@ type element struct {
 	text   string // of a literal; of a column its name
 	dots   bool   // the dots of the value separate tokens
 	modulo uint64 // of a partition
+	value  []byte // of a keyColumn, in the current message
 }
 
 type token uint8
@@ -30,6 +31,7 @@ const (
 	h3Cells
 	partition
 	column
+	keyColumn // a column in the subject of a published table, by its name in the change's key
 )
 
 // vocabulary lists the tokens, in the order in which errors name them.
@@ -57,7 +59,7 @@ const (
 	maxColumnName   = 63
 )
 
-// Columns returns the columns that a subject template names, each once. They belong in event.Table.Carried.
+// Columns returns the columns that a subject template names, each once. Those of an outbox belong in event.Table.Carried.
 func Columns(template string) []string {
 	var columns []string
 	for _, rest := range strings.Split(template, "{"+columnPrefix)[1:] {
@@ -74,10 +76,25 @@ func parseSubject(s string, t *event.Table) ([]element, error) {
 	if !t.Changes {
 		return parseTemplate(s, t.Kind)
 	}
-	if len(Columns(s)) > 0 {
-		return nil, errors.New("token {column:Name} is only for outboxes; use {table}, {event_type}, {aggregate_id} or {partition:N}")
+	elements, err := parseTemplate(strings.NewReplacer("{table}", "{aggregate_type}", "{table...}", "{aggregate_type...}").Replace(s), t.Kind)
+	if err != nil {
+		return nil, err
 	}
-	return parseTemplate(strings.NewReplacer("{table}", "{aggregate_type}", "{table...}", "{aggregate_type...}").Replace(s), t.Kind)
+	first := true // in the subject's first token
+	for i, e := range elements {
+		switch {
+		case e.token == literal:
+			first = first && !strings.Contains(e.text, ".")
+		case e.token != column:
+		case e.dots:
+			return nil, errors.New("a column of a table is always one token; write {column:Name} without the dots")
+		case first:
+			return nil, errors.New("a column of a table cannot be in the first token; begin with a prefix, as in table.piers.{column:tenant}")
+		default:
+			elements[i].token = keyColumn
+		}
+	}
+	return elements, nil
 }
 
 // parseTemplate parses a subject template for an outbox of this kind.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 // areaFlags holds the flags of area.
@@ -154,6 +155,8 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	}
 	if !subject {
 		f.options.Subject = routed.Subject
+	} else if len(router.Columns(routed.Subject)) > 0 { // --subject may have a value for a column, and markers have none
+		f.options.MarkerSubject = routed.Subject
 	}
 	if !resolution {
 		f.options.Resolution = routed.Resolution

@@ -169,7 +169,9 @@ func Keys() []Key {
 		{Path: "tables[].geometry", Doc: "The geometry or geography column by which rows are routed, or `none`. Default: the only one, if the table has one."},
 		{Path: "tables[].collection", Doc: "The aggregate type. Default: the table's name without its schema."},
 		{Path: "tables[].stream", Doc: "The stream that the changes are published to. Default: the only stream, if there is just one."},
-		{Path: "tables[].subject", Doc: "The subject template. Default: `" + tableSubject + "`, with a geometry `" + featureSubject + "`."},
+		{Path: "tables[].subject", Doc: "" +
+			"The subject template, in which `{column:Name}` can name a column of the key. Default: `" + tableSubject + "`, with a geometry `" +
+			featureSubject + "`."},
 		{Path: "tables[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages."},
 		{Path: "tables[].h3_resolution", Default: "8", Doc: "The resolution of `{h3}`, 0 to 15."},
 		{Path: "tables[].h3_point", Default: "surface", Values: []string{"surface", "centroid"}, Doc: "The point whose H3 cell is `{h3}`."},

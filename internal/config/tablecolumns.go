@@ -3,6 +3,9 @@ package config
 import (
 	"cmp"
 	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 const tableColumns = "tables[].columns"
@@ -72,4 +75,29 @@ func (l *loader) checkPublishedNames(path string, t Table) {
 	}
 	clash := t.NameClash(columns)
 	l.require(clash == "", path, "uses a name twice: "+clash, "give one of them another name")
+}
+
+// withPublishedNames returns a subject template that names columns as the key of a message does, which is how the router finds them.
+func (t Table) withPublishedNames(subject string) string {
+	var pairs []string
+	for _, column := range router.Columns(subject) {
+		pairs = append(pairs, "{column:"+column+"}", "{column:"+t.PublishedName(column)+"}")
+	}
+	return strings.NewReplacer(pairs...).Replace(subject)
+}
+
+// SubjectOutside describes a column that the subject names and the table's key lacks, and the fix. Both are "" if there is none.
+func (t Table) SubjectOutside(key []string) (seen, fix string) {
+	for _, column := range router.Columns(t.Subject) {
+		if slices.Contains(key, column) {
+			continue
+		}
+		seen = "names column " + column + ", which is not in the key (" + strings.Join(key, ", ") + ")"
+		if i := slices.IndexFunc(key, func(c string) bool { return t.PublishedName(c) == column }); i >= 0 {
+			return seen, "write {column:" + key[i] + "} in tables[].subject: it takes the name that the column has in the table"
+		}
+		return seen, "name a column of the key in tables[].subject, or set tables[].key to [" + column + ", " + strings.Join(key, ", ") +
+			"], which needs a unique index and a replica identity with those columns"
+	}
+	return "", ""
 }

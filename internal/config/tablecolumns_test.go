@@ -58,3 +58,18 @@ func TestPublishedNamesArePrinted(t *testing.T) {
 		t.Errorf("%v\n%s", err, &json)
 	}
 }
+
+func TestSubjectOfATableNamesOnlyColumnsOfItsKey(t *testing.T) {
+	for members, want := range map[string]string{
+		"columns: [], subject: 'a.{column:tenant}'":                           "",
+		"columns: [{tenant: org}], key: [org, id], subject: 'a.{column:org}'": "",
+		"columns: [{tenant: org}], key: org, subject: 'a.{column:tenant}'":    "write {column:org}",
+		"columns: [tenant], key: id, subject: 'a.{column:tenant}'":            "set tables[].key to [tenant, id]",
+		"columns: [], subject: 'a.{column:tenant...}'":                        "always one token",
+		"columns: [], subject: 'a{column:tenant}.b'":                          "cannot be in the first token",
+	} {
+		if _, _, err := loadPiers(members); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", members, err, want)
+		}
+	}
+}

@@ -48,6 +48,7 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 		o.H3Resolution, o.H3Point, o.Tiles = t.H3Resolution, t.H3Point, t.Tiles
 		o.Feature.Table, o.Feature.AssumeSRID = t.Table, t.AssumeSRID
 	}
+	o.Subject = t.withPublishedNames(o.Subject)
 	if t.token != "" {
 		o.Subject = strings.NewReplacer("{table}", t.token, "{collection}", t.token, "{aggregate_type}", t.token).Replace(o.Subject)
 	}
@@ -151,6 +152,10 @@ func (l *loader) checkTableSubject(c *Config, path string, t Table) {
 	}
 	l.checkSubject(path+"subject", o)
 	l.checkReach(c, path+"subject", o)
+	if len(t.Key) > 0 {
+		seen, fix := t.SubjectOutside(t.Key)
+		l.require(seen == "", path+"subject", seen, fix)
+	}
 }
 
 func (l *loader) checkColumnNames(path string, names []string) {

@@ -55,6 +55,9 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 	if err := nameColumns(t, shape); err != nil {
 		return nil, err
 	}
+	if seen, fix := t.SubjectOutside(keyOf(shape)); seen != "" {
+		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "its subject " + seen, Fix: fix}
+	}
 	if c := t.Outbox(shape.Geometry >= 0); !s.Config.Reaches(c) {
 		seen := "is not among those of stream " + c.Stream
 		if config.SubjectsOf(c) == "" {
@@ -78,6 +81,13 @@ func nameColumns(t *config.Table, shape *changes.Shape) error {
 		return &slot.RefusedError{Check: "table " + t.Table, Seen: clash, Fix: "give one of them another name in tables[].columns"}
 	}
 	return nil
+}
+
+func keyOf(shape *changes.Shape) (columns []string) {
+	for _, i := range shape.Key {
+		columns = append(columns, shape.Columns[i].Name)
+	}
+	return columns
 }
 
 // GeometryOf returns the value of tables[].geometry that selects the geometry of a shape.
@@ -115,10 +125,7 @@ func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 		o.Binding = n.Binding
 	}
 	if o.Shape = shape; shape.Geometry >= 0 {
-		o.Places.Geom, o.Places.ID = shape.Columns[shape.Geometry].Name, nil
-		for _, i := range shape.Key {
-			o.Places.ID = append(o.Places.ID, shape.Columns[i].Name)
-		}
+		o.Places.Geom, o.Places.ID = shape.Columns[shape.Geometry].Name, keyOf(shape)
 	}
 	return nil
 }
