@@ -1,7 +1,6 @@
 package acceptance_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,7 +62,7 @@ func TestRenamedColumnKeepsItsPublishedName(t *testing.T) {
 	testkit.Exec(t, s.URL, "UPDATE piers SET owner_name = 'Eve' WHERE id = 3")
 	s.await(t, 2, query)
 	for _, m := range s.messages(t) {
-		if _, renamed := m.Properties["owner_name"]; renamed || m.Marker == "" && m.Properties["owner"] == nil && !slices.Contains(m.Unchanged, "owner") {
+		if _, renamed := m.Properties["owner_name"]; renamed || m.Marker == "" && m.Properties["owner"] == nil {
 			t.Errorf("%s of row %s has the properties %v, and leaves %v unchanged", m.Action, m.Key, m.Properties, m.Unchanged)
 		}
 	}

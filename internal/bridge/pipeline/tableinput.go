@@ -18,7 +18,7 @@ type tableInput struct {
 	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
 
 	relation *decoder.Relation
-	reader   *changes.Reader // of relation; nil if that has another name, or does not identify rows
+	reader   *changes.Reader // of relation; nil if that has another name, lacks a column, or does not identify rows
 }
 
 func (t *tableInput) bind(rel *decoder.Relation) {
@@ -26,6 +26,11 @@ func (t *tableInput) bind(rel *decoder.Relation) {
 		t.relation, t.reader = rel, nil
 		if rel.Namespace+"."+rel.Name == t.outbox.Shape.Name { // under another name it is not the table, as after a swap
 			t.reader, _ = t.outbox.Shape.Bind(rel)
+		}
+		if t.reader != nil {
+			if at, _ := t.reader.Wanted(); slices.Contains(at, -1) { // its messages would call the missing column unchanged
+				t.reader = nil
+			}
 		}
 	}
 }
