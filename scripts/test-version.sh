@@ -59,6 +59,8 @@ test_postgres() {
 	if [ -e "$place/share/extension/postgis.control" ]; then
 		run internal/lookup
 	fi
+	run internal/pgcatalog
+	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults

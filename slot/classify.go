@@ -48,6 +48,10 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
 	case pe.Code == "42704" && names(pe.Message, c.Changes):
 		return fmt.Errorf("%w: %w", ErrChangesAbsent, err)
+	case disagrees(pe) && c.Changes != "":
+		return fmt.Errorf("%w: %w", ErrChangesAbsent, err)
+	case disagrees(pe) && c.Features != "":
+		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
 	case pe.Code == "55000" && lostText(pe):
 		return &LostError{Slot: c.Slot, Reason: pe.Message, Err: err}
 	case Transient(err):
@@ -57,6 +61,11 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 		return &RefusedError{Check: "PostgreSQL", Seen: pe.Message + " (SQLSTATE " + pe.Code + ")", Fix: hint, Err: err}
 	}
 	return err
+}
+
+// disagrees reports whether two of the slot's publications send different columns of a table. The slot can pass with one of them.
+func disagrees(pe *pgconn.PgError) bool {
+	return pe.Code == "0A000" && (pe.Routine == "check_and_init_gencol" || pe.Routine == "pgoutput_column_list_init")
 }
 
 // names reports whether a server message contains name as a whole word. The message may be

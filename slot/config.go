@@ -53,7 +53,7 @@ type Config struct {
 	FeatureColumns map[string][]string
 	// Changes names a third publication, which this package does not check; "" means none.
 	Changes string
-	// From, unless 0, is an LSN that was confirmed before. Earlier commits are not sent, even if a restart of the server has set the slot back.
+	// From, unless 0, is an LSN before which no commit is sent, even if a restart of the server has set the slot back.
 	From decoder.LSN
 
 	// MaxRow is the longest pgoutput message that is decoded, in bytes. A longer row becomes a

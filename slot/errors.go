@@ -16,8 +16,9 @@ var ErrSilent = errors.New("read replication stream: the server does not answer"
 // has just acquired it. Either SQL reaches another server, or the walsender was ended in between.
 var ErrNotHeld = errors.New("the walsender does not hold the slot")
 
-// ErrChangesAbsent ends a stream that has reached an LSN at which the publication Config.Changes did not exist.
-var ErrChangesAbsent = errors.New("the tables' publication does not exist at the slot's position in the WAL")
+// ErrChangesAbsent ends a stream that has reached an LSN at which the publication Config.Changes did not exist, or sent other columns
+// of a table than another of the slot's publications.
+var ErrChangesAbsent = errors.New("the tables' publication cannot be read at the slot's position in the WAL")
 
 // ErrFeaturesAbsent ends a stream that has reached an LSN at which the publication Config.Features did not
 // exist: it was created later, or dropped for a time. Without Config.Features, the slot can pass that LSN.

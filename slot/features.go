@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 )
 
 // EnsureFeatures is EnsurePublication for c.Features, a publication that must yield updates and deletes
@@ -18,22 +20,78 @@ func EnsureFeatures(ctx context.Context, conn *pgx.Conn, c Config, create bool) 
 	if err := checkIdentities(ctx, conn, c.Features, c.FeatureTables); err != nil {
 		return false, named("check replica identities for publication "+c.Features, classify(err, Config{Publication: c.Features}))
 	}
+	stored, err := checkGenerated(ctx, conn, c)
+	if err != nil {
+		return false, named("check generated columns for publication "+c.Features, classify(err, Config{Publication: c.Features}))
+	}
 	for _, table := range c.FeatureTables {
-		if err := checkSent(ctx, conn, c.Features, table, c.FeatureColumns[table]); err != nil {
+		if err := checkSent(ctx, conn, c.Features, stored, table, c.FeatureColumns[table]); err != nil {
 			return false, named("check columns for publication "+c.Features, classify(err, Config{Publication: c.Features}))
 		}
 	}
-	return ensureYield(ctx, conn, c.Features, c.FeatureTables, changes, create)
+	sql := CreateFeaturesSQL(c.Features, c.FeatureTables)
+	if stored {
+		sql = strings.TrimSuffix(sql, ")") + ", " + sendStored + ")"
+	}
+	return ensureYield(ctx, conn, c.Features, c.FeatureTables, changes, create, sql)
+}
+
+const sendStored = "publish_generated_columns = stored"
+
+// checkGenerated refuses generated columns that would stop the application's updates, or the slot. It reports whether the publication
+// sends stored generated columns, or is to be created so.
+func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool, err error) {
+	if majorVersion(conn.PgConn()) < 18 {
+		return false, nil
+	}
+	query := `WITH parts AS (SELECT t.id FROM unnest($3::text[]) name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t
+	), own AS (SELECT coalesce((SELECT ` + pgcatalog.Generated("p") + ` FROM pg_publication p WHERE pubname = $1), ` +
+		pgcatalog.FeaturesGenerated("$2", "TABLE parts") + `) AS generated
+	), unfit AS (
+		SELECT id::regclass::text AS name, ` + pgcatalog.Unidentified("parts.id", "own.generated") + ` AS unsent, ` + pgcatalog.Unidentified("parts.id", "'s'") + ` AS virtual,
+		       EXISTS (SELECT FROM pg_publication o WHERE pubname = $2 AND ` + pgcatalog.Disagrees("o", "parts.id", "own.generated") + `) AS disagrees
+		  FROM parts, own)
+	SELECT generated = 's', coalesce(name, ''), coalesce(unsent, ''), coalesce(virtual, ''), ` + pgcatalog.FeaturesGenerated("$2", "TABLE parts") + ` = 'n'
+	  FROM own LEFT JOIN unfit ON unsent IS NOT NULL OR disagrees ORDER BY name LIMIT 1`
+	var (
+		table, unsent, virtual string
+		shared                 bool
+	)
+	if err := conn.QueryRow(ctx, query, c.Features, c.Publication, quoteTables(c.FeatureTables)).Scan(&stored, &table, &unsent, &virtual, &shared); err != nil || table == "" {
+		return stored, err
+	}
+	const fails = " is part of its replica identity, and publication %s does not send it: the application's UPDATE and DELETE fail"
+	e := &RefusedError{Check: "table " + table, Fix: "set geometry: lookup for its outbox, and drop the table from publication " + c.Features}
+	switch {
+	case virtual != "":
+		e.Seen, e.Fix = "its virtual column "+virtual+fmt.Sprintf(fails, c.Features), "make the column STORED, or "+e.Fix
+	case unsent == "":
+		e.Seen = "publications " + c.Publication + " and " + c.Features + " send different columns of it, which stops the slot"
+		e.Fix = "give both the same publish_generated_columns and no column list, or " + e.Fix
+	case shared:
+		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
+		e.Fix = "set " + sendStored + " for both publications " + c.Publication + " and " + c.Features + ", or " + e.Fix
+	default:
+		e.Seen, e.Fix = "its generated column "+unsent+fmt.Sprintf(fails, c.Features), "ALTER PUBLICATION "+quoteIdent(c.Features)+" SET ("+sendStored+")"
+	}
+	return stored, e
+}
+
+func quoteTables(tables []string) []string {
+	quoted := make([]string, len(tables))
+	for i, table := range tables {
+		quoted[i] = quoteTable(table)
+	}
+	return quoted
 }
 
 // checkSent refuses generated columns, because the stream does not contain them. The exception is a
 // stored column from PostgreSQL 18 on, if the publication includes those.
-func checkSent(ctx context.Context, conn *pgx.Conn, name, table string, columns []string) error {
+func checkSent(ctx context.Context, conn *pgx.Conn, name string, stored bool, table string, columns []string) error {
 	var column string
 	err := conn.QueryRow(ctx, `SELECT attname FROM pg_attribute
-		WHERE attrelid = to_regclass($1) AND attname = ANY ($2) AND attgenerated <> '' AND NOT (attgenerated = 's'
-			AND EXISTS (SELECT FROM pg_publication p WHERE pubname = $3 AND to_jsonb(p) ->> 'pubgencols' = 's'))
-		ORDER BY attnum LIMIT 1`, quoteTable(table), columns, name).Scan(&column)
+		WHERE attrelid = to_regclass($1) AND attname = ANY ($2) AND attgenerated <> '' AND NOT (attgenerated = 's' AND $3)
+		ORDER BY attnum LIMIT 1`, quoteTable(table), columns, stored).Scan(&column)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
@@ -48,7 +106,8 @@ func checkSent(ctx context.Context, conn *pgx.Conn, name, table string, columns 
 	}
 }
 
-// CreateFeaturesSQL returns the statement that creates the publication that EnsureFeatures checks.
+// CreateFeaturesSQL returns the statement that creates the publication that EnsureFeatures checks. On PostgreSQL 18 and later, a table
+// with a generated column also needs publish_generated_columns = stored.
 func CreateFeaturesSQL(name string, tables []string) string { return createSQL(name, tables, changes) }
 
 // UnidentifiedSQL returns a query for the tables whose updates and deletes fail because of the publication,
@@ -56,11 +115,9 @@ func CreateFeaturesSQL(name string, tables []string) string { return createSQL(n
 // a column list is the reason. Both arguments are SQL expressions: a text, and a text[] of quoted names.
 func UnidentifiedSQL(publication, tables string) string {
 	return strings.NewReplacer("{publication}", publication, "{tables}", tables).Replace(`
-WITH held AS (
-  SELECT to_regclass(format('%I.%I', schemaname, tablename))::oid AS oid FROM pg_publication_tables WHERE pubname = {publication}
-  UNION SELECT to_regclass(name)::oid FROM unnest({tables}) AS name
-), parts AS (
-  SELECT oid FROM held UNION SELECT t.relid::oid FROM held, pg_partition_tree(held.oid::regclass) AS t
+WITH parts(oid) AS (
+  SELECT t.id FROM pg_publication p, LATERAL (` + pgcatalog.Held("p") + `) t WHERE pubname = {publication}
+  UNION SELECT t.id FROM unnest({tables}) AS name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t
 )
 SELECT n.nspname || '.' || c.relname AS name, to_jsonb(r) ->> 'prattrs' IS NOT NULL AS listed
   FROM parts JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -73,13 +130,9 @@ SELECT n.nspname || '.' || c.relname AS name, to_jsonb(r) ->> 'prattrs' IS NOT N
 }
 
 func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []string) error {
-	quoted := make([]string, len(tables))
-	for i, table := range tables {
-		quoted[i] = quoteTable(table)
-	}
 	var table string
 	var listed bool
-	err := conn.QueryRow(ctx, UnidentifiedSQL("$1::text", "$2::text[]"), name, quoted).Scan(&table, &listed)
+	err := conn.QueryRow(ctx, UnidentifiedSQL("$1::text", "$2::text[]"), name, quoteTables(tables)).Scan(&table, &listed)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil

@@ -69,12 +69,49 @@ func TestUnpublishedGeneratedColumnIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.FeatureColumns["public.features"] = []string{"id", "v", "shape"}
-	wantRefused(t, ensureFeatures(t, c, false), "its column shape is generated", "geometry: lookup")
 	if serverVersion(t, pg) >= 18 {
-		testkit.Exec(t, c.URL, `ALTER PUBLICATION features SET (publish_generated_columns = stored)`)
 		if err := ensureFeatures(t, c, false); err != nil {
 			t.Error(err)
 		}
+		testkit.Exec(t, c.URL, `ALTER PUBLICATION features SET (publish_generated_columns = none)`)
+	}
+	wantRefused(t, ensureFeatures(t, c, false), "its column shape is generated", "geometry: lookup")
+}
+
+func TestGeneratedColumnNeverBreaksUpdates(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	const full, stored = "ALTER TABLE features REPLICA IDENTITY FULL;", "ALTER TABLE features ADD g int GENERATED ALWAYS AS (v) STORED;"
+	shared := func(c Config) string {
+		return "ALTER PUBLICATION " + quoteIdent(c.Publication) + " ADD TABLE features;"
+	}
+	for name, tc := range map[string]struct {
+		before, after, refused string
+		shared                 bool
+	}{
+		"stored":                {before: full + stored},
+		"added later":           {before: full, after: stored},
+		"virtual":               {before: full + "ALTER TABLE features ADD g int GENERATED ALWAYS AS (v);", refused: "make the column STORED"},
+		"among the outboxes":    {before: stored, shared: true},
+		"among them, with FULL": {before: full + stored, shared: true, refused: "for both publications"},
+	} {
+		if tc.refused != "" && serverVersion(t, pg) < 18 {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			c := newConfig(t, pg)
+			c.FeatureTables = []string{"public.features"}
+			testkit.Exec(t, c.URL, "CREATE TABLE features (id int PRIMARY KEY, v int); INSERT INTO features VALUES (1, 1);"+tc.before)
+			if tc.shared {
+				testkit.Exec(t, c.URL, "DROP PUBLICATION IF EXISTS "+quoteIdent(c.Publication)+";"+CreatePublicationSQL(c.Publication, nil)+";"+shared(c))
+			}
+			err := ensureFeatures(t, c, true)
+			if tc.refused != "" {
+				wantRefused(t, err, "UPDATE and DELETE fail", tc.refused)
+			} else if err != nil {
+				t.Error(err)
+			}
+			testkit.Exec(t, c.URL, tc.after+"UPDATE features SET v = 2; DELETE FROM features")
+		})
 	}
 }
 

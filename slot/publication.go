@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 )
 
 // EnsurePublication checks that the publication yields every insert into the tables, under the
@@ -17,7 +19,7 @@ import (
 // With create, a missing publication is created. No slot may exist then, because a slot cannot decode with a
 // publication that is newer than its position. PostgreSQL 18 would leave out the rows in between without an error.
 func EnsurePublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, create bool) (created bool, err error) {
-	return ensureYield(ctx, conn, name, tables, inserts, create)
+	return ensureYield(ctx, conn, name, tables, inserts, create, CreatePublicationSQL(name, tables))
 }
 
 // operations lists what a publication must send of its tables, in the syntax of CREATE PUBLICATION.
@@ -28,7 +30,7 @@ const (
 	changes operations = "insert, update, delete"
 )
 
-func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create bool) (created bool, err error) {
+func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create bool, sql string) (created bool, err error) {
 	c := Config{Publication: name}
 	for _, table := range tables {
 		err := checkTable(ctx, conn, table)
@@ -39,11 +41,11 @@ func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []stri
 			return false, named("check table "+table, classify(err, c))
 		}
 	}
-	err = checkPublication(ctx, conn, name, tables, publish)
+	err = checkPublication(ctx, conn, name, tables, publish, sql)
 	if create && errors.Is(err, errNoPublication) {
-		created, err = createPublication(ctx, conn, name, tables, publish)
+		created, err = createPublication(ctx, conn, name, sql)
 		if err == nil {
-			err = checkPublication(ctx, conn, name, tables, publish)
+			err = checkPublication(ctx, conn, name, tables, publish, sql)
 		}
 	}
 	if err != nil {
@@ -71,13 +73,9 @@ func CreatePublicationSQL(name string, tables []string) string {
 }
 
 func createSQL(name string, tables []string, publish operations) string {
-	quoted := make([]string, len(tables))
-	for i, table := range tables {
-		quoted[i] = quoteTable(table)
-	}
 	target := quoteIdent(name)
 	if len(tables) > 0 {
-		target += " FOR TABLE " + strings.Join(quoted, ", ")
+		target += " FOR TABLE " + strings.Join(quoteTables(tables), ", ")
 	}
 	return fmt.Sprintf("CREATE PUBLICATION %s WITH (publish = '%s', publish_via_partition_root = true)", target, publish)
 }
@@ -87,8 +85,7 @@ func quoteTable(table string) string {
 	return quoteIdent(schema) + "." + quoteIdent(name)
 }
 
-func createPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations) (created bool, err error) {
-	sql := createSQL(name, tables, publish)
+func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (created bool, err error) {
 	_, err = conn.Exec(ctx, sql)
 	var pe *pgconn.PgError
 	switch {
@@ -135,8 +132,8 @@ func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 }
 
 func checkPartitions(ctx context.Context, conn *pgx.Conn, table string) error {
-	const query = `SELECT n.nspname || '.' || c.relname FROM pg_partition_tree($1::text::regclass) t
-		JOIN pg_class c ON c.oid = t.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+	query := `SELECT n.nspname || '.' || c.relname FROM (` + pgcatalog.Parts("$1::text::regclass") + `) t
+		JOIN pg_class c ON c.oid = t.id JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.relpersistence <> 'p' ORDER BY 1 LIMIT 1`
 	var partition string
 	err := conn.QueryRow(ctx, query, quoteTable(table)).Scan(&partition)
@@ -178,7 +175,7 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 	}
 }
 
-func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations) error {
+func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create string) error {
 	drift := func(seen, fix string, err error) error {
 		return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Err: err}
 	}
@@ -192,7 +189,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	widen := fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s')", quoteIdent(name), wider)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		fix := createSQL(name, tables, publish)
+		fix := create
 		if publish == inserts {
 			fix += "; a slot that is older than the publication cannot use it"
 		}
@@ -204,7 +201,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	case !sends:
 		return drift("it does not publish inserts, updates and deletes", widen, nil)
 	}
-	published, err := publishedTables(ctx, conn, name)
+	published, err := publishedTables(ctx, conn, name, tables)
 	if err != nil {
 		return err
 	}
@@ -255,11 +252,15 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	return e
 }
 
-// publishedTables returns the row filter of each published table, by the name that the stream uses.
-func publishedTables(ctx context.Context, conn *pgx.Conn, name string) (map[string]string, error) {
-	const query = `SELECT schemaname || '.' || tablename, coalesce(to_jsonb(t) ->> 'rowfilter', '')
-		FROM pg_publication_tables t WHERE pubname = $1`
-	rows, err := conn.Query(ctx, query, name)
+// publishedTables returns the published tables by the name that the stream uses, with the row filters of the wanted ones. Only a filter
+// takes locks.
+func publishedTables(ctx context.Context, conn *pgx.Conn, name string, wanted []string) (map[string]string, error) {
+	query := `SELECT n.nspname || '.' || c.relname, coalesce((
+			SELECT (SELECT to_jsonb(v) ->> 'rowfilter' FROM pg_publication_tables v WHERE (v.pubname, schemaname, tablename) = (p.pubname, n.nspname, c.relname))
+			FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid AND to_jsonb(r) ->> 'prqual' IS NOT NULL AND n.nspname || '.' || c.relname = ANY ($2)), '')
+		FROM pg_publication p, LATERAL (` + pgcatalog.Streamed("p") + `) t, pg_class c, pg_namespace n
+		WHERE p.pubname = $1 AND c.oid = t.id AND n.oid = c.relnamespace`
+	rows, err := conn.Query(ctx, query, name, wanted)
 	if err != nil {
 		return nil, err
 	}

@@ -239,7 +239,7 @@ func (s *Stream) control(m wire.Message) error {
 // continues without its rows. The text may be translated, so notice only looks for the publication's name.
 func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == "55000" && names(n.Message, s.cfg.Publication) {
-		return publicationGone(s.cfg.Publication, nil)
+		return publicationGone(s.cfg.Publication, pgconn.ErrorResponseToPgError((*pgproto3.ErrorResponse)(n)))
 	}
 	if n.Code == "55000" && names(n.Message, s.cfg.Changes) {
 		return ErrChangesAbsent

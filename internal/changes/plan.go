@@ -12,6 +12,12 @@ import (
 type Survey struct {
 	Publication string
 	Tables      map[string]Seen
+	// Conflict is why the slot cannot read the publication beside its others, with the fix; "" if it can.
+	Conflict     string
+	Began, Ended decoder.LSN // the end of the WAL before and after the survey
+	// Cached means that a walsender decides once whether a relation is a partition, as before PostgreSQL 15. If it has read a change of a
+	// table, it sends none of them after that table is attached.
+	Cached bool
 }
 
 // Seen is one table of a Survey.
@@ -23,6 +29,10 @@ type Seen struct {
 	// changes. Until then it is 0, and Blocker is one of them.
 	Settled decoder.LSN
 	Blocker string
+
+	Parts   map[uint32]SeenPart
+	Checked uint64 // see State
+	Enums   []Enum
 }
 
 // NewLedger returns the ledger of a slot that is newer than the survey. wanted returns State.Wanted of a table.
@@ -30,7 +40,9 @@ func NewLedger(s Survey, wanted func(table string) string) Ledger {
 	l := Ledger{Publication: s.Publication, Tables: map[string]State{}}
 	for name, seen := range s.Tables {
 		if seen.Problem == "" {
-			l.Tables[name] = State{Signature: seen.Signature, Wanted: wanted(name)}
+			state := State{Signature: seen.Signature, Wanted: wanted(name)}
+			state.adoptParts(seen)
+			l.Tables[name] = state
 			l.Ranges = append(l.Ranges, Range{OID: seen.OID})
 		}
 	}
@@ -54,7 +66,14 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 		open := slices.ContainsFunc(next.Ranges, func(r Range) bool { return r.OID == seen.OID && r.To == 0 })
 		problem := seen.Problem
 		if !open || state.Signature.Member != seen.Signature.Member {
-			problem = cmp.Or(problem, next.admit(s.Publication, seen, confirmed))
+			problem = cmp.Or(problem, next.admit(s, seen, confirmed))
+		}
+		if s.Cached && problem == "" && state.attaches(seen) {
+			state.adoptParts(seen)
+			state.Attached, state.Problem = s.Ended, AttachedPart
+		}
+		if confirmed < state.Attached {
+			problem = cmp.Or(problem, addedWhen+"the slot has passed the attachment of a partition")
 		}
 		if problem == "" {
 			switch drift := state.Signature.Drift(seen.Signature); {
@@ -62,6 +81,12 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 				state.Wanted = "the table was added"
 			case drift != "" || !open || state.Problem != "":
 				state.Wanted = cmp.Or(drift, "its changes were not published for a time")
+			}
+			if state.Wanted != "" {
+				state.Labels = nil
+			}
+			if state.Wanted != "" || state.Signature.Shape == "" || seen.Signature.Shape == "" {
+				state.adoptParts(seen)
 			}
 			if !open {
 				next.Ranges = append(next.Ranges, Range{OID: seen.OID, From: end})
@@ -80,11 +105,13 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 }
 
 // admit returns why a published table cannot be streamed yet. Otherwise it records that the slot reads the publication.
-func (l *Ledger) admit(publication string, seen Seen, confirmed decoder.LSN) (problem string) {
-	switch {
+func (l *Ledger) admit(s Survey, seen Seen, confirmed decoder.LSN) (problem string) {
+	switch publication := s.Publication; {
 	case seen.Settled == 0:
 		return addedWhen + "the open transactions have ended: " + seen.Blocker
 	case l.Publication == publication:
+	case s.Conflict != "":
+		return s.Conflict
 	case l.Publication != "" || l.Renumbered != 0 || confirmed < seen.Settled:
 		return addedWhen + "the slot has passed the creation of publication " + publication
 	default:
@@ -97,7 +124,7 @@ func (l *Ledger) admit(publication string, seen Seen, confirmed decoder.LSN) (pr
 func (l *Ledger) Rebase(why string, timeline uint32, confirmed, end decoder.LSN) {
 	l.Planned = event.Position{Timeline: timeline, Commit: end - 1}
 	for name, state := range l.Tables {
-		state.Wanted, state.Copy = why, CopyState{}
+		state.Wanted, state.Copy, state.Attached = why, CopyState{}, min(state.Attached, end)
 		l.Tables[name] = state
 	}
 	for i, r := range l.Ranges {

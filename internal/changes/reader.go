@@ -13,6 +13,8 @@ import (
 type Reader struct {
 	// Differs reports whether the relation lacks a column of the Shape, whose values are then unknown, or has it with another type.
 	Differs bool
+	// Partial is set by the caller if some partition lacks REPLICA IDENTITY FULL. PostgreSQL then marks old rows as whole that have only a key.
+	Partial bool
 
 	shape   *Shape
 	columns []Column
@@ -58,7 +60,7 @@ func (r *Reader) Read(m *decoder.Message) []Change { return r.ReadPart(m, nil) }
 // ReadPart is Read for a message in which, unless tooLarge is nil, values that were too large are replaced by decoder.ValueUnchanged.
 func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	r.out = r.out[:0]
-	full := m.OldKind == decoder.OldFull && r.shape.Full
+	full := m.OldKind == decoder.OldFull && !r.Partial
 	switch m.Kind {
 	case decoder.KindInsert:
 		r.pick(r.now, m.New, true)

@@ -42,6 +42,15 @@ type State struct {
 	// Wanted is why a full copy is due; "" if none is. The copy abandons its run, begins another, and clears it.
 	Wanted string    `json:"wanted,omitempty"`
 	Copy   CopyState `json:"copy,omitzero"`
+
+	// Parts are the partitions by OID, if the Signature has a Shape. Checked is a transaction id: the older ones had ended when Parts were
+	// last compared. Labels are digests of values of enums that were streamed, and that no survey has looked for yet. Maps and slices are
+	// never changed in place.
+	Parts   map[uint32]Part `json:"parts,omitempty"`
+	Checked uint64          `json:"checked,omitempty"`
+	Labels  []string        `json:"labels,omitempty"`
+	// Attached is an LSN after a partition was attached. A walsender that has Survey.Cached must not begin before it.
+	Attached decoder.LSN `json:"attached,omitempty"`
 }
 
 // Signature holds digests of the catalog rows that show changes of a table for which PostgreSQL streams nothing.
@@ -56,22 +65,30 @@ type Signature struct {
 	// Both are empty if an older version has written the checkpoint.
 	Geometry string `json:"geometry,omitempty"`
 	Routing  string `json:"routing,omitempty"`
+	// Shape is Content without the partitions and the replica identity. It replaces Content, unless an older version has written the
+	// checkpoint, or there are too many partitions to list them.
+	Shape string `json:"shape,omitempty"`
 }
+
+const renamedLabel = "a value of an enum was renamed"
 
 // Drift returns why the published rows may differ from the table's, or "". A new file alone comes from TRUNCATE or VACUUM FULL, and a new
 // version of a column alone from a default or a grant.
 func (s Signature) Drift(now Signature) string {
+	listed := s.Shape != "" && now.Shape != ""
 	switch {
 	case s.Member != now.Member:
 		return "the table was recreated, or its publication was altered"
-	case s.Content != now.Content:
+	case listed && s.Shape != now.Shape:
+		return "its published columns or its key have changed"
+	case !listed && s.Content != now.Content:
 		return "its published columns, key or partitions have changed"
 	case s.Routing != "" && s.Routing != now.Routing:
 		return "its stream, subject, format or place is configured differently"
 	case s.Columns != now.Columns && s.File != now.File:
 		return "a published column was rewritten"
 	case !strings.HasPrefix(now.Labels, s.Labels):
-		return "a value of an enum was renamed"
+		return renamedLabel
 	}
 	return ""
 }

@@ -31,13 +31,16 @@ var (
 	ErrStalled = errors.New("this process did not run for a while; another instance may have taken over")
 	// ErrPublicationGrew means that rows have arrived from a table that was added to a publication after the session began.
 	ErrPublicationGrew = errors.New("a table was added to a publication since the session began")
+	// ErrNoPublication means that a source without outboxes lacks their empty publication, as during pg_restore --clean. No row depends on
+	// that publication, but the slot cannot be read without it.
+	ErrNoPublication = errors.New("the slot's publication is missing")
 	// ErrSlotPassed means that the slot has passed the LSN at which the features' publication
 	// was created. The next session reads that publication.
 	ErrSlotPassed = errors.New("the slot has passed the creation of the features' publication")
 )
 
 // restarts lists the errors that the next session resolves.
-var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
+var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
 
 // Fatal returns nil if the next session may succeed. Otherwise it returns the *exitcode.Error that ends the process.
 func Fatal(err error) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 )
 
 // TableOIDs returns the outboxes by the OIDs of their tables. A renamed table keeps its OID.
@@ -46,7 +47,7 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 		}
 	}()
 	if s.Slot.Features == "" {
-		other = "" // not needed, and from PostgreSQL 16 on the query would wait for locks on its tables
+		other = "" // not needed
 	} else {
 		p.Others = map[string]bool{}
 	}
@@ -57,11 +58,10 @@ func (s *Source) PublishedTables(ctx context.Context, sql *pgx.Conn, other strin
 	if p.UpTo, err = decoder.ParseLSN(now); err != nil {
 		return p, err
 	}
-	// The stream names a partition by its own name or by its root's. OFFSET 0 keeps the planner from looking up other tables,
-	// which may be forbidden.
-	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(t.pubname = $1), bool_and(t.pubname = $3)
-		FROM (SELECT pubname, to_regclass(format('%I.%I', schemaname, tablename)) AS held FROM pg_publication_tables WHERE pubname IN ($1, $2, $3) OFFSET 0) AS t
-		JOIN pg_class c ON c.oid IN (held, pg_partition_root(held)) JOIN pg_namespace n ON n.oid = c.relnamespace GROUP BY 1`, s.Slot.Publication, s.Slot.Features, other)
+	// The stream names a partition by its own name or by its root's.
+	rows, err := sql.Query(ctx, `SELECT n.nspname || '.' || c.relname, bool_or(p.pubname = $1), bool_and(p.pubname = $3)
+		FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, unnest(ARRAY[t.id, pg_partition_root(t.id)::oid]) AS named, pg_class c, pg_namespace n
+		WHERE p.pubname IN ($1, $2, $3) AND c.oid = named AND n.oid = c.relnamespace GROUP BY 1`, s.Slot.Publication, s.Slot.Features, other)
 	if err != nil {
 		return p, err
 	}

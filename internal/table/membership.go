@@ -5,11 +5,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 )
 
 // Membership is how the tables' publication holds a table.
@@ -46,6 +48,8 @@ SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHER
        coalesce((SELECT string_agg(concat_ws('/', oid, relfilenode, i.xmin), ' ' ORDER BY oid)
                    FROM parts JOIN pg_class USING (oid) LEFT JOIN pg_inherits i ON inhrelid = oid AND relispartition
                   WHERE oid <> $1 OR NOT EXISTS (SELECT FROM own WHERE named AND rel = $1)), ''),
+       CASE WHEN NOT EXISTS (SELECT FROM own WHERE named AND rel = $1) THEN coalesce(c.relfilenode, 0) ELSE 0 END,
+       coalesce((SELECT min(o.pubname::text) FROM pg_publication o WHERE o.pubname = ANY ($3) AND %s), ''),
        coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0),
        coalesce((SELECT string_agg(version, '' ORDER BY first) FROM labels), '')
   FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(version::text, ' ' ORDER BY attname) AS versions FROM columns) a
@@ -55,33 +59,36 @@ const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_p
 
 // ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
 func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
-	major, bySchema, options := 0, "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
-	if _, _ = fmt.Sscanf(sql.PgConn().ParameterStatus("server_version"), "%d", &major); major >= 15 {
+	major, bySchema, options := Major(sql), "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	if major >= 15 {
 		bySchema = membershipBySchema
 	}
 	if major >= 18 {
 		options += ", publish_generated_columns = stored"
 	}
-	columns := make([]string, len(shape.Columns))
-	for i, c := range shape.Columns {
-		columns[i] = c.Name
-	}
 	var (
 		exists, held, partial, sends             bool
 		parent, member, parts, numbers, versions string
+		file                                     uint32
+		disagrees                                string
 	)
-	err = sql.QueryRow(ctx, fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema), shape.OID, publication, others, columns).
-		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &numbers, &versions, &m.Signature.File, &m.Signature.Labels)
+	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema, pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
+	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
+		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &file, &disagrees, &numbers, &versions, &m.Signature.File, &m.Signature.Labels)
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
 	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
+	content, _ = json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
+	m.Signature.Shape = digest(content)
 	pub, quoted := identifiers(publication), Quote(shape.Name)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
 	switch {
 	case parent != "":
 		m.Seen, m.Fix = "its changes are sent as those of "+parent, "name that table in tables instead"
+	case disagrees != "" && (sends || !exists):
+		m.Seen, m.Fix, m.Overwrites = disagreement(disagrees, publication, "it"), agree(disagrees, major), true
 	case !exists:
 		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE ONLY "+quoted+" WITH ("+options+")", true
 	case !sends:
@@ -93,6 +100,40 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 		m.Overwrites = true
 	}
 	return m, err
+}
+
+func disagreement(other, publication, table string) string {
+	return "publication " + other + " has " + table + " too, and with other generated or listed columns than " + publication + ": PostgreSQL then stops the slot"
+}
+
+// agree returns the fix for a disagreement.
+func agree(other string, major int) string {
+	fix := "take the table out of publication " + other
+	if major >= 18 {
+		fix += ", or give that publish_generated_columns = stored and no column list; after altering the outboxes' publication, run tidegate recover"
+	}
+	return fix
+}
+
+// Major returns the server's major version.
+func Major(sql *pgx.Conn) (major int) {
+	_, _ = fmt.Sscanf(sql.PgConn().ParameterStatus("server_version"), "%d", &major)
+	return major
+}
+
+// ReadConflict returns why a slot cannot read a publication beside the others, with the fix, or "". The cause may be a table that is not
+// configured.
+func ReadConflict(ctx context.Context, sql *pgx.Conn, publication string, others ...string) (string, error) {
+	var other, name string
+	err := sql.QueryRow(ctx, `SELECT o.pubname, t.id::regclass::text FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, pg_publication o
+		WHERE p.pubname = $1 AND o.pubname = ANY ($2) AND `+pgcatalog.Disagrees("o", "t.id", pgcatalog.Generated("p"))+` LIMIT 1`, publication, others).Scan(&other, &name)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("compare publication %s with the slot's others: %w", publication, err)
+	}
+	return disagreement(other, publication, name) + "; to fix it: drop " + name + " from publication " + publication + ", or " + agree(other, Major(sql)), nil
 }
 
 func digest(data []byte) string {

@@ -35,7 +35,6 @@ func TestSignatureShowsTheChangesThatAreNotStreamed(t *testing.T) {
 		{"ALTER TYPE state RENAME VALUE 'first' TO 'd'; ALTER TYPE state ADD VALUE 'e'", true},
 		{"ALTER TYPE deep RENAME VALUE 'a' TO 'c'", true},
 		{"ALTER TYPE hidden RENAME VALUE 'a' TO 'c'", false},
-		{"ALTER TABLE t DETACH PARTITION part; INSERT INTO part VALUES (1); ALTER TABLE t ATTACH PARTITION part DEFAULT", true},
 		{"VACUUM (FULL, FREEZE) pg_enum, pg_inherits", false},
 	} {
 		before := read()

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 )
 
 // Relation is what the catalog says about a table whose changes are to be published.
@@ -21,7 +23,7 @@ type Relation struct {
 	Children  []string    // the tables that inherit from it, quoted
 	Role      string      // the current role, quoted
 	Hidden    bool        // row security applies to Role
-	NotFull   string      // see NotFullSQL
+	NotFull   string      // see pgcatalog.NotFull
 }
 
 // Attribute is a column of a Relation.
@@ -49,29 +51,18 @@ type Part struct {
 	Kind           string // pg_class.relkind
 	Unlogged, Full bool
 	Identity       []string // the columns of the replica identity, unless it is Full
+	Empty          bool     // it is a partition without rows, so it need not be fit yet. Only ReadShape finds that out.
+	Small          bool     // the statistics allow that it is empty
 }
 
 // PartsSQL returns a query for the OIDs of a table and its partitions. oid is an expression. Unlike pg_partition_tree, it takes no lock.
-func PartsSQL(oid string) string {
-	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`
-}
-
-// NotFullSQL returns an expression for what makes UPDATE and DELETE fail if a published table has REPLICA IDENTITY FULL, or NULL.
-func NotFullSQL(oid string) string {
-	return `(SELECT format('virtual generated column %I', attname) FROM pg_attribute WHERE attrelid = ` + oid + ` AND attgenerated = 'v'
-      UNION ALL SELECT format('publication %I, which has a column list or omits generated columns', p.pubname)
-      FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t
-      WHERE (p.pubupdate OR p.pubdelete) AND t.relid IN (` + PartsSQL(oid) + `)
-        AND (EXISTS (SELECT FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = t.relid AND to_jsonb(r) ->> 'prattrs' IS NOT NULL)
-          OR to_jsonb(p) ->> 'pubgencols' = 'n' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.relid AND attgenerated = 's'))
-      LIMIT 1)`
-}
+func PartsSQL(oid string) string { return pgcatalog.Parts(oid) }
 
 // ReadRelation describes a table from the catalog, which needs no privilege on it. The error may be ErrMissing.
 func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error) {
 	const indexed = `array(SELECT attname FROM unnest(i.indkey) WITH ORDINALITY k(num, n)
 		JOIN pg_attribute ON attrelid = i.indrelid AND attnum = k.num WHERE k.n <= i.indnkeyatts ORDER BY k.n)`
-	query := `SELECT c.oid, quote_ident(current_user), row_security_active(c.oid), coalesce(` + NotFullSQL("c.oid") + `, ''),
+	query := `SELECT c.oid, quote_ident(current_user), row_security_active(c.oid), coalesce(` + pgcatalog.NotFull("c.oid") + `, ''),
 		(SELECT json_agg(json_build_object('Name', attname, 'Type', atttypid::int8, 'NotNull', attnotnull,
 			'Readable', has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, attnum, 'SELECT'),
 			'Unsent', attgenerated = 'v' OR attgenerated = 's' AND current_setting('server_version_num')::int < 180000,
@@ -86,7 +77,7 @@ func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error
 			ORDER BY indisprimary DESC, indexrelid)
 			FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL),
 		(SELECT json_agg(json_build_object('Name', format('%s.%I', p.relnamespace::regnamespace, p.relname), 'Kind', p.relkind,
-			'OID', p.oid::int8, 'Unlogged', p.relpersistence <> 'p', 'Full', p.relreplident = 'f',
+			'OID', p.oid::int8, 'Unlogged', p.relpersistence <> 'p', 'Full', p.relreplident = 'f', 'Small', p.relpages = 0,
 			'Identity', (SELECT ` + indexed + ` FROM pg_index i WHERE indrelid = p.oid AND indisvalid AND indimmediate
 				AND CASE p.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)) ORDER BY p.oid <> c.oid, p.oid)
 			FROM pg_class p WHERE p.oid IN (` + PartsSQL("c.oid") + `)),

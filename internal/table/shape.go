@@ -31,6 +31,9 @@ func ReadShape(ctx context.Context, q Querier, name string, columns, key []strin
 	if i := slices.IndexFunc(r.Ancestors, func(a string) bool { return slices.Contains(others, a) }); i >= 0 {
 		return nil, r.refuse("it is a partition of "+r.Ancestors[i]+", which is published too", "keep only one of them in the configuration")
 	}
+	if err := r.findEmpty(ctx, q); err != nil {
+		return nil, err
+	}
 	s, err := r.Shape(ctx, q, columns, key, geometry)
 	if err == nil {
 		err = cmp.Or(r.checkIdentity(s), r.checkAccess(s))
@@ -39,6 +42,30 @@ func ReadShape(ctx context.Context, q Querier, name string, columns, key []strin
 		return nil, err
 	}
 	return s, nil
+}
+
+// findEmpty sets Empty of the partitions that may be unfit. While one is locked, the statistics decide.
+func (r *Relation) findEmpty(ctx context.Context, q Querier) error {
+	var doubtful []uint32
+	for i, p := range r.Parts[1:] {
+		r.Parts[i+1].Empty = p.Kind == "p"
+		if p.Kind == "r" && p.Small && (p.Unlogged || !p.Full) {
+			doubtful = append(doubtful, p.OID)
+		}
+	}
+	if doubtful == nil {
+		return nil
+	}
+	empty, _, err := readEmpty(ctx, q, doubtful)
+	if isLocked(err) {
+		empty = doubtful
+	} else if err != nil {
+		return fmt.Errorf("read partitions of %s: %w", r.Name, err)
+	}
+	for i, p := range r.Parts {
+		r.Parts[i].Empty = p.Empty || slices.Contains(empty, p.OID)
+	}
+	return nil
 }
 
 // Shape is ReadShape without the checks of replica identity and privileges.
@@ -107,7 +134,7 @@ func (r *Relation) checkKind() error {
 		case p.Kind != "r" && p.Kind != "p":
 			kind := cmp.Or(map[string]string{"v": "a view", "m": "a materialized view", "f": "a foreign table"}[p.Kind], "not a table")
 			return r.refuse(p.Name+" is "+kind+", so the slot does not send its changes", "publish the tables that hold its rows")
-		case p.Unlogged:
+		case p.Unlogged && !p.Empty:
 			return r.refuse(p.Name+" is unlogged, so its changes are not in the WAL", alter("SET LOGGED", p.Name))
 		}
 	}
@@ -194,7 +221,7 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 		switch {
 		case p.Full && r.NotFull != "":
 			return r.refuse("with REPLICA IDENTITY FULL, UPDATE fails because of "+r.NotFull, "change that, or use the primary key as replica identity")
-		case p.Full:
+		case p.Full, p.Empty && len(p.Identity) > 0:
 		case len(p.Identity) == 0:
 			seen = p.Name + " has no replica identity, so UPDATE and DELETE fail while it is published"
 		case !covers(p.Identity, key):

@@ -17,6 +17,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		plain  = "CREATE TABLE @ (id int PRIMARY KEY, name text); "
 		parted = "CREATE TABLE @ (id int PRIMARY KEY, name text) PARTITION BY RANGE (id); "
 		part   = "CREATE TABLE part PARTITION OF @ DEFAULT; "
+		row    = "INSERT INTO @ VALUES (1); "
 		layer  = plain + "ALTER TABLE @ ADD geom geometry; "
 	)
 	conn := testkit.Connect(t, testkit.SharedPostgres(t).Database(t))
@@ -35,9 +36,9 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			CREATE TABLE @ (id int, name text COLLATE anycase NOT NULL); CREATE UNIQUE INDEX ON @ (name COLLATE "C"); ALTER TABLE @ REPLICA IDENTITY FULL`, key: "name", seen: "another collation"},
 		{sql: "CREATE SCHEMA hidden; CREATE TYPE hidden.code AS ENUM ('a', 'b'); CREATE TABLE @ (id int, name hidden.code PRIMARY KEY)", seen: "may not use schema hidden"},
 		{sql: layer, seen: "has no place"},
-		{sql: parted + part + "ALTER TABLE @ ADD g geography, REPLICA IDENTITY FULL", seen: "part has a geometry"},
+		{sql: parted + part + row + "ALTER TABLE @ ADD g geography, REPLICA IDENTITY FULL", seen: "part has a geometry"},
 		{sql: plain + "ALTER TABLE @ SET UNLOGGED", seen: "unlogged"},
-		{sql: parted + part + "ALTER TABLE part SET UNLOGGED", seen: "part is unlogged"},
+		{sql: parted + part + row + "ALTER TABLE part SET UNLOGGED", seen: "part is unlogged"},
 		{sql: plain + "CREATE TABLE child () INHERITS (@)", seen: "child inherits"},
 		{sql: plain + "REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id) ON @ TO shape_reader", seen: "may not read column name"},
 		{sql: plain + "ALTER TABLE @ ENABLE ROW LEVEL SECURITY", seen: "row security"},

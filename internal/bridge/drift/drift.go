@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -165,8 +166,10 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 // that is new in the configuration cannot be missing.
 func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
 	err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false)
-	switch {
-	case m.baseline == nil:
+	switch missing := (*slot.DriftError)(nil); {
+	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
+		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, strings.Split(missing.Fix, ";")[0])
+	case m.baseline == nil, len(m.source.Slot.Tables) == 0:
 		return err
 	case err == nil:
 		err = m.baseline.Compare(now)

@@ -88,6 +88,9 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 	if !errors.As(err, &shown) || errorpolicy.IsCoded(err) {
 		return err
 	}
+	if len(m.source.Slot.Tables) == 0 {
+		return fmt.Errorf("read replication stream: %w for a time; the tables are copied again", errorpolicy.ErrNoPublication)
+	}
 	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
 	defer m.release()
 	c := m.source.Slot

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -33,6 +34,7 @@ type member struct {
 	version string         // Signature.Member
 	open    []slot.Blocker // transactions that were open when version was first seen, and still are
 	settled decoder.LSN
+	warned  bool // of a partition that is not fit yet
 }
 
 // NewTableWatcher returns a watcher that is not connected yet.
@@ -42,20 +44,31 @@ func NewTableWatcher(src *source.Source) *TableWatcher {
 
 // Survey surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
 func (w *TableWatcher) Survey(ctx context.Context, sql *pgx.Conn, strict bool) (changes.Survey, error) {
-	return w.survey(ctx, sql, strict, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
+	return w.survey(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
 }
 
-// Again surveys the tables as they are now, on the watcher's own connection.
-func (w *TableWatcher) Again(ctx context.Context) (changes.Survey, error) {
+// Again surveys the tables as they are now, on the watcher's own connection. It looks into the partitions that differ from the ledger.
+func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Survey, error) {
 	sql, err := w.sql.Conn(ctx)
 	if err != nil {
 		return changes.Survey{}, err
 	}
-	return w.survey(ctx, sql, false, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
+	return w.survey(ctx, sql, false, known, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
 }
 
-func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, shapeOf func(*source.Outbox) (*changes.Shape, error)) (changes.Survey, error) {
-	s := changes.Survey{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
+// maxListedParts bounds the partitions that the checkpoint lists. A table beyond it is copied after any change among its partitions.
+const maxListedParts = 4000
+
+func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Survey, err error) {
+	s = changes.Survey{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
+	if len(w.source.Tables) == 0 {
+		return s, nil
+	}
+	if s.Began, err = endOfWAL(ctx, sql); err != nil {
+		return s, err
+	}
+	s.Cached = table.Major(sql) < 15
+	room := maxListedParts
 	for _, o := range w.source.Tables {
 		var seen changes.Seen
 		shape, err := shapeOf(o)
@@ -64,6 +77,12 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, s
 		}
 		if err == nil {
 			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
+			if parts := len(shape.Parts) - 1; parts > room {
+				seen.Signature.Shape = ""
+			} else {
+				room -= parts
+			}
+			err = lookInto(ctx, sql, shape, known.Tables[shape.Name], &seen)
 		}
 		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
 			seen.Problem = refused.Seen + "; to fix it: " + refused.Fix
@@ -72,7 +91,40 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, s
 		}
 		s.Tables[o.Changes.Table] = seen
 	}
-	return s, nil
+	if known.Publication == "" { // a slot that reads the publication goes on until PostgreSQL objects
+		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+		defer cancel()
+		if s.Conflict, err = table.ReadConflict(bounded, sql, s.Publication, w.source.Config.Slot.Publication, w.source.Slot.Features); err != nil {
+			return s, err
+		}
+	}
+	s.Ended, err = endOfWAL(ctx, sql)
+	return s, err
+}
+
+// lookInto adds the partitions and enums of a table.
+func lookInto(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, known changes.State, seen *changes.Seen) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if len(shape.Parts) > 1 && seen.Signature.Shape != "" {
+		seen.Parts, seen.Checked, err = table.ReadParts(ctx, sql, shape, known)
+	}
+	if err == nil && seen.Signature.Labels != "" {
+		seen.Enums, err = table.ReadEnums(ctx, sql, shape)
+	}
+	return err
+}
+
+func endOfWAL(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return table.InsertLSN(ctx, sql)
+}
+
+// isRestoring reports whether pg_restore is connected to the database. Its own statements would fail if the publication had the table already.
+func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
+	err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore')").Scan(&yes)
+	return err == nil && yes
 }
 
 // see surveys a table that is fit. If it is not published, the error is a *slot.RefusedError.
@@ -85,7 +137,8 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, shape *changes.Sh
 		return table.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}
 	in, err := read()
-	if err == nil && in.Absent && c.Create && m.added != shape.OID {
+	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // whoever has dropped the publication may be about to restore it
+	if err == nil && in.Absent && c.Create && m.added != shape.OID && !dropped && !isRestoring(ctx, sql) {
 		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
 			return err
@@ -103,11 +156,17 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, shape *changes.Sh
 	if err != nil {
 		return seen, err
 	}
-	if in.Overwrites {
+	if in.Overwrites && strings.HasPrefix(in.Fix, "ALTER ") {
 		in.Fix += "; -- only if no other program reads this publication"
 	}
 	if in.Seen != "" {
 		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
+	}
+	if unfit := shape.Geometry >= 0 && !shape.Full; unfit != m.warned {
+		if m.warned = unfit; unfit {
+			w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
+				"hint", "run the SQL of tidegate init --sql")
+		}
 	}
 	m.added = shape.OID
 	err = m.settle(ctx, sql, in.Signature.Member)
@@ -136,6 +195,17 @@ func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) erro
 		m.settled, err = position(ctx, sql)
 	}
 	return err
+}
+
+// Part returns how a partition is attached to a table now. It is zero if it is not.
+func (w *TableWatcher) Part(ctx context.Context, shape *changes.Shape, oid uint32) (changes.SeenPart, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
+		return changes.SeenPart{}, err
+	}
+	return table.ReadPart(ctx, sql, shape, oid)
 }
 
 // Position returns an LSN after every commit so far. The stream passes it soon, even on an idle server.

@@ -83,7 +83,7 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 // nextCheckpoint returns a checkpoint of everything that is finished now.
 func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	s.tracker.advance()
-	s.suspendMisread()
+	s.takeNotes()
 	p := s.Publisher.Progress()
 	point := s.saved
 	point.Streams, point.Subjects, point.WrittenAt = p.Marks, map[string][]string{}, now

@@ -17,6 +17,12 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	s.slot = b.Slot
 	planned := s.o.Tables.ledger(math.MaxUint64)
 	s.slot.Changes, s.slot.From = planned.Publication, planned.Since
+	if s.o.Tables.Survey.Cached {
+		s.receiver.doubts = make(chan doubt, 1)
+	}
+	if s.o.Tables.Skip {
+		s.slot.From = s.o.Tables.Survey.Began
+	}
 	if s.withoutFeatures = b.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
 		s.slot.Features = ""
 		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Slot.Features, "lsn", s.o.FeaturesFrom.String())

@@ -47,7 +47,9 @@ type receiver struct {
 	warned   map[string]bool // tables and kinds of change that are not published; each is logged once
 
 	tables     map[uint32]*tableInput // by OID
-	described  [2]uint32              // the OIDs in the last two Relation messages since a change
+	described  [2]*decoder.Relation   // the last two Relation messages since a change
+	doubts     chan doubt             // nil unless the walsender misses that a partition is detached
+	doubting   atomic.Bool            // true until a doubt is answered
 	renumbered *changes.Range         // see renumberedIndex; usually nil
 	copier     Copier                 // nil without tables
 
@@ -99,7 +101,8 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 			s.contested(fmt.Sprintf("source %.64q, which has the same slot.name,", m.Logical.Content), s.begin.CommitTime)
 		}
 	case decoder.KindRelation: // each row refers to its relation
-		s.described = [2]uint32{s.described[1], m.Relation.OID}
+		s.described = [2]*decoder.Relation{s.described[1], m.Relation}
+		s.doubtPartition()
 	case decoder.KindOrigin, decoder.KindType:
 	}
 	return nil
@@ -169,7 +172,7 @@ func (s *receiver) Flush() {
 // transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
 // then look nothing up until all earlier rows are stored.
 func (s *receiver) Full() bool {
-	return !s.started.Load() || s.saturated.Load() || s.budget.Full() || s.out.Long() || s.routed.Long()
+	return !s.started.Load() || s.doubting.Load() || s.saturated.Load() || s.budget.Full() || s.out.Long() || s.routed.Long()
 }
 
 // featureChanged processes a change in a features table whose geometries are taken from the WAL.

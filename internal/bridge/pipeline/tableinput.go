@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -16,6 +17,15 @@ type tableInput struct {
 	ranges  []changes.Range
 	outbox  *source.Outbox // nil if they are only counted: the table was refused, replaced or removed from the configuration
 	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
+	until   atomic.Uint64  // unless 0, the LSN from which the table is suspended
+
+	listed    bool        // the ledger lists its partitions
+	covered   decoder.LSN // a full copy follows the commits before it
+	labels    *changes.LabelFinder
+	described map[uint32]bool // the partitions that the stream has described
+	partial   map[uint32]bool // those without REPLICA IDENTITY FULL
+	mu        sync.Mutex
+	notes     []changes.Note // for the loop
 
 	relation *decoder.Relation
 	reader   *changes.Reader // of relation; nil if that has another name, lacks a column, or does not identify rows
@@ -35,6 +45,55 @@ func (t *tableInput) bind(rel *decoder.Relation) {
 	}
 }
 
+// suspend leaves out the changes from a commit on, and has the table copied in a later session.
+func (t *tableInput) suspend(commit decoder.LSN) {
+	t.misread.Store(true)
+	t.until.CompareAndSwap(0, uint64(commit))
+}
+
+func (t *tableInput) note(n changes.Note) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.notes = append(t.notes, n)
+}
+
+func (t *tableInput) takeNotes() (notes []changes.Note) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	notes, t.notes = t.notes, nil
+	return notes
+}
+
+// isCovered reports whether the present change needs no copy: an earlier session has dealt with it, or a copy follows anyway.
+func (s *receiver) isCovered(t *tableInput) bool {
+	return s.at.Compare(s.storedUpTo) < 0 || s.at.Commit < t.covered
+}
+
+// notePartition notes the partition of a change, if the stream has just described it. It does that after describing the table, before a
+// session's first change in the partition and after each change of its definition. The catalog has no trace of a dropped partition.
+func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
+	table, part := s.described[0], s.described[1]
+	s.described = [2]*decoder.Relation{}
+	if table == nil || table.OID != rel.OID || part.OID == rel.OID || m.Kind == decoder.KindTruncate {
+		return
+	}
+	t := s.tables[rel.OID]
+	if t == nil || t.outbox == nil {
+		return
+	}
+	if t.described[part.OID], t.partial[part.OID] = true, true; part.ReplicaIdentity == 'f' {
+		delete(t.partial, part.OID)
+	}
+	if _, err := t.outbox.Shape.Bind(part); err != nil && part.ReplicaIdentity != 'f' && !s.isCovered(t) { // its old rows lack the key
+		t.suspend(s.at.Commit)
+	}
+	if t.listed {
+		t.note(changes.Note{Part: part.OID, Commit: s.at.Commit, Covered: s.isCovered(t)})
+	} else if !s.isCovered(t) && !slices.Contains(t.outbox.Shape.Parts, part.OID) {
+		t.misread.Store(true)
+	}
+}
+
 // counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
 func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 	t := s.tables[rel.OID]
@@ -47,28 +106,34 @@ func (s *receiver) counted(rel *decoder.Relation) *tableInput {
 // tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
 // one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart.
 func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
-	t, described := s.counted(rel), s.described
-	if s.described = [2]uint32{}; t == nil {
+	s.notePartition(rel, m)
+	t := s.counted(rel)
+	if t == nil {
 		return false
 	}
+	covered := s.isCovered(t)
 	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
 	if s.at.Index++; m.Kind == decoder.KindUpdate {
 		s.at.Index++
 	}
-	if t.outbox == nil {
+	if until := decoder.LSN(t.until.Load()); t.outbox == nil || until != 0 && s.at.Commit >= until {
 		return true
 	}
 	t.bind(rel)
-	// The first change of a partition follows descriptions of the table and of the partition. The catalog has no trace of a dropped one.
-	newPart := described[0] == rel.OID && m.Kind != decoder.KindTruncate && !slices.Contains(t.outbox.Shape.Parts, described[1])
-	if (t.reader == nil || t.reader.Differs || newPart) && s.at.Compare(s.storedUpTo) > 0 {
+	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
 		t.misread.Store(true)
 	}
 	if t.reader == nil {
 		return true
 	}
+	t.reader.Partial = len(t.partial) > 0
 	all := t.reader.ReadPart(m, tooLarge)
 	for i := range all {
+		if !covered && !t.reader.Differs {
+			for _, label := range t.labels.Find(all[i].New) {
+				t.note(changes.Note{Label: label})
+			}
+		}
 		if origin.Position.Compare(s.storedUpTo) <= 0 {
 			s.metrics.Skipped.Inc()
 		} else {

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
 
 // ErrTablesChanged ends a session so that the next one adds a table, reads it with other columns, or leaves the tables' publication.
@@ -32,6 +31,7 @@ type TablePlan struct {
 	Survey    changes.Survey
 	Confirmed decoder.LSN // the slot's position
 	Dropped   bool        // the slot cannot decode with the ledger's publication
+	Skip      bool        // nor without it: the session leaves out the commits before the survey. There are no outboxes.
 }
 
 // ledger returns the session's ledger. end lies beyond all that was ever streamed.
@@ -89,8 +89,13 @@ func (s *Session) openTables(ctx context.Context) error {
 		t.ranges, inputs[r.OID] = append(t.ranges, r), t
 	}
 	for _, o := range s.Resources.Tables {
-		if o.Refused == nil && inputs[o.Shape.OID] != nil {
-			inputs[o.Shape.OID].outbox = o
+		if o.Refused != nil || inputs[o.Shape.OID] == nil {
+			continue
+		}
+		t, state := inputs[o.Shape.OID], s.ledger.Tables[o.Changes.Table]
+		t.outbox, t.listed, t.described, t.partial = o, state.Signature.Shape != "", map[uint32]bool{}, map[uint32]bool{}
+		if t.labels = changes.NewLabelFinder(o.Shape, s.o.Tables.Survey.Tables[o.Changes.Table].Enums); state.Wanted != "" {
+			t.covered = s.o.Tables.Survey.Began
 		}
 	}
 	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
@@ -104,16 +109,34 @@ func (s *Session) openTables(ctx context.Context) error {
 	return s.readRenumbered(ctx)
 }
 
-// suspendMisread suspends the tables of which a change could not be read in full. A checkpoint that covers the change must record that.
-func (s *Session) suspendMisread() {
+// takeNotes records what the receiver has seen of the tables, and suspends those of which a change could not be read in full. A checkpoint
+// that covers the change must record that.
+func (s *Session) takeNotes() {
 	for _, t := range s.receiver.tables {
-		if t.misread.Swap(false) {
-			if state, live := s.TableState(t.outbox.Changes.Table); live {
-				state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
-				s.SetTableState(t.outbox.Changes.Table, state)
-			}
+		notes, misread := t.takeNotes(), t.misread.Swap(false)
+		if notes == nil && !misread {
+			continue
+		}
+		state, live := s.TableState(t.outbox.Changes.Table)
+		changed := misread
+		for _, n := range notes {
+			changed = state.Take(n) || changed
+		}
+		if misread {
+			state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
+		}
+		if live && changed {
+			s.updateTable(t.outbox.Changes.Table, state)
 		}
 	}
+}
+
+// updateTable is SetTableState, and logs the reason for a copy.
+func (s *Session) updateTable(name string, state changes.State) {
+	if state.Wanted != s.ledger.Tables[name].Wanted {
+		s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", state.Wanted)
+	}
+	s.SetTableState(name, state)
 }
 
 // watchTables compares the tables with the ledger until ctx ends. If they need a new session, it ends this one, but only when the slot has
@@ -121,14 +144,18 @@ func (s *Session) suspendMisread() {
 func (s *Session) watchTables(ctx context.Context) error {
 	watcher := s.o.Postgres.Tables
 	defer watcher.Disconnect(ctx)
-	var passed decoder.LSN // 0 unless a new session is due
+	var passed decoder.LSN    // 0 unless a new session is due
+	var known *changes.Ledger // as the loop last had it
 	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
 	for {
-		var err error
-		if began := time.Now(); began.After(surveyAt) {
+		var (
+			err    error
+			before *changes.Ledger // nil unless the survey is new
+		)
+		if began := time.Now(); began.After(surveyAt) && known != nil {
 			var now changes.Survey
-			if now, err = watcher.Again(ctx); err == nil {
-				survey = now
+			if now, err = watcher.Again(ctx, known); err == nil {
+				survey, before = now, known
 			}
 			surveyAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
@@ -136,6 +163,10 @@ func (s *Session) watchTables(ctx context.Context) error {
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
 			restart := s.compareTables(survey)
+			if before != nil {
+				s.followTables(survey, before)
+			}
+			known = &changes.Ledger{Publication: s.ledger.Publication, Tables: maps.Clone(s.ledger.Tables)}
 			s.showTables()
 			if s.saved.Confirmable < passed && passed <= s.tracker.confirmable {
 				s.ledgerEdits++ // an idle source would save its next checkpoint much later
@@ -157,7 +188,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 				return ErrTablesChanged
 			}
 		}
-		if err := retry.Sleep(ctx, time.Second/4); err != nil {
+		if err := s.answerDoubts(ctx, known, time.Second/4); err != nil {
 			return err
 		}
 	}
@@ -165,12 +196,19 @@ func (s *Session) watchTables(ctx context.Context) error {
 
 // compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
 func (s *Session) compareTables(survey changes.Survey) (restart bool) {
-	s.suspendMisread()
+	s.takeNotes()
 	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
 	for name, planned := range next.Tables {
 		state := s.ledger.Tables[name]
 		problem := cmp.Or(planned.Problem, state.Problem, state.Signature.Drift(planned.Signature))
+		if planned.Attached != state.Attached {
+			state.Parts, state.Attached, problem = planned.Parts, planned.Attached, cmp.Or(problem, changes.AttachedPart)
+			s.SetTableState(name, state)
+		}
 		restart = restart || problem != "" && planned.Problem == ""
+		if planned.Problem != "" && planned.Problem != state.Problem {
+			s.suspendInput(name, survey.Ended)
+		}
 		if problem != state.Problem {
 			state.Problem = problem
 			s.SetTableState(name, state)
@@ -180,6 +218,31 @@ func (s *Session) compareTables(survey changes.Survey) (restart bool) {
 		}
 	}
 	return restart || next.Publication != s.ledger.Publication || s.ledger.Renumbered != 0
+}
+
+// suspendInput makes the receiver leave out the changes of a table from an LSN on, for the rest of the session.
+func (s *Session) suspendInput(name string, from decoder.LSN) {
+	for _, t := range s.receiver.tables {
+		if t.outbox != nil && t.outbox.Changes.Table == name {
+			t.until.CompareAndSwap(0, uint64(from))
+		}
+	}
+}
+
+// followTables compares partitions and labels with a survey. It leaves out the tables of which the stream has shown more since before,
+// because the survey may be older than that.
+func (s *Session) followTables(survey changes.Survey, before *changes.Ledger) {
+	for name, was := range s.ledger.Tables {
+		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {
+			continue
+		}
+		state := was
+		if state.Follow(survey.Tables[name]); state.SameNotes(was) {
+			s.ledger.Tables[name] = state // Checked can wait for the next checkpoint
+		} else {
+			s.updateTable(name, state)
+		}
+	}
 }
 
 // showTables reports the tables that are suspended.

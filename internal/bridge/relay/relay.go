@@ -49,6 +49,7 @@ type Relay struct {
 	sawPrimary   bool           // postgres.url has led to a primary before
 	featuresFrom decoder.LSN    // an LSN at which the features' publication existed: see pipeline.Options
 	tablesAbsent bool           // the slot is before WAL that it cannot decode with the tables' publication
+	allAbsent    bool           // see pipeline.TablePlan.Skip
 }
 
 // New returns the relay for a configuration that config.Load has validated. Nothing is connected yet.

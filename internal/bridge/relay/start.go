@@ -193,7 +193,8 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	}
 	b.hasHistory = true
 	err = s.Run(ctx)
-	b.tablesAbsent = errors.Is(err, slot.ErrChangesAbsent)
+	b.allAbsent = errors.Is(err, errorpolicy.ErrNoPublication)
+	b.tablesAbsent = errors.Is(err, slot.ErrChangesAbsent) || b.allAbsent
 	if s.Walsender != (slot.Walsender{}) {
 		b.walsender = s.Walsender
 	}

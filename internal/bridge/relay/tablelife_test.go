@@ -244,7 +244,7 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 		"briefly unpublished": {drift: drop + "UPDATE piers SET name = 'b';" + add},
 		"key briefly renamed": {drift: "ALTER TABLE piers RENAME id TO n; UPDATE piers SET name = 'b'; ALTER TABLE piers RENAME n TO id"},
 		"rewritten":           {drift: "ALTER TABLE piers ALTER name TYPE text USING upper(name)"},
-		"partition truncated": {prepare: partitioned, drift: "TRUNCATE p2"},
+		"partition truncated": {prepare: partitioned, drift: "INSERT INTO piers VALUES (2, 'a'); TRUNCATE p2"},
 		"briefly detached": {
 			prepare: partitioned,
 			drift:   "ALTER TABLE piers DETACH PARTITION p1; UPDATE p1 SET name = 'b'; ALTER TABLE piers ATTACH PARTITION p1 FOR VALUES IN (1)",

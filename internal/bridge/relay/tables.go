@@ -75,7 +75,7 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, survey changes.Survey) (err error) {
 	p := &o.Tables
 	if p.Survey = survey; o.Created == nil {
-		p.Confirmed, p.Dropped = o.Found.Confirmed, b.tablesAbsent
+		p.Confirmed, p.Dropped, p.Skip = o.Found.Confirmed, b.tablesAbsent, b.allAbsent
 	}
 	switch o.Mode {
 	case pipeline.ModeResume:

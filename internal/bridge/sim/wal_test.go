@@ -260,7 +260,12 @@ func (catalog) Check(context.Context) error                           { return n
 func (catalog) Explain(err error, _ decoder.LSN, _ drift.Point) error { return err }
 func (catalog) Position(context.Context) (decoder.LSN, error)         { return 0, nil }
 func (catalog) Disconnect(context.Context)                            {}
-func (catalog) Again(context.Context) (changes.Survey, error)         { return survey(), nil }
+
+func (catalog) Again(context.Context, *changes.Ledger) (changes.Survey, error) { return survey(), nil }
+
+func (catalog) Part(context.Context, *changes.Shape, uint32) (changes.SeenPart, error) {
+	return changes.SeenPart{}, nil
+}
 
 func (catalog) Watch(context.Context, func() (bool, error), func(error)) error { return nil }
 

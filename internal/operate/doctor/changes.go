@@ -37,6 +37,9 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	case !o.Shape.Full && r.NotFull == "":
 		finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
 		finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
+		if o.Places != nil {
+			finding.Seen, finding.Why = "an empty partition lacks REPLICA IDENTITY FULL", "its first row will suspend the table"
+		}
 		return finding
 	case o.Places != nil && r.Column(o.Places.Geom).NoSRID:
 		published.Seen += fmt.Sprintf("; geometries without an SRID are read as %d (tables[%d].assume_srid)", o.Changes.AssumeSRID, i)

@@ -41,7 +41,7 @@ func checkFollowing(ctx context.Context, f *Facts) []Finding {
 func (f *Facts) identify(refused *slot.RefusedError) []Step {
 	table := strings.TrimPrefix(refused.Check, "table ")
 	if !strings.Contains(refused.Fix, "REPLICA IDENTITY") {
-		return []Step{step(Do, "%s", refused.Fix)}
+		return stepsOf(refused.Fix)
 	}
 	return []Step{
 		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL", table),

@@ -52,6 +52,9 @@ func (f *Facts) leftRowsOut(ctx context.Context, tables []Finding) []Finding {
 func (f *Facts) noPublication() Finding {
 	name := f.slot.Publication
 	statement := step(SQL, "%s", slot.CreatePublicationSQL(name, f.slot.Tables))
+	if f.usableSlot() && len(f.slot.Tables) == 0 {
+		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot be read without it", name, f.slot.Slot), statement)
+	}
 	if f.usableSlot() {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot use one that is created after it", name, f.slot.Slot),
 			append([]Step{statement}, f.replaceSlot()...)...)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -174,7 +175,7 @@ func (s *script) publication() {
 	s.section("3. The publication. It must exist before the slot, which the bridge creates itself. The role that runs this must own the tables and have",
 		"CREATE on the database. It publishes inserts only: otherwise PostgreSQL would refuse the application's updates and deletes on a",
 		"table without a replica identity.")
-	s.publish(s.cfg.Slot.Publication, s.outboxes, slot.CreatePublicationSQL)
+	s.publish(s.cfg.Slot.Publication, s.outboxes, slot.CreatePublicationSQL, "")
 }
 
 // featuresPublication creates the publication for geometry: wal, unless that would break the application's updates.
@@ -195,11 +196,22 @@ BEGIN
       USING HINT = 'Give it a primary key, and run this again.';
   END IF;
 END`, slot.UnidentifiedSQL(literal(name), "ARRAY["+quoted+"]"), literal(name))
-	s.publish(name, tables, slot.CreateFeaturesSQL)
+	s.publish(name, tables, slot.CreateFeaturesSQL, fmt.Sprintf(sendGenerated, literal(name), ident(name), pgcatalog.Generated("p"),
+		pgcatalog.FeaturesGenerated(literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
+		pgcatalog.Held("p"), pgcatalog.Unidentified("t.id", pgcatalog.Generated("p"))))
 }
 
-// publish creates a publication, or adds tables to an existing one.
-func (s *script) publish(name string, tables []string, create func(string, []string) string) {
+// sendGenerated keeps the application's updates working on PostgreSQL 18 and later, or takes the publication back.
+const sendGenerated = `
+  IF (SELECT %[3]s = 'n' FROM pg_publication p WHERE pubname = %[1]s) AND (%[4]s) = 's' THEN
+    ALTER PUBLICATION %[2]s SET (publish_generated_columns = stored);
+  END IF;
+  FOR wanted IN SELECT t.id FROM pg_publication p, LATERAL (%[5]s) t WHERE pubname = %[1]s AND %[6]s IS NOT NULL LOOP
+    RAISE EXCEPTION '%% has a generated column that is not published: its updates and deletes would fail', wanted USING HINT = 'tidegate doctor shows the fix.';
+  END LOOP;`
+
+// publish creates a publication, or adds tables to an existing one. The statements of then run in the same transaction.
+func (s *script) publish(name string, tables []string, create func(string, []string) string, then string) {
 	s.privileged(`DECLARE
   wanted regclass;
 BEGIN
@@ -212,8 +224,8 @@ BEGIN
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
       EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
     END IF;
-  END LOOP;
-END`, literal(name), create(name, tables), each(tables, func(table string) string { return literal(relation(table)) }))
+  END LOOP;%[4]s
+END`, literal(name), create(name, tables), each(tables, func(table string) string { return literal(relation(table)) }), then)
 }
 
 func (s *script) monitoring() {

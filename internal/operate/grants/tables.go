@@ -1,8 +1,6 @@
 package grants
 
-import (
-	"github.com/tidegate-cdc/tidegate/internal/table"
-)
+import "github.com/tidegate-cdc/tidegate/internal/pgcatalog"
 
 // tables publishes the tables of tables[]. Each has one block, which takes effect as a whole or not at all.
 func (s *script) tables() {
@@ -24,15 +22,17 @@ END`, literal(name), ident(name))
 	s.usePostGIS()
 	for _, t := range s.cfg.Tables {
 		s.do(publishTable, literal(relation(t.Table)), relation(t.Table), ident(schemasOf([]string{t.Table})[0]), ident(s.role),
-			literal(name), ident(name), table.PartsSQL("wanted"), table.NotFullSQL("wanted"), literal(s.role))
+			literal(name), ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), literal(s.role),
+			literal(s.cfg.Slot.Publication)+", "+literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"))
 	}
 }
 
-// publishTable never adds a table whose UPDATE would then fail. A future partition inherits the primary key, and no other identity.
+// publishTable never adds a table whose UPDATE would then fail, or that would stop the slot. A future partition inherits the primary key, and no other identity.
 const publishTable = `DECLARE
   wanted regclass := %[1]s;
   member record;
   not_full text := %[8]s;
+  other name := (SELECT min(pubname) FROM pg_publication p WHERE pubname IN (%[10]s) AND %[11]s);
 BEGIN
   SET LOCAL lock_timeout = '2s';
   FOR member IN SELECT c.oid::regclass AS name, c.relreplident, c.oid = wanted OR c.relispartition AS own,
@@ -57,7 +57,9 @@ BEGIN
   LOOP
     EXECUTE format('GRANT USAGE ON SCHEMA %%s TO %%I', member.name, %[9]s); -- it has the type of a key
   END LOOP;
-  IF NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[5]s AND r.prrelid = wanted) THEN
+  IF other IS NOT NULL THEN
+    RAISE WARNING '%% is not added: publication %% sends other columns of it, which would stop the slot', wanted, other USING HINT = 'tidegate doctor shows the fix.';
+  ELSIF NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[5]s AND r.prrelid = wanted) THEN
     ALTER PUBLICATION %[6]s ADD TABLE ONLY %[2]s;
   END IF;
 END`
