@@ -116,8 +116,9 @@ faults: setup ## inject faults with a slot and with polling, and count lost even
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|tables); logs of failures go to bin/chaos
-	SEEDS=$(or $(SEEDS),20) SEED=$(SEED) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
+chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|tables|migrations STEPS=swap,lock); logs of failures go to bin/chaos
+	$(if $(filter own hosted mapped shared tables,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
+		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff

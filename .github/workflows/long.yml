@@ -22,7 +22,7 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2 # other versions of PostgreSQL come from conda-forge
-        if: contains(fromJSON('["test-versions", "incidents"]'), matrix.target)
+        if: contains(fromJSON('["test-versions", "incidents", "chaos"]'), matrix.target)
         with:
           init-shell: none
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 # Chromium's sandbox needs user namespaces

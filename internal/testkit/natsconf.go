@@ -57,6 +57,11 @@ func NATSStore(dir string) NATSOption { return func(o *natsOptions) { o.store = 
 // NATSMaxFileStore limits JetStream's file storage, in nats-server's notation, such as 16MB.
 func NATSMaxFileStore(size string) NATSOption { return func(o *natsOptions) { o.maxFileStore = size } }
 
+// NATSSyncAlways makes JetStream write each message to the disk before it acknowledges it.
+func NATSSyncAlways() NATSOption {
+	return func(o *natsOptions) { o.jetStream += ", sync_interval: always" }
+}
+
 // NATSConf adds text to the server's configuration file.
 func NATSConf(text string) NATSOption {
 	return func(o *natsOptions) { o.extra = append(o.extra, text) }

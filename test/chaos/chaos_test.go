@@ -43,12 +43,13 @@ func setting(t *testing.T, name string) uint64 {
 
 // variant is what a run is made of. Four seeds in a row cover every combination, and twelve those of a mapped table.
 type variant struct {
-	kind   string // source.kind
-	hosted bool
-	mapped bool
-	shared bool
-	tables bool
-	seed   uint64
+	kind       string // source.kind
+	hosted     bool
+	mapped     bool
+	shared     bool
+	tables     bool
+	migrations bool
+	seed       uint64
 }
 
 func (v variant) name() string {
@@ -61,6 +62,8 @@ func (v variant) name() string {
 		profile = "shared"
 	} else if v.tables {
 		profile = "tables"
+	} else if v.migrations {
+		profile = "migrations"
 	}
 	return fmt.Sprintf("%s-%s-%d", profile, v.kind, v.seed)
 }

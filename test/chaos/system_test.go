@@ -149,21 +149,26 @@ func (s *system) start(name string, call testkit.Call) *testkit.Process {
 
 // keepLog saves the whole output of a process in the folder that LOGS names, if the run fails.
 func (s *system) keepLog(name string, p *testkit.Process) *testkit.Process {
+	s.keep(fmt.Sprintf("%s-%d", strings.ReplaceAll(name, " ", ""), p.PID()), p.Log)
+	return p
+}
+
+// keep does the same as keepLog for any text.
+func (s *system) keep(name string, text func() string) {
 	s.t.Cleanup(func() {
 		if dir := os.Getenv("LOGS"); dir != "" && s.t.Failed() {
-			file := fmt.Sprintf("%s-%s-%d.log", s.variant.name(), strings.ReplaceAll(name, " ", ""), p.PID())
+			file := fmt.Sprintf("%s-%s.log", s.variant.name(), name)
 			s.check(os.MkdirAll(dir, 0o755)) // it may create bin, which the user postgres has to enter
-			s.check(os.WriteFile(filepath.Join(dir, file), []byte(p.Log()), 0o600))
+			s.check(os.WriteFile(filepath.Join(dir, file), []byte(text()), 0o600))
 		}
 	})
-	return p
 }
 
 // pass lets the load continue for a while. No fault here is a reason for a process to exit.
 func (s *system) pass(d time.Duration) {
 	<-time.After(d)
 	for _, b := range s.bridges {
-		if !b.killed && !b.Running() {
+		if b != nil && !b.killed && !b.Running() {
 			s.t.Fatalf("%s has exited", b.name)
 		}
 	}

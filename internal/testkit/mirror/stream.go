@@ -19,6 +19,7 @@ type Message struct {
 	Unchanged []string
 	BBox      []float64
 
+	Body                           []byte `json:"-"`
 	Sequence                       uint64 `json:"-"`
 	Subject, ID, Key, Marker, Late string `json:"-"`
 }
@@ -27,7 +28,7 @@ type Message struct {
 func Parse(t testing.TB, sequence uint64, subject string, h nats.Header, body []byte) *Message {
 	t.Helper()
 	m := &Message{
-		Sequence: sequence, Subject: subject, ID: h.Get("Nats-Msg-Id"),
+		Body: body, Sequence: sequence, Subject: subject, ID: h.Get("Nats-Msg-Id"),
 		Key: h.Get("Tidegate-Aggregate-Id"), Marker: h.Get("Tidegate-Marker"), Late: h.Get("Tidegate-Late"),
 	}
 	if err := json.Unmarshal(body, m); err != nil {
