@@ -10,6 +10,30 @@ type scanner struct {
 	rest     []byte
 	unquoted []byte // reused
 	bad      bool
+
+	measures bool // values are not appended, but counted in omitted
+	omitted  int  // bytes
+}
+
+// put appends a value within the text.
+func (s *scanner) put(dst []byte, t Type, text []byte) []byte {
+	if s.measures {
+		s.omitted += t.Size(text)
+		return dst
+	}
+	return t.Append(dst, text)
+}
+
+// appendNested appends the whole text, which is of a type that holds other values. It returns false if the text is not of that type.
+func (s *scanner) appendNested(dst []byte, t Type) ([]byte, bool) {
+	switch t.Kind {
+	case Array:
+		return s.appendArray(dst, t)
+	case Composite:
+		return s.appendComposite(dst, t)
+	default:
+		return s.appendHstore(dst)
+	}
 }
 
 // skip passes over prefix, if it comes next.
@@ -41,7 +65,7 @@ func (s *scanner) quoted() []byte {
 // appendValue appends the next value. Without quotes, it ends before a character of ends, and the text null means NULL.
 func (s *scanner) appendValue(dst []byte, t Type, ends, null string) []byte {
 	if s.skip(`"`) {
-		return t.Append(dst, s.quoted())
+		return s.put(dst, t, s.quoted())
 	}
 	text := s.rest
 	if n := bytes.IndexAny(text, ends); n >= 0 {
@@ -50,14 +74,13 @@ func (s *scanner) appendValue(dst []byte, t Type, ends, null string) []byte {
 	if s.rest = s.rest[len(text):]; string(text) == null {
 		return append(dst, "null"...)
 	}
-	return t.Append(dst, text)
+	return s.put(dst, t, text)
 }
 
 // maxDimensions is PostgreSQL's limit for arrays.
 const maxDimensions = 6
 
-func (t Type) appendArray(dst, text []byte) ([]byte, bool) {
-	s := scanner{rest: text}
+func (s *scanner) appendArray(dst []byte, t Type) ([]byte, bool) {
 	if s.skip("[") { // bounds, which JSON does not have
 		_, s.rest, _ = bytes.Cut(s.rest, []byte("="))
 	}
@@ -87,8 +110,7 @@ func (s *scanner) appendDimension(dst []byte, t Type, depth int) []byte {
 	return append(dst, ']')
 }
 
-func (t Type) appendComposite(dst, text []byte) ([]byte, bool) {
-	s := scanner{rest: text}
+func (s *scanner) appendComposite(dst []byte, t Type) ([]byte, bool) {
 	s.expect("(")
 	dst = append(dst, '{')
 	for i, f := range t.Fields {
@@ -102,8 +124,7 @@ func (t Type) appendComposite(dst, text []byte) ([]byte, bool) {
 	return append(dst, '}'), s.done()
 }
 
-func appendHstore(dst, text []byte) ([]byte, bool) {
-	s := scanner{rest: text}
+func (s *scanner) appendHstore(dst []byte) ([]byte, bool) {
 	dst = append(dst, '{')
 	for first := true; !s.bad && len(s.rest) > 0; first = false {
 		if !first {
@@ -111,7 +132,7 @@ func appendHstore(dst, text []byte) ([]byte, bool) {
 			dst = append(dst, ',')
 		}
 		s.expect(`"`)
-		dst = append(AppendString(dst, s.quoted()), ':')
+		dst = append(s.put(dst, Type{}, s.quoted()), ':')
 		s.expect("=>")
 		dst = s.appendValue(dst, Type{}, ",", "NULL")
 	}

@@ -110,7 +110,9 @@ func convert(t *testing.T, conn *pgx.Conn, from string, args ...any) (out []stri
 	var read pgjson.Type
 	must(t, json.Unmarshal(stored, &read))
 	for i, text := range out {
-		out[i] = string(read.Append(nil, []byte(text)))
+		if out[i] = string(read.Append(nil, []byte(text))); read.Size([]byte(text)) != len(out[i]) {
+			t.Errorf("%s has the size %d", out[i], read.Size([]byte(text)))
+		}
 	}
 	return out
 }
@@ -144,7 +146,7 @@ func FuzzAppendWritesJSON(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		for _, typ := range types {
-			if out := typ.Append([]byte("x"), text); out[0] != 'x' || !json.Valid(out[1:]) || !utf8.Valid(out) {
+			if out := typ.Append([]byte("x"), text); out[0] != 'x' || !json.Valid(out[1:]) || !utf8.Valid(out) || typ.Size(text) != len(out[1:]) {
 				t.Errorf("%+v writes %q", typ, out)
 			}
 		}

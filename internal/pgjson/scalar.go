@@ -21,6 +21,31 @@ func (t Type) Append(dst, text []byte) []byte {
 	return AppendString(dst, text)
 }
 
+// Size returns how many bytes Append appends. It needs memory in proportion to the text, although the JSON may be many times longer.
+func (t Type) Size(text []byte) int {
+	switch t.Kind {
+	case Hstore, Array, Composite:
+		s := scanner{rest: text, measures: true}
+		if out, ok := s.appendNested(nil, t); ok {
+			return len(out) + s.omitted
+		}
+	default:
+		if out, ok := t.appendTyped(nil, text); ok {
+			return len(out)
+		}
+	}
+	text = validUTF8(text)
+	size := len(`""`) + len(text)
+	for _, c := range text {
+		if c == '"' || c == '\\' || c == '\n' {
+			size++
+		} else if c < ' ' {
+			size += len(`\u0000`) - 1
+		}
+	}
+	return size
+}
+
 // appendTyped returns false for text that is to be written as a string.
 func (t Type) appendTyped(dst, text []byte) ([]byte, bool) {
 	switch t.Kind {
@@ -35,12 +60,9 @@ func (t Type) appendTyped(dst, text []byte) ([]byte, bool) {
 		out := bytes.NewBuffer(dst)
 		err := json.Compact(out, validUTF8(text))
 		return out.Bytes(), err == nil
-	case Hstore:
-		return appendHstore(dst, text)
-	case Array:
-		return t.appendArray(dst, text)
-	case Composite:
-		return t.appendComposite(dst, text)
+	case Hstore, Array, Composite:
+		s := scanner{rest: text}
+		return s.appendNested(dst, t)
 	default:
 		return nil, false
 	}
