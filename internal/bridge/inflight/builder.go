@@ -17,6 +17,8 @@ type Builder struct {
 	// ReadLimits returns the current limits, which may have been raised. It is called before a row is refused for its size, at most
 	// once for each stream in a Build. It may be nil.
 	ReadLimits func(ctx context.Context, known Limits) Limits
+	// Parks means that rows which are Unpublishable will be parked. Their large bodies are then freed at once.
+	Parks bool
 
 	batch  []*lookup.Row
 	limits map[*publish.Stream]Limits // from ReadLimits
@@ -45,6 +47,9 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 			if err := b.check(ctx, r); err != nil {
 				return err
 			}
+		}
+		if r.Unpublishable != nil && b.Parks {
+			r.dropBodies()
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ var featureSchema = []byte("2")
 // ChangeRecord returns the record of a change of a published table. It aliases c until Pool.Row has copied it. The origin has a
 // Position or, for copied rows and their frame, a Run. The row's Content needs no Shape to be published.
 func ChangeRecord(o *source.Outbox, c changes.Change, origin Origin) Record {
-	return Record{Outbox: o, Origin: origin, Unreadable: c.TooLarge, change: c}
+	return Record{Outbox: o, Origin: origin, change: c}
 }
 
 // IsMarker reports whether the row concerns a whole published table.

@@ -29,13 +29,25 @@ type Origin struct {
 	Late, Run   string
 }
 
+// LimitChanges sets the limits within which Row encodes changes. Without a call there are none.
+func (p *Pool) LimitChanges(maxRow int64, maxPayload int) {
+	p.maxRow.Store(maxRow)
+	p.maxPayload.Store(int64(maxPayload))
+}
+
+// ChangeLimits returns what LimitChanges has set.
+func (p *Pool) ChangeLimits() changes.Limits {
+	return changes.Limits{MaxRow: int(p.maxRow.Load()), MaxPayload: int(p.maxPayload.Load())}
+}
+
 // Row returns the row of a record. It copies the values, never blocks, and may be called concurrently. A row that cannot be read is
 // Unpublishable and keeps all columns, because a corrected mapping may need others.
 func (p *Pool) Row(rec Record) *Row {
 	if rec.change.Action != "" {
 		e, _ := encoders.Get().(*changes.Encoder)
 		defer encoders.Put(e)
-		rec.Binding, rec.Values = rec.Outbox.Binding, e.Encode(rec.Outbox.Shape, &rec.change, rec.Origin.Position)
+		rec.Binding = rec.Outbox.Binding
+		rec.Values, rec.Unreadable = e.EncodeWithin(rec.Outbox.Shape, rec.change, rec.Origin.Position, p.ChangeLimits())
 	}
 	r := p.Get()
 	ev, from := &r.Event, &rec.Origin

@@ -3,6 +3,7 @@ package inflight
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -114,6 +115,8 @@ type Pool struct {
 	mu   sync.Mutex
 	free []*Row
 	held int64 // bytes held by free
+
+	maxRow, maxPayload atomic.Int64 // see LimitChanges
 }
 
 // Get returns an empty row.
@@ -161,6 +164,26 @@ const slimBody = 4 << 10
 func (r *Row) Slim() {
 	if cap(r.Pub.Msg.Body) > slimBody {
 		r.Pub.Msg.Body, r.geo, r.left = nil, nil, nil
+	}
+}
+
+// Shed frees the values and the message of a large row that is being parked, and only has to be finished. The budget still counts them,
+// which leaves room for the entry in the bucket.
+func (r *Row) Shed() {
+	if r.Pub.Size > maxKeptBody {
+		e := &r.Event
+		r.Event, r.geo, r.whole = event.Event{Table: e.Table, Position: e.Position, CommittedAt: e.CommittedAt, Late: e.Late, Run: e.Run}, nil, nil
+		r.dropBodies()
+	}
+}
+
+// dropBodies frees the messages of a row that will not be published, if they are large.
+func (r *Row) dropBodies() {
+	if cap(r.Pub.Msg.Body) <= maxKeptBody {
+		return
+	}
+	if r.Pub.Msg.Body = nil; r.left != nil {
+		r.left.Body = nil
 	}
 }
 
