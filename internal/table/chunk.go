@@ -1,7 +1,6 @@
 package table
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,11 +22,13 @@ type ChunkQuery struct {
 	Box         []float64  // unless nil, rows whose bounding box does not touch it are scanned and left out
 	AssumeSRID  int
 	Rows, Bytes int // limits; a chunk ends with the row that exceeds Bytes
+	MaxRow      int // unless 0, the values of a row whose text has more bytes stay in PostgreSQL
 }
 
 // Chunk holds rows as one snapshot sees them.
 type Chunk struct {
 	Rows     []decoder.Tuple // in the order of Shape.Columns
+	TooLarge map[int]error   // by index in Rows: those above MaxRow. Only their key and a small geometry are known.
 	Scanned  int
 	Last     []string // the last key that was scanned
 	More     bool     // a limit was reached
@@ -114,26 +115,11 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 			return err
 		}
 	}
-	size := 0
-	return Rows(ctx, conn, q.sql(from, key, types, postgis), nil, func(row decoder.Tuple) error {
-		if size > q.Bytes {
-			return nil
-		}
-		if IsTrue(row[0]) {
-			kept := slices.Clone(row[1:])
-			for i, v := range kept {
-				kept[i].Data = bytes.Clone(v.Data)
-			}
-			c.Rows, size = append(c.Rows, kept), size+changes.Memory(kept)
-		}
-		c.Scanned++
-		c.Last, c.More = s.KeyValues(row[1:]), size > q.Bytes || c.Scanned == q.Rows
-		return nil
-	})
+	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, key, types, postgis) })
 }
 
-// sql selects whether a row is wanted, and its columns. A box is no condition, so that the statement is short however few rows are in it.
-func (q *ChunkQuery) sql(from, key string, types []string, postgis string) string {
+// scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.
+func (q *ChunkQuery) scan(from, key string, types []string, postgis string) string {
 	literal := func(values []string) string {
 		typed := make([]string, len(values))
 		for i, v := range values {
@@ -155,16 +141,12 @@ func (q *ChunkQuery) sql(from, key string, types []string, postgis string) strin
 		}
 		where += " AND (" + key + ") IN (" + strings.Join(keys, ", ") + ")"
 	}
-	columns := []string{"wanted.yes"}
+	columns := make([]string, len(q.Shape.Columns))
 	for i, c := range q.Shape.Columns {
-		column := Column(c.Name)
-		if !slices.Contains(q.Shape.Key, i) {
-			column = "CASE WHEN wanted.yes THEN " + column + " END"
-		}
-		columns = append(columns, column)
+		columns[i] = Column(c.Name)
 	}
-	return fmt.Sprintf("SELECT %s FROM %s, LATERAL (%s) AS wanted(yes) WHERE %s ORDER BY %s LIMIT %d",
-		strings.Join(columns, ", "), from, q.inBox(postgis), where, key, q.Rows)
+	return fmt.Sprintf("(SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d) AS t, LATERAL (%s) AS wanted(yes)",
+		strings.Join(columns, ", "), from, where, key, q.Rows, q.inBox(postgis))
 }
 
 // inBox transforms the row and not the box, which may reach beyond the area of the row's SRID. Longitudes may differ by whole turns.

@@ -1,12 +1,9 @@
 package tablecopy
 
 import (
-	"strings"
-
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // batch is the content of a window on its way through the pipeline. It passes from its job to the receiver, to the loop, and back.
@@ -24,10 +21,6 @@ func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 	var held []changes.Change
 	held, b.sent = j.window.take()
 	for _, c := range held {
-		if size, limit := changes.Memory(c.New), j.Resources.Slot.MaxRow; limit > 0 && size > limit {
-			schema, name, _ := strings.Cut(j.outbox.Table.Name, ".")
-			c.TooLarge = &slot.TooLargeError{Relation: &decoder.Relation{Namespace: schema, Name: name}, LSN: b.at, Size: size, Max: limit}
-		}
 		r := j.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
 		if !j.stored[string(r.Event.Key)] {
 			r.Owner = b

@@ -215,7 +215,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 		j.window.open()
 		chunk, err = table.ReadChunk(ctx, conn, table.ChunkQuery{
 			Shape: j.window.shape, After: run.After, Upto: upto, Keys: run.Keys, Box: run.Box, AssumeSRID: j.outbox.Changes.AssumeSRID,
-			Rows: j.limit, Bytes: chunkBytes,
+			Rows: j.limit, Bytes: chunkBytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
 		})
 		return err
 	})

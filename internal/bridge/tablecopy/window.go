@@ -93,7 +93,7 @@ func (w *window) hold(chunk *table.Chunk) (bool, error) {
 	}
 	w.chunk, w.held, w.index = chunk, make([]changes.Change, len(chunk.Rows)), make(map[string]int, len(chunk.Rows))
 	for i, row := range chunk.Rows {
-		w.held[i] = changes.Change{Action: changes.Existing, Key: w.shape.AppendKey(nil, row), New: row}
+		w.held[i] = changes.Change{Action: changes.Existing, Key: w.shape.AppendKey(nil, row), New: row, TooLarge: chunk.TooLarge[i]}
 		w.index[string(w.held[i].Key)] = i
 	}
 	for i := range read.early {
@@ -117,6 +117,9 @@ func (w *window) apply(xid uint32, c *changes.Change) {
 	case !held:
 	case c.Action == changes.Changed && c.TooLarge == nil:
 		w.bytes += overwrite(w.held[i].New, c.New)
+		if !slices.ContainsFunc(w.held[i].New, func(v decoder.Value) bool { return v.Kind == decoder.ValueUnchanged }) {
+			w.held[i].TooLarge = nil
+		}
 	default: // the row is removed, or the retry of the parked change publishes it
 		w.held[i] = changes.Change{}
 		delete(w.index, string(c.Key))

@@ -82,7 +82,7 @@ func (x *explaining) readKey(ctx context.Context, geometry string) error {
 	if len(shape.Key) > 1 && (x.sql.QueryRow(ctx, "SELECT $1::text::text[]", x.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
 		return invalid
 	}
-	chunk, err := table.ReadChunk(ctx, x.sql, table.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1})
+	chunk, err := table.ReadChunk(ctx, x.sql, table.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && strings.HasPrefix(pg.Code, "22") {
 		return invalid
 	}
