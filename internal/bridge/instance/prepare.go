@@ -51,7 +51,8 @@ const (
 // NewPreparer returns a Preparer for the source's rows. l may be nil if no outbox looks geometries up.
 func (r *Resources) NewPreparer(budget *inflight.Budget, l *lookup.Lookup, maxPayload int) *Preparer {
 	p := &Preparer{Lookup: l, budget: budget, tails: map[*publish.Stream]*publish.Tail{}, source: r.Config.Source.Name, metrics: r.Metrics}
-	p.Builder = inflight.Builder{LookUp: p.lookUpBatch, MaxPayload: maxPayload, ReadLimits: r.readLimits}
+	p.Builder = inflight.Builder{LookUp: p.lookUpBatch, MaxPayload: maxPayload, ReadLimits: r.readLimits, Parks: true}
+	r.Pool.LimitChanges(r.Config.Publish.MaxRow, maxPayload)
 	return p
 }
 

@@ -36,7 +36,7 @@ func (s *Parker) mayLeave(r *parkedRow) bool {
 	if q := r.queue; r.Marker && (q.rows[0] != r || q.table && s.aggregates[q.outbox] > 0) {
 		return false
 	}
-	return r.State == parking.Waiting || r.request != nil
+	return r.State == parking.Waiting || r.isRequested()
 }
 
 // discarded tells the table's copy of a discarded row. Without a truncation, only the end of a full copy removes the consumers' old rows.

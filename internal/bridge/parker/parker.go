@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -63,7 +64,13 @@ type parkedRow struct {
 	// stateWrite is a write to the bucket that is reserved while the row is being published, and then stores the row's new state.
 	// Until both are stored, the checkpoint's mark stays before the event, so that a later session finds both.
 	stateWrite *inflight.Row
+	// follows means that the retry of an earlier change of its table's row applies to this one too. outgrown means that the current retry
+	// has found it too large for a message, and repairs it.
+	follows, outgrown bool
 }
+
+// isRequested reports whether a command waits for the row, or for an earlier one that it follows.
+func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
 // resources reads from the bucket and from the tables. Its methods may run outside the loop.
 type resources struct{ *instance.Resources }
@@ -161,6 +168,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	s.rows[name] = kept
 	s.count++
 	q.writing++
+	r.Shed()
 	s.write(s.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Queue, kept.Revision = seq, seq
 		s.finishReserved(r)
@@ -251,7 +259,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	}
 	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
 		if p.Content.Columns, p.Content.Values = r.Content(); large {
-			markIncomplete(&p.Content, r.Unpublishable)
+			p.Content.MarkIncomplete(r.Unpublishable.Error())
 		}
 	}
 	return p
@@ -312,6 +320,9 @@ func text(p instance.ParkedStats, unreadable []string) string {
 }
 
 func isOversize(err error) bool {
-	var large *slot.TooLargeError
-	return errors.As(err, &large)
+	var (
+		streamed *slot.TooLargeError
+		change   *changes.TooLargeError
+	)
+	return errors.As(err, &streamed) || errors.As(err, &change)
 }

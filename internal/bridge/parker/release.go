@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -34,6 +35,7 @@ type fetched struct {
 	err  error // why it cannot be published
 
 	requested bool // a command has asked for its retry
+	outgrown  bool // see parkedRow
 	together  bool // it may be loaded at the same time as others
 	loaded    *parking.Row
 	readAt    decoder.LSN // the end of the WAL, if the row was read from a published table
@@ -66,7 +68,7 @@ func (s *Parker) startRelease(now time.Time) {
 			s.setBusy(kept)
 			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
 			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(s.fetchAfter) > fetchTimeout
-			batch = append(batch, &fetched{kept: kept, requested: kept.request != nil, together: together})
+			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), outgrown: kept.outgrown, together: together})
 			if kept.Marker {
 				break
 			}
@@ -141,13 +143,18 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 				Stream: b.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
 			})
 		}
-		f.kept.Content = f.loaded.Content
+		f.kept.Content, f.loaded = f.loaded.Content, nil
 		f.row, f.err = reader.Parked(ctx, f.kept.Row)
 		if f.err != nil && !bucket.IsUnpublishable(f.err) {
 			return f.err
 		}
-		if f.row != nil && f.kept.Content.Incomplete() != "" {
-			b.repair(ctx, &reader.SQL, f)
+		incomplete := f.kept.Content.Incomplete()
+		if f.kept.Parts > 0 { // a new state of the row keeps its parts
+			f.kept.Content = parking.Content{CommittedAt: f.kept.Content.CommittedAt}
+		}
+		if f.row != nil && (incomplete != "" || f.outgrown) {
+			size += changes.Memory(f.kept.Content.Values)
+			b.repair(ctx, &reader.SQL, f, incomplete)
 		}
 		if f.row != nil {
 			size += f.row.Event.Size()
@@ -164,7 +171,7 @@ func (b resources) load(ctx context.Context, batch []*fetched) error {
 			break
 		}
 		reads.Go(func() (err error) {
-			f.loaded, err = parking.Load(ctx, b.Conn, f.kept.Source, f.kept.Name)
+			f.loaded, err = parking.LoadWithin(ctx, b.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
 			return err
 		})
 	}
@@ -279,6 +286,9 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 		kept.Late = r.Event.Late
 	}
 	switch q := kept.queue; {
+	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
+		kept.outgrown, q.blocked = true, true
+		s.cancelRelease(kept, nil, now)
 	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
 		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)

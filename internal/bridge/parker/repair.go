@@ -6,31 +6,57 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5/pgtype"
-
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// A change that was too large to be read is parked with what is known of it. Its retry publishes the row as it is then, under the change's
-// id. Older states may follow from the changes behind it, but the last of those leads to the present again.
+// A change that was too large to be read is parked with its key and its place. Its retry is a repair: it publishes the row as it is then,
+// under the change's id. Older states may follow from the changes behind it, but the last of those leads to the present again.
+//
+// A change that was read, but is too large for a message, is parked whole. Its retry publishes it if the limit was raised, and otherwise
+// repairs it too.
 
-// markIncomplete records why the parked values of a change must not be published.
-func markIncomplete(c *parking.Content, why error) {
-	c.Columns = append(slices.Clip(c.Columns), event.Column{Name: parking.IncompleteColumn, TypeOID: pgtype.TextOID})
-	c.Values = append(slices.Clip(c.Values), decoder.Value{Kind: decoder.ValueText, Data: []byte(why.Error())})
+// needsRepair reports whether r, which was read from the parked row, is a change that its retry has just found too large for a message.
+func (p *parkedRow) needsRepair(r *inflight.Row) bool {
+	if r.Unpublishable == nil || r.Outbox.Changes == nil || p.Marker || p.outgrown || !p.isRequested() {
+		return false
+	}
+	_, reason := publish.Classify(r.Unpublishable)
+	return reason == publish.ReasonTooLarge
 }
 
-// repair replaces the row of an incomplete change, or makes it Unpublishable. It never fails the batch, which has rows of other tables.
-func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched) {
+// extendRetry applies the retry of a change to the later changes of its row. All of them have the same fix.
+func (q *parkedQueue) extendRetry() {
+	if q.table || q.outbox == nil || q.outbox.Changes == nil {
+		return
+	}
+	retried := false
+	for _, kept := range q.rows {
+		kept.follows = kept.follows || retried
+		retried = retried || kept.request != nil && kept.request.Action == parking.Retry
+	}
+}
+
+// longestValue returns the bytes above which a parked value of a table is not loaded, because a repair replaces it; 0 for an outbox. The
+// bucket escapes the JSON of a change again, which may double it.
+func (b resources) longestValue(table string) int {
+	if o := b.Outbox(table); o == nil || o.Changes == nil {
+		return 0
+	}
+	return 2 * b.Pool.ChangeLimits().JSON()
+}
+
+// repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
+// reason for which the change is incomplete.
+func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched, why string) {
 	lost, p := f.row, f.kept.Row
 	if !f.requested { // it has only waited behind a marker
-		lost.Unpublishable = errors.New(p.Content.Incomplete())
+		lost.Unpublishable = errors.New(why)
 		return
 	}
 	key, present, err := b.readPresent(ctx, sql, lost)
@@ -72,7 +98,7 @@ func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *infl
 	if err != nil {
 		return nil, nil, err
 	}
-	chunk, err := table.ReadChunk(ctx, conn, table.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, Bytes: most})
+	chunk, err := table.ReadChunk(ctx, conn, table.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: most})
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -80,8 +106,8 @@ func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *infl
 		return nil, nil, fmt.Errorf("table %s was being rewritten: retry again", shape.Name)
 	case len(chunk.Rows) == 0 || !slices.Equal(chunk.Last, key): // an equal key in another spelling is another aggregate
 		return key, nil, nil
-	case changes.Memory(chunk.Rows[0]) > most:
-		return nil, nil, fmt.Errorf("the row has %d bytes, more than publish.max_row, %d", changes.Memory(chunk.Rows[0]), most)
+	case chunk.TooLarge[0] != nil:
+		return nil, nil, chunk.TooLarge[0]
 	}
 	return key, chunk.Rows[0], nil
 }

@@ -55,6 +55,8 @@ func (s *Parker) startRequest(now time.Time) {
 	after := s.after
 	s.Spawn(func(ctx context.Context) {
 		e, answer, err := resources{s.Resources}.nextRequest(ctx, after)
+		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
+		s.Resources.Pool.LimitChanges(s.Resources.Config.Publish.MaxRow, s.Resources.Conn.MaxPayload())
 		s.Post(ctx, func(now time.Time) error {
 			s.asking = false
 			if err != nil && ctx.Err() == nil {
@@ -157,6 +159,7 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 		}
 	}
 	for q := range retried {
+		q.extendRetry()
 		q.releasing = true // so that advanceQueue answers for rows that are not first
 		s.advanceQueue(q, now)
 	}
@@ -166,6 +169,7 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 // retried records the result for a row whose retry or discard was requested. refused is empty if it has succeeded.
 func (s *Parker) retried(kept *parkedRow, refused string) {
 	a := kept.request
+	kept.follows, kept.outgrown = false, false
 	if kept.request = nil; a == nil || a.revision == 0 {
 		return
 	}

@@ -120,7 +120,6 @@ func TestRepairReachesTheAreaThatARowHasLeft(t *testing.T) {
 	if got, want := e.next(t, "removed 1 repair")[0].Subject, strings.Replace(first.Subject, "existing", "removed", 1); got != want {
 		t.Errorf("the removal has subject %s, want %s", got, want)
 	}
-	e.retry(t, "removed")
 	if got := e.next(t, "removed 1 repair")[0].Subject; !strings.HasSuffix(got, ".$all") {
 		t.Errorf("the removal from an unknown place has subject %s", got)
 	}
