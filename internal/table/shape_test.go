@@ -17,7 +17,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		plain  = "CREATE TABLE @ (id int PRIMARY KEY, name text); "
 		parted = "CREATE TABLE @ (id int PRIMARY KEY, name text) PARTITION BY RANGE (id); "
 		part   = "CREATE TABLE part PARTITION OF @ DEFAULT; "
-		row    = "INSERT INTO @ VALUES (1); "
+		row    = "INSERT INTO @ VALUES (7); "
 		layer  = plain + "ALTER TABLE @ ADD geom geometry; "
 	)
 	conn := testkit.Connect(t, testkit.SharedPostgres(t).Database(t))
