@@ -30,6 +30,8 @@ var sessionSettings = []struct {
 	// Each statement must see everything that was committed before it began.
 	{0, "default_transaction_isolation", "read committed"},
 	{0, "default_transaction_read_only", "off"},
+	// Recursive queries of the catalog have high estimates, and compiling them takes far longer than running them.
+	{0, "jit", "off"},
 	// Operations that can take long have timeouts of their own.
 	{0, "statement_timeout", "0"},
 	{0, "lock_timeout", "0"},

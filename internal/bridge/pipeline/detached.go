@@ -24,7 +24,7 @@ func (s *receiver) doubtPartition() {
 	if s.doubts == nil || table == nil {
 		return
 	}
-	if t := s.tables[table.OID]; t != nil && t.described[part.OID] && t.until.Load() == 0 {
+	if t := s.tables[table.OID]; t != nil && t.described[part.OID] && !t.hasEnded(s.at.Commit) {
 		s.doubting.Store(true)
 		s.doubts <- doubt{t, part.OID, s.at.Commit} // it has room, because nothing is read until the answer
 	}

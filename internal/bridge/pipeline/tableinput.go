@@ -48,7 +48,21 @@ func (t *tableInput) bind(rel *decoder.Relation) {
 // suspend leaves out the changes from a commit on, and has the table copied in a later session.
 func (t *tableInput) suspend(commit decoder.LSN) {
 	t.misread.Store(true)
-	t.until.CompareAndSwap(0, uint64(commit))
+	t.endAt(commit)
+}
+
+// endAt leaves out the changes from a commit on, for the rest of the session.
+func (t *tableInput) endAt(commit decoder.LSN) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.hasEnded(commit) {
+		t.until.Store(uint64(commit))
+	}
+}
+
+func (t *tableInput) hasEnded(commit decoder.LSN) bool {
+	until := t.until.Load()
+	return until != 0 && uint64(commit) >= until
 }
 
 func (t *tableInput) note(n changes.Note) {
@@ -116,7 +130,7 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	if s.at.Index++; m.Kind == decoder.KindUpdate {
 		s.at.Index++
 	}
-	if until := decoder.LSN(t.until.Load()); t.outbox == nil || until != 0 && s.at.Commit >= until {
+	if t.outbox == nil || t.hasEnded(s.at.Commit) {
 		return true
 	}
 	t.bind(rel)

@@ -224,7 +224,7 @@ func (s *Session) compareTables(survey changes.Survey) (restart bool) {
 func (s *Session) suspendInput(name string, from decoder.LSN) {
 	for _, t := range s.receiver.tables {
 		if t.outbox != nil && t.outbox.Changes.Table == name {
-			t.until.CompareAndSwap(0, uint64(from))
+			t.endAt(from)
 		}
 	}
 }
