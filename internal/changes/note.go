@@ -18,18 +18,18 @@ type Note struct {
 	Covered bool
 }
 
-// Take records a note, and reports whether that has changed the state.
+// Take records a note, and reports whether that has changed what the checkpoint holds.
 func (s *State) Take(n Note) bool {
-	if n.Part != 0 {
+	if s.notes++; n.Part != 0 {
 		return s.notePart(n)
 	}
 	s.Labels = append(slices.Clip(s.Labels), n.Label)
 	return true
 }
 
-// SameNotes reports whether two states have the same partitions and labels.
+// SameNotes reports whether two states have taken the same notes, and have the same partitions and labels.
 func (s *State) SameNotes(o State) bool {
-	return maps.Equal(s.Parts, o.Parts) && slices.Equal(s.Labels, o.Labels)
+	return s.notes == o.notes && maps.Equal(s.Parts, o.Parts) && slices.Equal(s.Labels, o.Labels)
 }
 
 // Follow compares partitions and labels with a survey that began after their last change. It asks for a copy if consumers may differ from

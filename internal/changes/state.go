@@ -51,6 +51,8 @@ type State struct {
 	Labels  []string        `json:"labels,omitempty"`
 	// Attached is an LSN after a partition was attached. A walsender that has Survey.Cached must not begin before it.
 	Attached decoder.LSN `json:"attached,omitempty"`
+
+	notes int // that Take has got
 }
 
 // Signature holds digests of the catalog rows that show changes of a table for which PostgreSQL streams nothing.

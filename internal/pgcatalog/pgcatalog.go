@@ -43,8 +43,8 @@ func Streamed(publication string) string {
 // Generated returns an expression for a publication's publish_generated_columns: 's' for stored, 'n' for none, NULL before PostgreSQL 18.
 func Generated(publication string) string { return `(to_jsonb(` + publication + `) ->> 'pubgencols')` }
 
-// listsColumns returns the condition that a publication has a column list for a table.
-func listsColumns(publication, oid string) string {
+// ListsColumns returns the condition that a publication has a column list for a table.
+func ListsColumns(publication, oid string) string {
 	return `EXISTS (SELECT FROM pg_publication_rel listed WHERE prpubid = ` + publication + `.oid AND prrelid = ` + oid + ` AND to_jsonb(listed) ->> 'prattrs' IS NOT NULL)`
 }
 
@@ -62,7 +62,7 @@ func NotFull(oid string) string {
 	return `(SELECT format('virtual generated column %I', attname) FROM pg_attribute WHERE attrelid = ` + oid + ` AND attgenerated = 'v'
       UNION ALL SELECT format('publication %I, which has a column list or omits generated columns', p.pubname)
       FROM pg_publication p, (` + Parts(oid) + `) t
-      WHERE (p.pubupdate OR p.pubdelete) AND (` + listsColumns("p", "t.id") + ` OR CASE WHEN ` + Generated("p") + ` = 'n'
+      WHERE (p.pubupdate OR p.pubdelete) AND (` + ListsColumns("p", "t.id") + ` OR CASE WHEN ` + Generated("p") + ` = 'n'
         AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.id AND attgenerated = 's') THEN ` + Holds("p", "t.id") + ` END)
       LIMIT 1)`
 }
@@ -70,7 +70,7 @@ func NotFull(oid string) string {
 // Disagrees returns the condition that a publication sends other columns of a table than one without a column list whose Generated is
 // generated. A slot that reads both fails at the table's first change.
 func Disagrees(publication, oid, generated string) string {
-	return `(` + listsColumns(publication, oid) + ` OR CASE WHEN ` + Generated(publication) + ` <> ` + generated + `
+	return `(` + ListsColumns(publication, oid) + ` OR CASE WHEN ` + Generated(publication) + ` <> ` + generated + `
         AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = ` + oid + ` AND attgenerated <> '') THEN ` + Holds(publication, oid) + ` ELSE false END)`
 }
 

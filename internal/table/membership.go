@@ -126,7 +126,8 @@ func Major(sql *pgx.Conn) (major int) {
 func ReadConflict(ctx context.Context, sql *pgx.Conn, publication string, others ...string) (string, error) {
 	var other, name string
 	err := sql.QueryRow(ctx, `SELECT o.pubname, t.id::regclass::text FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, pg_publication o
-		WHERE p.pubname = $1 AND o.pubname = ANY ($2) AND `+pgcatalog.Disagrees("o", "t.id", pgcatalog.Generated("p"))+` LIMIT 1`, publication, others).Scan(&other, &name)
+		WHERE p.pubname = $1 AND o.pubname = ANY ($2) AND (`+pgcatalog.Disagrees("o", "t.id", pgcatalog.Generated("p"))+`
+		   OR CASE WHEN `+pgcatalog.ListsColumns("p", "t.id")+` THEN `+pgcatalog.Holds("o", "t.id")+` END) LIMIT 1`, publication, others).Scan(&other, &name)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", nil
 	}

@@ -97,11 +97,12 @@ func isLocked(err error) bool {
 	return ok && (pg.Code == "55P03" || pg.Code == "40P01") // lock_not_available, deadlock_detected
 }
 
-// readEmpty returns the tables whose files are empty, and an LSN after it has seen that.
+// readEmpty returns the tables whose files have never had a row, and an LSN after it has seen that. VACUUM can shrink a file to nothing, but
+// leaves the map of its free space.
 func readEmpty(ctx context.Context, q Querier, oids []uint32) (empty []uint32, at decoder.LSN, err error) {
 	var lsn string
 	err = q.QueryRow(ctx, `SELECT empty, pg_current_wal_insert_lsn()::text FROM (
-		SELECT ARRAY(SELECT id FROM unnest($1::oid[]) id WHERE timeout <> '' AND pg_relation_size(id) = 0) AS empty
+		SELECT ARRAY(SELECT id FROM unnest($1::oid[]) id WHERE timeout <> '' AND pg_relation_size(id) + pg_relation_size(id, 'fsm') = 0) AS empty
 		  FROM set_config('lock_timeout', '`+briefly+`', true) AS timeout OFFSET 0) AS sizes`, oids).Scan(&empty, &lsn)
 	if err != nil {
 		return nil, 0, err

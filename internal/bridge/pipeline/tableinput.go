@@ -98,7 +98,8 @@ func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 	if t.described[part.OID], t.partial[part.OID] = true, true; part.ReplicaIdentity == 'f' {
 		delete(t.partial, part.OID)
 	}
-	if _, err := t.outbox.Shape.Bind(part); err != nil && part.ReplicaIdentity != 'f' && !s.isCovered(t) { // its old rows lack the key
+	_, lacksKey := t.outbox.Shape.Bind(part)
+	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.Geometry >= 0) && !s.isCovered(t) { // it is unfit, whatever the catalog says by now
 		t.suspend(s.at.Commit)
 	}
 	if t.listed {

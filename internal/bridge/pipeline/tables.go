@@ -127,6 +127,8 @@ func (s *Session) takeNotes() {
 		}
 		if live && changed {
 			s.updateTable(t.outbox.Changes.Table, state)
+		} else if live {
+			s.ledger.Tables[t.outbox.Changes.Table] = state
 		}
 	}
 }
@@ -147,6 +149,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 	var passed decoder.LSN    // 0 unless a new session is due
 	var known *changes.Ledger // as the loop last had it
 	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
+	earlier := survey.Began // of the survey before
 	for {
 		var (
 			err    error
@@ -155,13 +158,14 @@ func (s *Session) watchTables(ctx context.Context) error {
 		if began := time.Now(); began.After(surveyAt) && known != nil {
 			var now changes.Survey
 			if now, err = watcher.Again(ctx, known); err == nil {
-				survey, before = now, known
+				earlier, survey, before = survey.Began, now, known
 			}
 			surveyAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
 		}
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
+			s.endRenamed(survey, earlier)
 			restart := s.compareTables(survey)
 			if before != nil {
 				s.followTables(survey, before)
@@ -225,6 +229,16 @@ func (s *Session) suspendInput(name string, from decoder.LSN) {
 	for _, t := range s.receiver.tables {
 		if t.outbox != nil && t.outbox.Changes.Table == name {
 			t.endAt(from)
+		}
+	}
+}
+
+// endRenamed ends the changes of each partitioned table that has lost its name since an LSN. The stream goes on naming it as before, because
+// it describes the table only together with a partition. The survey suspends such a table, or finds another one under its name.
+func (s *Session) endRenamed(survey changes.Survey, since decoder.LSN) {
+	for oid, t := range s.receiver.tables {
+		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && survey.Tables[t.outbox.Changes.Table].OID != oid {
+			t.endAt(since)
 		}
 	}
 }

@@ -34,6 +34,7 @@ func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps         []string
 		streamed, has string // has: the rows of the last copy; "": there is none
+		then          string // what follows that copy
 		quick         bool
 	}{
 		"created with a row":          {steps: []string{born + row}, streamed: "created 3", quick: true},
@@ -45,6 +46,7 @@ func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
 		"empty one dropped":           {steps: []string{"DROP TABLE p2"}},
 		"empty one truncated":         {steps: []string{"TRUNCATE p2"}},
 		"attached with a row":         {steps: []string{like + row + attach}, has: "1 3", quick: true},
+		"emptied, then attached":      {steps: []string{like + row + "DELETE FROM p3", "VACUUM p3", attach, "", row}, has: "1", then: "created 3"},
 		"filled and truncated":        {steps: []string{"INSERT INTO piers VALUES (2, 'b'); TRUNCATE p2"}, streamed: "created 2", has: "1"},
 		"created, filled, truncated":  {steps: []string{born + row, "TRUNCATE p3"}, streamed: "created 3", has: "1"},
 		"truncated and filled again":  {steps: []string{"TRUNCATE p1; INSERT INTO p1 VALUES (1, 'b')", "VACUUM FULL p1"}, has: "1"},
@@ -76,7 +78,7 @@ func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
 				}
 				want := strings.TrimSuffix("created 1, "+c.streamed, ", ")
 				if c.has != "" {
-					s.await("piers", "snapshot_begin, existing "+strings.ReplaceAll(c.has, " ", ", existing ")+", snapshot_end")
+					s.await("piers", "snapshot_begin, existing "+strings.ReplaceAll(c.has, " ", ", existing ")+strings.TrimSuffix(", snapshot_end, "+c.then, ", "))
 				}
 				s.exec("INSERT INTO piers VALUES (9, 'z')")
 				s.await("piers", "created 9")
@@ -100,12 +102,13 @@ func TestPartitionWithoutFullIdentitySuspendsALayerOnlyWithRows(t *testing.T) {
 	s.run(lifePiers)
 	s.exec("CREATE TABLE p3 PARTITION OF piers FOR VALUES IN (3)")
 	s.awaitCompared()
-	s.exec("INSERT INTO piers VALUES (1, 'a'); INSERT INTO piers VALUES (3, 'c'); DELETE FROM p3")
+	s.exec("INSERT INTO piers VALUES (1, 'a')")
+	s.exec("INSERT INTO piers VALUES (3, 'c'); DELETE FROM p3")
 	s.awaitDegraded("p3 has a geometry and not REPLICA IDENTITY FULL")
 	s.exec("UPDATE piers SET name = 'while it is suspended'")
 	s.waitConfirmed(t)
-	if got, everywhere := s.events("geo.>"), s.events("geo.*.removed.$all.>"); len(strings.Split(got, ", ")) != 3 || everywhere != "removed 3" {
-		t.Fatalf("got %s; for every area: %s", got, everywhere)
+	if got := s.events("geo.>"); got != "created 1" {
+		t.Fatalf("got %s", got)
 	}
 	s.exec("ALTER TABLE p3 REPLICA IDENTITY FULL")
 	testkit.Eventually(t, time.Minute, func() bool { return strings.HasSuffix(s.events("geo.>"), copyOfOne) }, "the layer is copied")
