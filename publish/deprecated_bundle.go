@@ -361,9 +361,9 @@ func (t *orderedackTracker) oldest() *orderedRow {
 // of rows of one aggregate at the front would need a checkpoint for each row.
 func (t *orderedackTracker) hasRoom() bool { return t.uncovered < t.limitOthers }
 
-// roomFrom returns how many rows, from r on, may be sent together.
+// roomFrom returns how many rows, from r on, may be sent together. nil stands for any row but the oldest.
 func (t *orderedackTracker) roomFrom(r *orderedRow) int {
-	if r == t.oldest() {
+	if r != nil && r == t.oldest() {
 		return t.limit - t.uncovered
 	}
 	return t.limitOthers - t.uncovered
@@ -428,8 +428,9 @@ func (t *orderedackTracker) marks() map[string]Mark {
 func (a *orderedstreamAcks) mark() Mark { return Mark{Seq: a.high, MsgID: a.highID} }
 
 // The rows of an aggregate normally wait for each other: one message, one acknowledgement. If an aggregate has many waiting rows, the
-// first of them are sent together, as an atomic batch of JetStream. The stream stores the messages of a batch in their order. If it refuses a
-// batch, it may still have stored a part, so the tail is read as after a lost connection, and the other rows are sent one by one.
+// first of them are sent together, as an atomic batch of JetStream. So are the rows of all aggregates while the stream's pace gathers them.
+// The stream stores the messages of a batch in their order. If it refuses a batch, it may still have stored a part, so the tail is read as
+// after a lost connection, and the other rows are sent one by one.
 const (
 	// maxBatch is the most messages that a server takes in a batch, unless it is configured otherwise.
 	orderedmaxBatch = 1000
@@ -440,44 +441,89 @@ const (
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
 	orderedworthAlone, orderedworthReplicated = 32, 4
-	// busyShare is the share of all waiting rows, 1/busyShare, that an aggregate must have. With more aggregates, enough single messages are
-	// in flight, and those cost the server less.
-	orderedbusyShare = 16
+	// An aggregate must also have this share of all waiting rows, as in 1/16. With more aggregates, enough single messages are in flight, and
+	// those cost the server less.
+	orderedshareAlone, orderedshareReplicated = 16, 256
 )
+
+// worth returns from how many rows on a batch is faster than single messages, and the share that makes an aggregate busy.
+func orderedworth(s *Stream) (rows, share int) {
+	if s.Replicas > 1 {
+		return orderedworthReplicated, orderedshareReplicated
+	}
+	return orderedworthAlone, orderedshareAlone
+}
+
+// mayBatch reports whether a stream gets batches at present.
+func (p *orderedPublisher) mayBatch(d *orderedstreamAcks) bool {
+	return !p.opts.Single && d.stream.AtomicBatches && d.window.size >= p.opts.MaxInFlight
+}
+
+// gathers reports whether the rows of a stream are batched whatever their aggregates.
+func (p *orderedPublisher) gathers(d *orderedstreamAcks) bool { return d.pace.gathers && p.mayBatch(d) }
 
 // isBusy reports whether the first rows of a ready queue are worth a batch.
 func (p *orderedPublisher) isBusy(la *orderedaggregateQueue) bool {
-	s, worth := la.head.Stream, orderedworthAlone
-	if s.Replicas > 1 {
-		worth = orderedworthReplicated
+	d := la.head.acks
+	if !p.mayBatch(d) || !p.canBatch(la.head, d.stream) {
+		return false
 	}
-	return !p.opts.Single && s.AtomicBatches && la.rows >= max(worth, p.waiting/orderedbusyShare) &&
-		la.head.acks.window.size >= p.opts.MaxInFlight && p.canBatch(la.head, s)
+	rows, share := orderedworth(d.stream)
+	return la.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+}
+
+// waits reports whether the ready rows of a stream wait for an acknowledgement. While it gathers, those that arrive during one batch make
+// the next, as in a group commit. Nothing waits unless many rows are in flight.
+func (p *orderedPublisher) waits(first *orderedaggregateQueue) bool {
+	d := first.head.acks
+	if !p.gathers(d) {
+		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
+	}
+	return d.alone == 0 && d.inFlight >= orderedworthAlone && (d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
 }
 
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
 func (p *orderedPublisher) fullBatch() int { return min(orderedmaxBatch, p.opts.MaxInFlight/2) }
 
-// collect returns the rows of the next batch: at least the first of la, which is busy. If there is room behind those of la, the next
-// ready queues fill it, as long as they are busy too.
+// collect takes a busy queue out of those that are ready, and returns the rows of the next batch: at least its first. If there is room
+// behind those of la, the next ready queues fill it, as long as they are busy too or the stream gathers.
 func (p *orderedPublisher) collect(la *orderedaggregateQueue) []*orderedRow {
 	first := la.head
+	d, gathers := first.acks, first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	d.ready.remove(la)
+	var passed []*orderedaggregateQueue // their first rows have to be sent alone
+	next := func() *orderedRow {
+		for la := d.ready.first(); la != nil && la.head.Size <= room && len(passed) < orderedmaxBatch; la = d.ready.first() {
+			fits := p.canBatch(la.head, d.stream)
+			if !gathers && !p.isBusy(la) {
+				break
+			}
+			if d.ready.remove(la); fits {
+				return la.head
+			}
+			passed = append(passed, la)
+		}
+		return nil
+	}
 	rows := []*orderedRow{first}
 	for r := first.behind; len(rows) < most; r = r.behind {
-		if r == nil || r.Size > room || !p.canBatch(r, first.Stream) {
-			la = first.acks.ready.first()
-			if la == nil || !p.isBusy(la) || la.head.Size > room {
+		if r == nil || r.Size > room || !p.canBatch(r, d.stream) {
+			if most = min(most, p.tracker.roomFrom(nil)); len(rows) >= most {
 				break
 			}
-			if most = min(most, p.tracker.roomFrom(la.head)); len(rows) >= most {
+			if r = next(); r == nil {
 				break
 			}
-			first.acks.ready.remove(la)
-			r = la.head
 		}
 		rows, room = append(rows, r), room-r.Size
+	}
+	if len(rows) < orderedworthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
+		d.alone = len(passed)
+	}
+	for _, la := range passed {
+		d.ready.push(la)
 	}
 	return rows
 }
@@ -496,7 +542,9 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	}
 	for _, r := range rows {
 		p.begin(r, now)
+		r.batched = true
 	}
+	last.acks.batched += len(rows)
 	last.batch = rows
 	p.stats.Batches++
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
@@ -524,6 +572,7 @@ func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err err
 		return nil
 	}
 	last.batch = nil
+	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.waiting, now)
 	for i, r := range rows {
 		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))
@@ -538,6 +587,9 @@ type ordereddestination struct {
 	ready    orderedqueueHeap // queues whose first row is ready to be sent
 	retry    orderedqueueList // queues whose first row was sent before; they go first
 	inFlight int
+	batched  int // of those, the rows in batches
+	pace     orderedpace
+	alone    int // this many more rows are sent alone, although the stream gathers
 }
 
 func (d *ordereddestination) hasWork() bool {
@@ -645,7 +697,9 @@ func (f *orderedinFlightTable) remove(r *orderedRow) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
-	r.acks.inFlight--
+	if r.acks.inFlight--; r.batched {
+		r.acks.batched, r.batched = r.acks.batched-1, false
+	}
 	f.bytes -= r.Size
 	f.unlink(r)
 }
@@ -742,6 +796,108 @@ func (o *orderedoutgoing) buildHeader(headers []event.Header) {
 	}
 }
 
+// A stream that syncs each write spends far longer on a single message than on a row of a batch. Any other stream spends less. Nothing tells
+// a client which kind it has, so the publisher measures the wait for acknowledgements, once in each round trip.
+const (
+	// slowRow is the time for each single message above which batches are tried. A server that does not sync needs far less, even on a busy
+	// machine.
+	orderedslowRow = 90 * time.Microsecond
+	// A round counts if it has this many rows, and if with those that wait there is a backlog. Otherwise it shows only the distance.
+	orderedroundRows, orderedbacklog = 24, 256
+	// rounds that agree must follow each other, so that a pause of either process decides nothing.
+	orderedrounds = 3
+
+	// firstSingles bounds the single messages in flight at first, and after a slow round. A server answers only when it has stored all that
+	// it has received, and rows that are sent can no longer join a batch. Each quick round doubles the bound, until messages queue at the
+	// server for queueTime. More would only take memory, and delay new events.
+	orderedfirstSingles = 256
+	orderedqueueTime    = 20 * time.Millisecond
+
+	// Batches are sent for a period, and then single messages are measured again. The period doubles while they stay slow.
+	orderedfirstPeriod, orderedlongestPeriod = 2 * time.Second, time.Minute
+)
+
+// pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.
+type orderedpace struct {
+	gathers bool
+	until   time.Time // when gathering ends, or before which it does not begin again
+	period  time.Duration
+	single  time.Duration // the time for each single message that has led to gathering
+
+	against  int           // rounds in a row that speak against the present way
+	doubled  int           // how often firstSingles is doubled
+	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
+
+	stored, storedThen int       // rows so far, and at the end of the last round
+	gathered           int       // stored, once the batches of the last period are
+	then               time.Time // that end
+	idled              bool      // the stream has had no work at some time since
+}
+
+// limits reports whether single messages wait until fewer are in flight.
+func (m *orderedpace) limits(inFlight int) bool { return inFlight>>m.doubled >= orderedfirstSingles }
+
+// isNear reports whether three batches in flight keep the server busy.
+func (m *orderedpace) isNear() bool { return m.shortest < orderedqueueTime/2 }
+
+// measure takes the acknowledgement of n rows, of which r is the last. inFlight rows were sent after them, and others are waiting.
+func (m *orderedpace) measure(r *orderedRow, n, inFlight, waiting int, now time.Time) {
+	if m.stored += n; m.gathers && (m.against == 0 || inFlight+waiting == 0) && !now.Before(m.until) {
+		m.gathers, m.against, m.period, m.gathered = false, orderedrounds-2, min(2*m.period, orderedlongestPeriod), m.stored+inFlight
+	}
+	if m.stored <= m.gathered { // single messages have waited behind the last batches
+		m.then, m.idled = now, true
+		return
+	}
+	wait := now.Sub(r.sentAt)
+	if wait > 0 && (m.shortest == 0 || wait < m.shortest) {
+		m.shortest = wait
+	}
+	// The server may have stored those in flight too, and answer all at once. So the wait for each is at least that for this many.
+	rows := m.stored - r.storedBefore + inFlight
+	m.idled = m.idled || inFlight+waiting == 0 || m.then.IsZero()
+	if wait == 0 || r.sentAt.Before(m.then) || m.gathers != (n > 1) || rows < orderedroundRows || rows+waiting < orderedbacklog {
+		return
+	}
+	each := wait / time.Duration(rows)
+	if !m.idled { // the time since the last round is exact
+		each = now.Sub(m.then) / time.Duration(m.stored-m.storedThen)
+	}
+	switch {
+	case m.gathers && each < m.single*3/4:
+		m.against = 0
+	case m.gathers: // the rows are large, or the machine is merely busy
+		if m.against++; m.against == orderedrounds {
+			m.gathers, m.against, m.until, m.period = false, 0, now.Add(orderedlongestPeriod/4), 0
+			if each > m.single {
+				m.until = now.Add(orderedlongestPeriod)
+			}
+		}
+	case m.idled && each < orderedslowRow && each >= orderedslowRow/2: // too close to tell without the exact time
+	case each < orderedslowRow || wait < orderedslowRow/4*time.Duration(rows) || now.Before(m.until): // with a short wait, it is the rows that come slowly
+		m.against, m.period = 0, 0
+		m.adapt(wait-2*m.shortest, rows)
+	default:
+		if m.against++; m.against == orderedrounds {
+			m.period = max(m.period, orderedfirstPeriod)
+			m.gathers, m.against, m.until = true, 0, now.Add(m.period)
+		}
+		m.single, m.doubled = each, 0
+	}
+	m.then, m.storedThen, m.idled = now, m.stored, false
+}
+
+// adapt changes the bound of single messages, after they have queued for a time in a round of some rows.
+func (m *orderedpace) adapt(queued time.Duration, rows int) {
+	switch {
+	case queued < orderedqueueTime/2 && m.limits(rows):
+		m.doubled++
+	case queued > 2*orderedqueueTime && m.doubled > 0:
+		m.doubled--
+	}
+	m.shortest += max(0, queued) / 256
+}
+
 // Covered records that a checkpoint with this Progress.FinishedRows was written. That may make room for waiting rows.
 func (p *orderedPublisher) Covered(upto uint64, now time.Time) {
 	p.tracker.cover(upto)
@@ -763,12 +919,24 @@ func (p *orderedPublisher) InFlight() (messages int, bytes int64) {
 func (p *orderedPublisher) Waiting() int { return p.waiting }
 
 // Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
-// refuses messages do not count.
+// refuses messages do not count. Nor do those that are still too few for a batch.
 func (p *orderedPublisher) Ready() (n int) {
 	for _, d := range p.tracker.streams {
-		if p.opts.MaxAhead == 0 || !d.refuses() {
-			n += len(d.ready.queues)
+		switch {
+		case p.opts.MaxAhead != 0 && d.refuses():
+		case p.gathers(d):
+			n += max(0, len(d.ready.queues)-d.ready.bulk-p.fullBatch())
+		default:
+			n += len(d.ready.queues) - d.ready.bulk
 		}
+	}
+	return n
+}
+
+// ReadyBulk returns the number of Bulk rows that only wait for room to be sent.
+func (p *orderedPublisher) ReadyBulk() (n int) {
+	for _, d := range p.tracker.streams {
+		n += d.ready.bulk
 	}
 	return n
 }
@@ -926,9 +1094,14 @@ func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 		la = p.newQueue(key)
 	}
 	r.queue = la
-	la.push(r)
-	if la.head == r {
-		p.next(la)
+	if la.push(r); la.ready {
+		la.head.acks.ready.rows++
+	}
+	if la.head != r {
+		return
+	}
+	p.next(la)
+	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
 }
@@ -985,6 +1158,7 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 		p.takeOutOfFlight(r)
 		return p.only(r), &orderedDuplicateError{Row: r, Seq: ack.seq}
 	}
+	r.acks.pace.measure(r, 1, r.acks.inFlight-1, p.waiting, now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}
@@ -1226,13 +1400,20 @@ func (q *orderedqueueList) remove(la *orderedaggregateQueue) {
 // queueHeap orders queues by their first row, the oldest first. So the rows in flight are close to each other in the order of
 // adding. If queues took turns, new rows of one aggregate would be sent while another is far behind. A checkpoint covers no row
 // before every older one is stored, so MaxUncovered would soon leave no room to send anything.
-type orderedqueueHeap struct{ queues []orderedreadyQueue }
+type orderedqueueHeap struct {
+	queues []orderedreadyQueue
+	rows   int // in all of them
+	bulk   int // queues whose first row is Bulk
+}
 
 // readyQueue holds the number of the queue's first row next to the pointer, so that comparisons touch no other memory.
 type orderedreadyQueue struct {
 	ord uint64
 	*orderedaggregateQueue
 }
+
+// bulkYields is by how many later rows a Bulk row may be passed.
+const orderedbulkYields = 8192
 
 // first returns the queue to send from, nil if there is none.
 func (q *orderedqueueHeap) first() *orderedaggregateQueue {
@@ -1244,7 +1425,12 @@ func (q *orderedqueueHeap) first() *orderedaggregateQueue {
 
 func (q *orderedqueueHeap) push(la *orderedaggregateQueue) {
 	la.ready, la.index = true, len(q.queues)
-	q.queues = append(q.queues, orderedreadyQueue{la.head.ord, la})
+	ord := la.head.ord
+	if la.head.Bulk {
+		ord, q.bulk = ord+orderedbulkYields, q.bulk+1
+	}
+	q.queues = append(q.queues, orderedreadyQueue{ord, la})
+	q.rows += la.rows
 	q.up(la.index)
 }
 
@@ -1258,6 +1444,9 @@ func (q *orderedqueueHeap) remove(la *orderedaggregateQueue) {
 	if i != last {
 		q.down(i)
 		q.up(i)
+	}
+	if q.rows -= la.rows; la.head.Bulk {
+		q.bulk--
 	}
 	la.ready, la.index = false, 0
 }
@@ -1444,19 +1633,22 @@ func (t *orderedackTracker) finish(r *orderedRow) {
 // Row is a publish.Row with its place in the publisher.
 type orderedRow struct {
 	Row
+	// Bulk lets newer rows of other aggregates go first, and keeps the row from counting as Ready. The owner must bound such rows itself.
+	Bulk bool
 
-	ord            uint64 // its number in the ackTracker
-	acks           *orderedstreamAcks
-	queue          *orderedaggregateQueue
-	behind         *orderedRow // the next row of the queue
-	prev, next     *orderedRow // neighbours among the rows in flight, in the order of sending
-	entry          int32       // index in the inFlightTable
-	inFlight       bool
-	outcomeUnknown bool      // an attempt may have been stored without an acknowledgement
-	lookedUp       time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch          uint32
-	sentAt         time.Time
-	batch          []*orderedRow // on the last row of a batch in flight: all of its rows
+	ord               uint64 // its number in the ackTracker
+	acks              *orderedstreamAcks
+	queue             *orderedaggregateQueue
+	behind            *orderedRow // the next row of the queue
+	prev, next        *orderedRow // neighbours among the rows in flight, in the order of sending
+	entry             int32       // index in the inFlightTable
+	inFlight, batched bool
+	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
+	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
+	epoch             uint32
+	sentAt            time.Time
+	storedBefore      int           // pace.stored at that time
+	batch             []*orderedRow // on the last row of a batch in flight: all of its rows
 }
 
 // Reset clears r and keeps its memory for reuse.
@@ -1543,23 +1735,34 @@ func (p *orderedPublisher) pump(now time.Time) {
 			return
 		}
 		busy := la.ready && p.isBusy(la)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(la.rows, p.fullBatch()) {
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(la), p.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
+		keeps, d := la.head.Stream.Keeps(la.head.Outgoing().Subject), la.head.acks
+		if busy && keeps {
+			p.sendBatch(p.collect(la), now)
+			continue
+		}
 		if la.ready {
-			la.head.acks.ready.remove(la)
+			d.ready.remove(la)
 		} else {
 			la.in.remove(la)
 		}
-		switch {
-		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
-			p.held.pushBack(la)
-		case busy:
-			p.sendBatch(p.collect(la), now)
-		default:
+		d.alone = max(0, d.alone-1)
+		if keeps {
 			p.send(la.head, now)
+		} else {
+			p.held.pushBack(la)
 		}
 	}
+}
+
+// batchable returns how many rows a batch that begins with a busy queue could have.
+func (p *orderedPublisher) batchable(la *orderedaggregateQueue) int {
+	if d := la.head.acks; d.pace.gathers {
+		return d.ready.rows
+	}
+	return la.rows
 }
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
@@ -1580,7 +1783,7 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 			la = again
 			break
 		}
-		if first := p.admitted(d); first != nil && (la == nil || first.head.ord < la.head.ord) {
+		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.ord < la.head.ord) {
 			la = first
 		}
 	}
@@ -1625,7 +1828,7 @@ func (p *orderedPublisher) begin(r *orderedRow, now time.Time) {
 		r.Sent = now
 		p.tracker.sent(r)
 	}
-	r.epoch = r.acks.window.epoch
+	r.epoch, r.storedBefore = r.acks.window.epoch, r.acks.pace.stored
 	p.inFlight.add(r, now)
 	p.stats.Sent++
 }

@@ -184,9 +184,9 @@ func (t *ackTracker) oldest() *Row {
 // of rows of one aggregate at the front would need a checkpoint for each row.
 func (t *ackTracker) hasRoom() bool { return t.uncovered < t.limitOthers }
 
-// roomFrom returns how many rows, from r on, may be sent together.
+// roomFrom returns how many rows, from r on, may be sent together. nil stands for any row but the oldest.
 func (t *ackTracker) roomFrom(r *Row) int {
-	if r == t.oldest() {
+	if r != nil && r == t.oldest() {
 		return t.limit - t.uncovered
 	}
 	return t.limitOthers - t.uncovered

@@ -9,8 +9,9 @@ import (
 )
 
 // The rows of an aggregate normally wait for each other: one message, one acknowledgement. If an aggregate has many waiting rows, the
-// first of them are sent together, as an atomic batch of JetStream. The stream stores the messages of a batch in their order. If it refuses a
-// batch, it may still have stored a part, so the tail is read as after a lost connection, and the other rows are sent one by one.
+// first of them are sent together, as an atomic batch of JetStream. So are the rows of all aggregates while the stream's pace gathers them.
+// The stream stores the messages of a batch in their order. If it refuses a batch, it may still have stored a part, so the tail is read as
+// after a lost connection, and the other rows are sent one by one.
 const (
 	// maxBatch is the most messages that a server takes in a batch, unless it is configured otherwise.
 	maxBatch = 1000
@@ -21,44 +22,89 @@ const (
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
 	worthAlone, worthReplicated = 32, 4
-	// busyShare is the share of all waiting rows, 1/busyShare, that an aggregate must have. With more aggregates, enough single messages are
-	// in flight, and those cost the server less.
-	busyShare = 16
+	// An aggregate must also have this share of all waiting rows, as in 1/16. With more aggregates, enough single messages are in flight, and
+	// those cost the server less.
+	shareAlone, shareReplicated = 16, 256
 )
+
+// worth returns from how many rows on a batch is faster than single messages, and the share that makes an aggregate busy.
+func worth(s *publish.Stream) (rows, share int) {
+	if s.Replicas > 1 {
+		return worthReplicated, shareReplicated
+	}
+	return worthAlone, shareAlone
+}
+
+// mayBatch reports whether a stream gets batches at present.
+func (p *Publisher) mayBatch(d *streamAcks) bool {
+	return !p.opts.Single && d.stream.AtomicBatches && d.window.size >= p.opts.MaxInFlight
+}
+
+// gathers reports whether the rows of a stream are batched whatever their aggregates.
+func (p *Publisher) gathers(d *streamAcks) bool { return d.pace.gathers && p.mayBatch(d) }
 
 // isBusy reports whether the first rows of a ready queue are worth a batch.
 func (p *Publisher) isBusy(la *aggregateQueue) bool {
-	s, worth := la.head.Stream, worthAlone
-	if s.Replicas > 1 {
-		worth = worthReplicated
+	d := la.head.acks
+	if !p.mayBatch(d) || !p.canBatch(la.head, d.stream) {
+		return false
 	}
-	return !p.opts.Single && s.AtomicBatches && la.rows >= max(worth, p.waiting/busyShare) &&
-		la.head.acks.window.size >= p.opts.MaxInFlight && p.canBatch(la.head, s)
+	rows, share := worth(d.stream)
+	return la.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+}
+
+// waits reports whether the ready rows of a stream wait for an acknowledgement. While it gathers, those that arrive during one batch make
+// the next, as in a group commit. Nothing waits unless many rows are in flight.
+func (p *Publisher) waits(first *aggregateQueue) bool {
+	d := first.head.acks
+	if !p.gathers(d) {
+		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
+	}
+	return d.alone == 0 && d.inFlight >= worthAlone && (d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
 }
 
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
 func (p *Publisher) fullBatch() int { return min(maxBatch, p.opts.MaxInFlight/2) }
 
-// collect returns the rows of the next batch: at least the first of la, which is busy. If there is room behind those of la, the next
-// ready queues fill it, as long as they are busy too.
+// collect takes a busy queue out of those that are ready, and returns the rows of the next batch: at least its first. If there is room
+// behind those of la, the next ready queues fill it, as long as they are busy too or the stream gathers.
 func (p *Publisher) collect(la *aggregateQueue) []*Row {
 	first := la.head
+	d, gathers := first.acks, first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
+	d.ready.remove(la)
+	var passed []*aggregateQueue // their first rows have to be sent alone
+	next := func() *Row {
+		for la := d.ready.first(); la != nil && la.head.Size <= room && len(passed) < maxBatch; la = d.ready.first() {
+			fits := p.canBatch(la.head, d.stream)
+			if !gathers && !p.isBusy(la) {
+				break
+			}
+			if d.ready.remove(la); fits {
+				return la.head
+			}
+			passed = append(passed, la)
+		}
+		return nil
+	}
 	rows := []*Row{first}
 	for r := first.behind; len(rows) < most; r = r.behind {
-		if r == nil || r.Size > room || !p.canBatch(r, first.Stream) {
-			la = first.acks.ready.first()
-			if la == nil || !p.isBusy(la) || la.head.Size > room {
+		if r == nil || r.Size > room || !p.canBatch(r, d.stream) {
+			if most = min(most, p.tracker.roomFrom(nil)); len(rows) >= most {
 				break
 			}
-			if most = min(most, p.tracker.roomFrom(la.head)); len(rows) >= most {
+			if r = next(); r == nil {
 				break
 			}
-			first.acks.ready.remove(la)
-			r = la.head
 		}
 		rows, room = append(rows, r), room-r.Size
+	}
+	if len(rows) < worthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
+		d.alone = len(passed)
+	}
+	for _, la := range passed {
+		d.ready.push(la)
 	}
 	return rows
 }
@@ -77,7 +123,9 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 	}
 	for _, r := range rows {
 		p.begin(r, now)
+		r.batched = true
 	}
+	last.acks.batched += len(rows)
 	last.batch = rows
 	p.stats.Batches++
 	id := event.Header{Name: publish.HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
@@ -105,6 +153,7 @@ func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []
 		return nil
 	}
 	last.batch = nil
+	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.waiting, now)
 	for i, r := range rows {
 		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))

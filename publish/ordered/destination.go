@@ -8,6 +8,9 @@ type destination struct {
 	ready    queueHeap // queues whose first row is ready to be sent
 	retry    queueList // queues whose first row was sent before; they go first
 	inFlight int
+	batched  int // of those, the rows in batches
+	pace     pace
+	alone    int // this many more rows are sent alone, although the stream gathers
 }
 
 func (d *destination) hasWork() bool {

@@ -77,7 +77,9 @@ func (f *inFlightTable) remove(r *Row) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
-	r.acks.inFlight--
+	if r.acks.inFlight--; r.batched {
+		r.acks.batched, r.batched = r.acks.batched-1, false
+	}
 	f.bytes -= r.Size
 	f.unlink(r)
 }

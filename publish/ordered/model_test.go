@@ -116,6 +116,7 @@ func (m *model) startSession() {
 	m.checkMark(from)
 	m.tail = m.readTail(from.Seq)
 	m.pub.Open(&m.written, m.tail)
+	m.pub.tracker.acksOf(m.stream).pace = pace{gathers: rapid.Bool().Draw(m.t, "gathers"), until: m.now.Add(1000 * time.Hour)}
 }
 
 func (m *model) readTail(after uint64) *publish.Tail {
@@ -159,7 +160,7 @@ func (m *model) receive() {
 		Stream: m.stream, Position: in.position, Size: 1,
 		Aggregate: event.AggregateKey(nil, "t", []byte("a"), []byte(in.aggregate)),
 	}}
-	r.Msg = messageOfModel(in)
+	r.Msg, r.Bulk = messageOfModel(in), rapid.IntRange(0, 4).Draw(m.t, "bulk") == 0
 	if in.moved {
 		first := messageOfModel(in.first())
 		r.First = &first

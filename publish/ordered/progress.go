@@ -28,12 +28,24 @@ func (p *Publisher) InFlight() (messages int, bytes int64) {
 func (p *Publisher) Waiting() int { return p.waiting }
 
 // Ready returns the number of aggregates whose next row only waits for room to be sent. With MaxAhead, those of a stream that
-// refuses messages do not count.
+// refuses messages do not count. Nor do those that are still too few for a batch.
 func (p *Publisher) Ready() (n int) {
 	for _, d := range p.tracker.streams {
-		if p.opts.MaxAhead == 0 || !d.refuses() {
-			n += len(d.ready.queues)
+		switch {
+		case p.opts.MaxAhead != 0 && d.refuses():
+		case p.gathers(d):
+			n += max(0, len(d.ready.queues)-d.ready.bulk-p.fullBatch())
+		default:
+			n += len(d.ready.queues) - d.ready.bulk
 		}
+	}
+	return n
+}
+
+// ReadyBulk returns the number of Bulk rows that only wait for room to be sent.
+func (p *Publisher) ReadyBulk() (n int) {
+	for _, d := range p.tracker.streams {
+		n += d.ready.bulk
 	}
 	return n
 }

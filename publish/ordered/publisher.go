@@ -117,9 +117,14 @@ func (p *Publisher) enqueue(r *Row, now time.Time) {
 		la = p.newQueue(key)
 	}
 	r.queue = la
-	la.push(r)
-	if la.head == r {
-		p.next(la)
+	if la.push(r); la.ready {
+		la.head.acks.ready.rows++
+	}
+	if la.head != r {
+		return
+	}
+	p.next(la)
+	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
 }
@@ -176,6 +181,7 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		p.takeOutOfFlight(r)
 		return p.only(r), &DuplicateError{Row: r, Seq: ack.seq}
 	}
+	r.acks.pace.measure(r, 1, r.acks.inFlight-1, p.waiting, now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}

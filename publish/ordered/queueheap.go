@@ -3,13 +3,20 @@ package ordered
 // queueHeap orders queues by their first row, the oldest first. So the rows in flight are close to each other in the order of
 // adding. If queues took turns, new rows of one aggregate would be sent while another is far behind. A checkpoint covers no row
 // before every older one is stored, so MaxUncovered would soon leave no room to send anything.
-type queueHeap struct{ queues []readyQueue }
+type queueHeap struct {
+	queues []readyQueue
+	rows   int // in all of them
+	bulk   int // queues whose first row is Bulk
+}
 
 // readyQueue holds the number of the queue's first row next to the pointer, so that comparisons touch no other memory.
 type readyQueue struct {
 	ord uint64
 	*aggregateQueue
 }
+
+// bulkYields is by how many later rows a Bulk row may be passed.
+const bulkYields = 8192
 
 // first returns the queue to send from, nil if there is none.
 func (q *queueHeap) first() *aggregateQueue {
@@ -21,7 +28,12 @@ func (q *queueHeap) first() *aggregateQueue {
 
 func (q *queueHeap) push(la *aggregateQueue) {
 	la.ready, la.index = true, len(q.queues)
-	q.queues = append(q.queues, readyQueue{la.head.ord, la})
+	ord := la.head.ord
+	if la.head.Bulk {
+		ord, q.bulk = ord+bulkYields, q.bulk+1
+	}
+	q.queues = append(q.queues, readyQueue{ord, la})
+	q.rows += la.rows
 	q.up(la.index)
 }
 
@@ -35,6 +47,9 @@ func (q *queueHeap) remove(la *aggregateQueue) {
 	if i != last {
 		q.down(i)
 		q.up(i)
+	}
+	if q.rows -= la.rows; la.head.Bulk {
+		q.bulk--
 	}
 	la.ready, la.index = false, 0
 }

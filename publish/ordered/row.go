@@ -10,19 +10,22 @@ import (
 // Row is a publish.Row with its place in the publisher.
 type Row struct {
 	publish.Row
+	// Bulk lets newer rows of other aggregates go first, and keeps the row from counting as Ready. The owner must bound such rows itself.
+	Bulk bool
 
-	ord            uint64 // its number in the ackTracker
-	acks           *streamAcks
-	queue          *aggregateQueue
-	behind         *Row  // the next row of the queue
-	prev, next     *Row  // neighbours among the rows in flight, in the order of sending
-	entry          int32 // index in the inFlightTable
-	inFlight       bool
-	outcomeUnknown bool      // an attempt may have been stored without an acknowledgement
-	lookedUp       time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch          uint32
-	sentAt         time.Time
-	batch          []*Row // on the last row of a batch in flight: all of its rows
+	ord               uint64 // its number in the ackTracker
+	acks              *streamAcks
+	queue             *aggregateQueue
+	behind            *Row  // the next row of the queue
+	prev, next        *Row  // neighbours among the rows in flight, in the order of sending
+	entry             int32 // index in the inFlightTable
+	inFlight, batched bool
+	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
+	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
+	epoch             uint32
+	sentAt            time.Time
+	storedBefore      int    // pace.stored at that time
+	batch             []*Row // on the last row of a batch in flight: all of its rows
 }
 
 // Reset clears r and keeps its memory for reuse.

@@ -60,23 +60,34 @@ func (p *Publisher) pump(now time.Time) {
 			return
 		}
 		busy := la.ready && p.isBusy(la)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(la.rows, p.fullBatch()) {
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(la), p.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
+		keeps, d := la.head.Stream.Keeps(la.head.Outgoing().Subject), la.head.acks
+		if busy && keeps {
+			p.sendBatch(p.collect(la), now)
+			continue
+		}
 		if la.ready {
-			la.head.acks.ready.remove(la)
+			d.ready.remove(la)
 		} else {
 			la.in.remove(la)
 		}
-		switch {
-		case !la.head.Stream.Keeps(la.head.Outgoing().Subject):
-			p.held.pushBack(la)
-		case busy:
-			p.sendBatch(p.collect(la), now)
-		default:
+		d.alone = max(0, d.alone-1)
+		if keeps {
 			p.send(la.head, now)
+		} else {
+			p.held.pushBack(la)
 		}
 	}
+}
+
+// batchable returns how many rows a batch that begins with a busy queue could have.
+func (p *Publisher) batchable(la *aggregateQueue) int {
+	if d := la.head.acks; d.pace.gathers {
+		return d.ready.rows
+	}
+	return la.rows
 }
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
@@ -97,7 +108,7 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 			la = again
 			break
 		}
-		if first := p.admitted(d); first != nil && (la == nil || first.head.ord < la.head.ord) {
+		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.ord < la.head.ord) {
 			la = first
 		}
 	}
@@ -142,7 +153,7 @@ func (p *Publisher) begin(r *Row, now time.Time) {
 		r.Sent = now
 		p.tracker.sent(r)
 	}
-	r.epoch = r.acks.window.epoch
+	r.epoch, r.storedBefore = r.acks.window.epoch, r.acks.pace.stored
 	p.inFlight.add(r, now)
 	p.stats.Sent++
 }

@@ -37,6 +37,9 @@ func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
 		if more == 0 {
 			return nil
 		}
+		if more%32 == 0 { // the publisher measures how long messages wait
+			now = time.Now()
+		}
 		select {
 		case m = <-s.acks.C:
 		default:

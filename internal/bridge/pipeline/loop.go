@@ -155,8 +155,8 @@ func (s *Session) FinishRow(r *inflight.Row) {
 // enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.
 const enoughReady = 512
 
-// enoughWaiting is the number of waiting rows that keeps batches full.
-const enoughWaiting = 4096
+// enoughWaiting is the number of waiting rows that keeps batches full. It counts while enoughSent rows are in flight.
+const enoughWaiting, enoughSent = 4096, 32
 
 // applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
 // as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
@@ -165,7 +165,7 @@ func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
 	sent, _ := s.Publisher.InFlight()
 	switch ready := s.Publisher.Ready(); {
-	case ready >= window, sent >= enoughReady && s.Publisher.Waiting() >= enoughWaiting:
+	case ready >= window, sent >= enoughSent && s.Publisher.Waiting()-s.Publisher.ReadyBulk() >= enoughWaiting:
 		s.receiver.saturated.Store(true)
 	case ready <= window/2 && s.receiver.saturated.Swap(false):
 		s.replication.Wake()

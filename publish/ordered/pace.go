@@ -1,0 +1,107 @@
+package ordered
+
+import (
+	"time"
+)
+
+// A stream that syncs each write spends far longer on a single message than on a row of a batch. Any other stream spends less. Nothing tells
+// a client which kind it has, so the publisher measures the wait for acknowledgements, once in each round trip.
+const (
+	// slowRow is the time for each single message above which batches are tried. A server that does not sync needs far less, even on a busy
+	// machine.
+	slowRow = 90 * time.Microsecond
+	// A round counts if it has this many rows, and if with those that wait there is a backlog. Otherwise it shows only the distance.
+	roundRows, backlog = 24, 256
+	// rounds that agree must follow each other, so that a pause of either process decides nothing.
+	rounds = 3
+
+	// firstSingles bounds the single messages in flight at first, and after a slow round. A server answers only when it has stored all that
+	// it has received, and rows that are sent can no longer join a batch. Each quick round doubles the bound, until messages queue at the
+	// server for queueTime. More would only take memory, and delay new events.
+	firstSingles = 256
+	queueTime    = 20 * time.Millisecond
+
+	// Batches are sent for a period, and then single messages are measured again. The period doubles while they stay slow.
+	firstPeriod, longestPeriod = 2 * time.Second, time.Minute
+)
+
+// pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.
+type pace struct {
+	gathers bool
+	until   time.Time // when gathering ends, or before which it does not begin again
+	period  time.Duration
+	single  time.Duration // the time for each single message that has led to gathering
+
+	against  int           // rounds in a row that speak against the present way
+	doubled  int           // how often firstSingles is doubled
+	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
+
+	stored, storedThen int       // rows so far, and at the end of the last round
+	gathered           int       // stored, once the batches of the last period are
+	then               time.Time // that end
+	idled              bool      // the stream has had no work at some time since
+}
+
+// limits reports whether single messages wait until fewer are in flight.
+func (m *pace) limits(inFlight int) bool { return inFlight>>m.doubled >= firstSingles }
+
+// isNear reports whether three batches in flight keep the server busy.
+func (m *pace) isNear() bool { return m.shortest < queueTime/2 }
+
+// measure takes the acknowledgement of n rows, of which r is the last. inFlight rows were sent after them, and others are waiting.
+func (m *pace) measure(r *Row, n, inFlight, waiting int, now time.Time) {
+	if m.stored += n; m.gathers && (m.against == 0 || inFlight+waiting == 0) && !now.Before(m.until) {
+		m.gathers, m.against, m.period, m.gathered = false, rounds-2, min(2*m.period, longestPeriod), m.stored+inFlight
+	}
+	if m.stored <= m.gathered { // single messages have waited behind the last batches
+		m.then, m.idled = now, true
+		return
+	}
+	wait := now.Sub(r.sentAt)
+	if wait > 0 && (m.shortest == 0 || wait < m.shortest) {
+		m.shortest = wait
+	}
+	// The server may have stored those in flight too, and answer all at once. So the wait for each is at least that for this many.
+	rows := m.stored - r.storedBefore + inFlight
+	m.idled = m.idled || inFlight+waiting == 0 || m.then.IsZero()
+	if wait == 0 || r.sentAt.Before(m.then) || m.gathers != (n > 1) || rows < roundRows || rows+waiting < backlog {
+		return
+	}
+	each := wait / time.Duration(rows)
+	if !m.idled { // the time since the last round is exact
+		each = now.Sub(m.then) / time.Duration(m.stored-m.storedThen)
+	}
+	switch {
+	case m.gathers && each < m.single*3/4:
+		m.against = 0
+	case m.gathers: // the rows are large, or the machine is merely busy
+		if m.against++; m.against == rounds {
+			m.gathers, m.against, m.until, m.period = false, 0, now.Add(longestPeriod/4), 0
+			if each > m.single {
+				m.until = now.Add(longestPeriod)
+			}
+		}
+	case m.idled && each < slowRow && each >= slowRow/2: // too close to tell without the exact time
+	case each < slowRow || wait < slowRow/4*time.Duration(rows) || now.Before(m.until): // with a short wait, it is the rows that come slowly
+		m.against, m.period = 0, 0
+		m.adapt(wait-2*m.shortest, rows)
+	default:
+		if m.against++; m.against == rounds {
+			m.period = max(m.period, firstPeriod)
+			m.gathers, m.against, m.until = true, 0, now.Add(m.period)
+		}
+		m.single, m.doubled = each, 0
+	}
+	m.then, m.storedThen, m.idled = now, m.stored, false
+}
+
+// adapt changes the bound of single messages, after they have queued for a time in a round of some rows.
+func (m *pace) adapt(queued time.Duration, rows int) {
+	switch {
+	case queued < queueTime/2 && m.limits(rows):
+		m.doubled++
+	case queued > 2*queueTime && m.doubled > 0:
+		m.doubled--
+	}
+	m.shortest += max(0, queued) / 256
+}
