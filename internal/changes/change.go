@@ -17,6 +17,7 @@ type Shape struct {
 	Key, Published []int    // indexes in Columns
 	Geometry       int      // index in Columns; -1: none
 	Full           bool     // REPLICA IDENTITY FULL, also in every partition
+	Unfit          bool     // a partition may be fit only while it is empty
 	Parts          []uint32 // the OIDs of the table and its partitions
 }
 

@@ -22,7 +22,7 @@ type Survey struct {
 
 // Seen is one table of a Survey.
 type Seen struct {
-	OID       uint32
+	OID       uint32 // of the relation that has the name, also if it is unfit; 0 if there is none
 	Signature Signature
 	Problem   string // why it is unfit or unpublished, with the fix
 	// Settled is an LSN by which all transactions had ended that were open when the table was published. PostgreSQL may leave out their
@@ -52,7 +52,7 @@ func NewLedger(s Survey, wanted func(table string) string) Ledger {
 // Next returns the ledger for a new session. confirmed is the slot's position, and end lies beyond all that was ever streamed.
 func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 	next := *l
-	next.Tables = map[string]State{}
+	next.Tables = make(map[string]State, len(s.Tables))
 	next.Ranges = slices.DeleteFunc(slices.Clone(l.Ranges), func(r Range) bool { return r.To != 0 && r.To <= confirmed })
 	if len(next.Ranges) == 0 {
 		next.Publication, next.Since = "", 0
@@ -60,10 +60,13 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 	if next.Renumbered <= confirmed {
 		next.Renumbered = 0
 	}
-	live := map[uint32]bool{}
+	live, opened := make(map[uint32]bool, len(s.Tables)), make(map[uint32]bool, len(s.Tables))
+	for _, r := range next.Ranges {
+		opened[r.OID] = opened[r.OID] || r.To == 0
+	}
 	for name, seen := range s.Tables {
 		state, known := l.Tables[name]
-		open := slices.ContainsFunc(next.Ranges, func(r Range) bool { return r.OID == seen.OID && r.To == 0 })
+		open := opened[seen.OID]
 		problem := seen.Problem
 		if !open || state.Signature.Member != seen.Signature.Member {
 			problem = cmp.Or(problem, next.admit(s, seen, confirmed))

@@ -80,6 +80,7 @@ func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, 
 	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
 	for _, p := range r.Parts {
 		s.Parts = append(s.Parts, p.OID)
+		s.Unfit = s.Unfit || p.Empty && p.Kind == "r" && (p.Unlogged || len(place) > 0 || !covers(p.Identity, key))
 	}
 	var oids []uint32
 	add := func(names []string) (at []int) {

@@ -34,6 +34,7 @@ type member struct {
 	version string         // Signature.Member
 	open    []slot.Blocker // transactions that were open when version was first seen, and still are
 	settled decoder.LSN
+	look    *lastLook
 	warned  bool // of a partition that is not fit yet
 }
 
@@ -47,7 +48,8 @@ func (w *TableWatcher) Survey(ctx context.Context, sql *pgx.Conn, strict bool) (
 	return w.survey(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
 }
 
-// Again surveys the tables as they are now, on the watcher's own connection. It looks into the partitions that differ from the ledger.
+// Again surveys the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
+// and looks into the partitions that differ from the ledger.
 func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Survey, error) {
 	sql, err := w.sql.Conn(ctx)
 	if err != nil {
@@ -68,12 +70,26 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 		return s, err
 	}
 	s.Cached = table.Major(sql) < 15
+	versions, err := w.readVersions(ctx, sql)
+	if err != nil {
+		return s, err
+	}
 	room := maxListedParts
-	for _, o := range w.source.Tables {
+	for i, o := range w.source.Tables {
+		name := o.Changes.Table
+		m := cmp.Or(w.members[name], &member{})
+		w.members[name] = m
+		if look := m.unchanged(versions.Tables[i], known.Tables[name]); look != nil && known.Tables != nil {
+			if look.seen.Parts != nil {
+				look.seen.Checked, room = versions.Checked, room-look.parts
+			}
+			s.Tables[name] = look.seen
+			continue
+		}
 		var seen changes.Seen
 		shape, err := shapeOf(o)
-		if err == nil {
-			seen, err = w.see(ctx, sql, shape)
+		if m.look = nil; err == nil {
+			seen, err = w.see(ctx, sql, m, shape)
 		}
 		if err == nil {
 			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
@@ -82,14 +98,17 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 			} else {
 				room -= parts
 			}
-			err = lookInto(ctx, sql, shape, known.Tables[shape.Name], &seen)
+			err = lookInto(ctx, sql, shape, known.Tables[name], &seen)
+		}
+		if err == nil && known.Tables != nil { // the shapes of a start are older than the versions
+			m.remember(versions.Tables[i], shape, seen)
 		}
 		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
-			seen.Problem = refused.Seen + "; to fix it: " + refused.Fix
+			seen.OID, seen.Problem = versions.OIDs[i], refused.Seen+"; to fix it: "+refused.Fix
 		} else if err != nil {
 			return s, err
 		}
-		s.Tables[o.Changes.Table] = seen
+		s.Tables[name] = seen
 	}
 	if known.Publication == "" { // a slot that reads the publication goes on until PostgreSQL objects
 		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
@@ -100,6 +119,12 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 	}
 	s.Ended, err = endOfWAL(ctx, sql)
 	return s, err
+}
+
+func (w *TableWatcher) readVersions(ctx context.Context, sql *pgx.Conn) (table.Versions, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return table.ReadVersions(ctx, sql, w.source.TableNames())
 }
 
 // lookInto adds the partitions and enums of a table.
@@ -128,11 +153,10 @@ func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
 }
 
 // see surveys a table that is fit. If it is not published, the error is a *slot.RefusedError.
-func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, shape *changes.Shape) (seen changes.Seen, err error) {
+func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape *changes.Shape) (seen changes.Seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	c, m := w.source.Config.Slot, cmp.Or(w.members[shape.Name], &member{})
-	w.members[shape.Name] = m
+	c := w.source.Config.Slot
 	read := func() (table.Membership, error) {
 		return table.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}

@@ -56,13 +56,13 @@ func (s *Session) startCheckpoint(now time.Time) {
 	if s.saving || s.streamChecker.Suspected() || now.Before(s.notBefore) || !due || !s.Resources.Link.State().Up {
 		return
 	}
-	c := s.nextCheckpoint(now)
+	c := s.progress(now)
 	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog) || s.horizonMoved()
 	committed := c.confirmable > s.saved.Confirmable && s.tracker.lastCommit > s.saved.Confirmable
 	if !moved && !committed && age < owner.RenewEvery { // even an idle bridge shows that it owns the source
 		return
 	}
-	s.saving = true
+	c.checkpoint.Tables, s.saving = s.ledger.Encode(), true
 	s.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, checkpointTimeout)
 		defer cancel()
@@ -82,6 +82,13 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 
 // nextCheckpoint returns a checkpoint of everything that is finished now.
 func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
+	c := s.progress(now)
+	c.checkpoint.Tables = s.ledger.Encode()
+	return c
+}
+
+// progress is nextCheckpoint without the tables, which take long to encode.
+func (s *Session) progress(now time.Time) pendingCheckpoint {
 	s.tracker.advance()
 	s.takeNotes()
 	p := s.Publisher.Progress()
@@ -103,7 +110,7 @@ func (s *Session) nextCheckpoint(now time.Time) pendingCheckpoint {
 	if s.copied() {
 		point.Phase = ""
 	}
-	point.Parked, point.Tables = s.parker.Checkpoint(), s.ledger.Encode()
+	point.Parked = s.parker.Checkpoint()
 	seen := s.o.Postgres.Drift.Verified()
 	if seen != nil {
 		point.Catalog = seen.JSON

@@ -148,6 +148,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 	defer watcher.Disconnect(ctx)
 	var passed decoder.LSN    // 0 unless a new session is due
 	var known *changes.Ledger // as the loop last had it
+	var edits uint64          // of the ledger by then
 	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
 	earlier := survey.Began // of the survey before
 	for {
@@ -165,12 +166,18 @@ func (s *Session) watchTables(ctx context.Context) error {
 		}
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
+			s.takeNotes()
+			if before == nil && known != nil && passed == 0 && edits == s.ledgerEdits { // nothing is new
+				due <- false
+				return nil
+			}
 			s.endRenamed(survey, earlier)
 			restart := s.compareTables(survey)
 			if before != nil {
 				s.followTables(survey, before)
 			}
 			known = &changes.Ledger{Publication: s.ledger.Publication, Tables: maps.Clone(s.ledger.Tables)}
+			edits = s.ledgerEdits
 			s.showTables()
 			if s.saved.Confirmable < passed && passed <= s.tracker.confirmable {
 				s.ledgerEdits++ // an idle source would save its next checkpoint much later
@@ -200,7 +207,6 @@ func (s *Session) watchTables(ctx context.Context) error {
 
 // compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
 func (s *Session) compareTables(survey changes.Survey) (restart bool) {
-	s.takeNotes()
 	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
 	for name, planned := range next.Tables {
 		state := s.ledger.Tables[name]

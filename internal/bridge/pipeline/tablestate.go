@@ -15,5 +15,8 @@ func (s *Session) SetTableState(name string, state changes.State) {
 	s.ledgerEdits++
 }
 
+// TableEdits returns a number that grows with each SetTableState.
+func (s *Session) TableEdits() uint64 { return s.ledgerEdits }
+
 // TablesSaved reports whether the checkpoint in NATS has every SetTableState so far.
 func (s *Session) TablesSaved() bool { return s.savedEdits == s.ledgerEdits }
