@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nuid"
 
@@ -19,12 +20,20 @@ import (
 // maxQueuedBytes bounds the keys of a table that wait in the checkpoint.
 const maxQueuedBytes = 8 << 10
 
+// turns lets one chunk be read while another is published.
+const turns = 2
+
 // Copier implements pipeline.Copier. It keeps one job going for each run that the state of a live table has.
 type Copier struct {
 	*pipeline.Session
 	tables map[*source.Outbox]*copied
 
-	turn  chan struct{} // held from reading a chunk until it is stored, so that many tables load the pipeline like one
+	// turn has a place for each chunk from its reading until it is stored, so that many tables load the pipeline like one.
+	turn       chan struct{}
+	timelyRows atomic.Int64 // see measure
+	storedAt   time.Time    // of the last chunk; for the loop
+	edits      uint64       // of the tables' states, plus 1, when Step last looked at them
+
 	sqlMu sync.Mutex
 	sql   source.LazySQL // of all jobs
 
@@ -41,7 +50,7 @@ func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run
 
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
-	c := &Copier{Session: s, sql: s.Resources.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, 1), keys: map[*source.Outbox][][]string{}}
+	c := &Copier{Session: s, sql: s.Resources.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, turns), keys: map[*source.Outbox][][]string{}}
 	for _, o := range s.Resources.Tables {
 		c.tables[o] = &copied{}
 	}
@@ -80,18 +89,22 @@ func (c *Copier) Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.It
 func (c *Copier) Step() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(c.keys) == 0 && c.edits == c.TableEdits()+1 {
+		return
+	}
+	defer func() { c.edits = c.TableEdits() + 1 }()
 	for o, jobs := range c.tables {
 		state, live := c.TableState(o.Table.Name)
 		if queued := queue(&state.Copy, c.keys[o]); live && begin(&state) || queued {
 			c.SetTableState(o.Table.Name, state)
 		}
 		for i, run := range runs(&state) {
-			switch j := jobs[i].Load(); {
-			case j != nil && (!live || j.id != run.ID):
+			if j := jobs[i].Load(); j != nil && (!live || j.id != run.ID) {
 				j.stop()
 				jobs[i].Store(nil)
 				c.batches = slices.DeleteFunc(c.batches, func(b *batch) bool { return b.job == j })
-			case j == nil && live && run.ID != "":
+			}
+			if jobs[i].Load() == nil && live && run.ID != "" {
 				c.start(o, i, *run)
 			}
 		}

@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// Events from the slot wait behind a chunk, so it is small. The number of rows doubles while they fit.
-	firstChunkRows = 16
-	chunkRows      = 512
-	chunkBytes     = 1 << 20
+	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows double while they
+	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
+	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
+	chunkBytes                            = 3 << 20
+	chunkTime                             = 200 * time.Millisecond
 
 	longestTurn = time.Second // so that a table whose stream is full does not stop the others
 	reportAfter = 2 * time.Second
@@ -40,7 +41,8 @@ type job struct {
 	window  window
 	stored  map[string]bool // keys of message ids: see recall
 	limit   int             // rows of the next chunk
-	endTurn func()
+	endTurn func()          // of the chunk that is not published yet
+	flying  []*batch
 
 	problem  string        // as the checkpoint has it
 	waited   time.Duration // since the last progress
@@ -199,8 +201,13 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *table.Chunk, err error) {
 	j.endTurn()
-	if j.scanned > 64*chunkRows && run.Box != nil && run.Upto == nil { // rows outside a box are progress too
-		if err := j.announce(ctx, run); err != nil {
+	if j.unstored() >= cap(j.turn) { // turns end after a while, even if a stream is full
+		if err := await(ctx, j.flying[0].done); err != nil {
+			return nil, err
+		}
+	}
+	if j.scanned > 8*chunkRows && run.Box != nil && run.Upto == nil && j.unstored() == 0 { // rows outside a box are progress too
+		if err := j.announce(ctx, run, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -224,29 +231,56 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	switch j.scanned += chunk.Scanned; {
 	case chunk.Scanned == j.limit:
-		j.limit = min(2*j.limit, chunkRows)
+		j.limit = min(2*j.limit, max(steadyRows, int(j.timelyRows.Load())), chunkRows)
 	case chunk.More:
 		j.limit = chunk.Scanned
 	}
 	return chunk, nil
 }
 
-func (j *job) announce(ctx context.Context, run *changes.Run) error {
+func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 	if time.Since(j.loggedAt) >= logEvery {
 		j.loggedAt = time.Now()
 		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
 	}
 	j.problem, j.waited, j.scanned = "", 0, 0
 	j.Resources.Health.Degrade("copy "+j.id, "")
-	next := *run
-	return j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
-		next.From, next.Incomplete, next.Problem = j.Publisher.Highest(j.outbox.Stream).Seq, saved.Incomplete, ""
+	next, from := *run, uint64(0)
+	if oldest != nil {
+		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows
+	}
+	lags := oldest != nil
+	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
+		if from = j.Publisher.Highest(j.outbox.Stream).Seq; !lags {
+			next.From = from
+		}
+		next.Incomplete, next.Problem = saved.Incomplete, ""
 		*saved = next
 	})
+	if err == nil {
+		run.From = from
+	}
+	return err
+}
+
+func (j *job) unstored() int {
+	for len(j.flying) > 0 && j.flying[0].isDone() {
+		j.flying = j.flying[1:]
+	}
+	return len(j.flying)
+}
+
+func (j *job) awaitStored(ctx context.Context) error {
+	for j.endTurn(); j.unstored() > 0; {
+		if err := await(ctx, j.flying[0].done); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (j *job) publish(ctx context.Context) (bool, error) {
-	b := &batch{job: j, done: make(chan struct{})}
+	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn}
 	err := j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		if b.at, err = table.InsertLSN(ctx, conn); err != nil {
 			return err
@@ -264,8 +298,17 @@ func (j *job) publish(ctx context.Context) (bool, error) {
 	for delay := 50 * time.Millisecond; ; delay = min(2*delay, maxRetry) {
 		j.RequestKeepalive() // the stream may be there already, and idle
 		select {
-		case <-b.done:
-			return b.sent, nil
+		case sent := <-b.taken:
+			if j.endTurn = func() {}; b.marker {
+				if err := await(ctx, b.done); err != nil {
+					return false, err
+				}
+				return sent && !b.postponed, nil
+			}
+			if sent {
+				j.flying = append(j.flying, b)
+			}
+			return sent, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
 		case <-time.After(delay):

@@ -26,6 +26,7 @@ const (
 	copyKeys       = "copy changed keys"
 	postponeFrames = "postpone markers behind parked rows"
 	omitEnd        = "send no end after a discard"
+	keepInDoubt    = "keep chunks in doubt until they are stored"
 )
 
 func TestCopyEqualsTheTableInTheModel(t *testing.T) {
@@ -37,7 +38,7 @@ func TestCopyEqualsTheTableInTheModel(t *testing.T) {
 }
 
 func TestTheModelNeedsEveryRule(t *testing.T) {
-	for _, rule := range []string{waitForWriters, readAgain, holdChunk, applyChanges, recallStored, finishRange, copyKeys, postponeFrames, omitEnd} {
+	for _, rule := range []string{waitForWriters, readAgain, holdChunk, applyChanges, recallStored, finishRange, copyKeys, postponeFrames, omitEnd, keepInDoubt} {
 		t.Run(rule, func(t *testing.T) {
 			for seed := range uint64(5000) {
 				if err := simulate(t.Context(), seed, rule); err != nil {
@@ -84,6 +85,7 @@ type model struct {
 	queued                [][]string
 	recalled              map[string]bool
 	flying, parked        []message
+	chunks                [][]string // the ids of the messages of each chunk that may be on its way
 	discarded             []message
 	incomplete, postponed bool
 	stream                []message
@@ -313,13 +315,30 @@ func (m *model) read(ctx context.Context, run *changes.Run, upto []string) (*tab
 	return c, errors.Join(err, m.pause(ctx))
 }
 
-func (m *model) announce(ctx context.Context, run *changes.Run) error {
+func (m *model) announce(ctx context.Context, run, oldest *changes.Run) error {
 	run.From = uint64(len(m.stream))
 	if err := m.pause(ctx); err != nil {
 		return err
 	}
-	m.saved = *run
+	if m.saved = *run; oldest != nil && m.without != keepInDoubt {
+		m.saved.After, m.saved.From, m.saved.Rows = oldest.After, oldest.From, oldest.Rows
+	}
 	return m.pause(ctx)
+}
+
+func (m *model) areStored(ids []string) bool {
+	return !slices.ContainsFunc(ids, func(id string) bool { return has(m.flying, id) })
+}
+
+func (m *model) unstored() int {
+	for len(m.chunks) > 0 && m.areStored(m.chunks[0]) {
+		m.chunks = m.chunks[1:]
+	}
+	return len(m.chunks)
+}
+
+func (m *model) awaitStored(context.Context) error {
+	return m.until(func() bool { return m.unstored() == 0 })
 }
 
 func (m *model) publish(context.Context) (bool, error) {
@@ -339,8 +358,14 @@ func (m *model) publish(context.Context) (bool, error) {
 			m.flying, sent = append(m.flying, e), append(sent, e.id)
 		}
 	}
+	if len(held) != 1 || !held[0].Action.IsMarker() {
+		if ok {
+			m.chunks = append(m.chunks, sent)
+		}
+		return ok, nil
+	}
 	m.postponed = false
-	err := m.until(func() bool { return !slices.ContainsFunc(sent, func(id string) bool { return has(m.flying, id) }) })
+	err := m.until(func() bool { return m.areStored(sent) })
 	return ok && !m.postponed, err
 }
 
