@@ -56,10 +56,11 @@ type Route struct {
 	// State of the current message, in reused memory.
 	text   []byte // subject and headers, before they become one string
 	fields []field
-	key    []byte // routing key
-	cell   uint64 // H3 cell; 0 if there is none
-	before place  // where the feature was
-	marker bool   // it concerns a whole table
+	names  [][]byte // see checkRepeated
+	key    []byte   // routing key
+	cell   uint64   // H3 cell; 0 if there is none
+	before place    // where the feature was
+	marker bool     // it concerns a whole table
 	tiles  []geometry.Tile
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -49,7 +50,7 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 			return err
 		}
 	}
-	return nil
+	return r.checkRepeated(ev, r.fields[own:])
 }
 
 // addRowHeader adds one of the row's headers. The first own fields are headers of the bridge.
@@ -65,16 +66,31 @@ func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error
 	f.nameTo, f.from = len(r.text), len(r.text)
 	r.text = event.AppendHeaderValue(r.text, value)
 	f.to = len(r.text)
-	for i, earlier := range r.fields {
-		switch {
-		case i < own && strings.EqualFold(earlier.name, string(name)):
+	for i, earlier := range r.fields[:own] {
+		if len(earlier.name) == len(name) && strings.EqualFold(earlier.name, string(name)) {
 			r.fields[i] = field{name: earlier.name, from: f.from, to: f.to}
 			return nil
-		case i >= own && bytes.Equal(r.text[earlier.nameFrom:earlier.nameTo], name):
-			return r.badHeaders(ev, "%.100q occurs twice", name)
 		}
 	}
 	r.fields = append(r.fields, f)
+	return nil
+}
+
+// checkRepeated returns an error if two of the row's own headers have the same name.
+func (r *Route) checkRepeated(ev *event.Event, fields []field) error {
+	if len(fields) < 2 {
+		return nil
+	}
+	r.names = r.names[:0]
+	for _, f := range fields {
+		r.names = append(r.names, r.text[f.nameFrom:f.nameTo])
+	}
+	slices.SortFunc(r.names, bytes.Compare)
+	for i, name := range r.names[1:] {
+		if bytes.Equal(r.names[i], name) {
+			return r.badHeaders(ev, "%.100q occurs twice", name)
+		}
+	}
 	return nil
 }
 

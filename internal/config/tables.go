@@ -112,7 +112,10 @@ func (l *loader) checkTables(c *Config) {
 	l.require(name != c.Slot.Publication && name != c.Slot.FeaturesPublication, publication,
 		"is also the publication of outboxes or features", "write another name, or remove the key for the default")
 
-	used := map[string]string{}
+	used, collections := map[string]string{}, map[string][]Outbox{}
+	for _, o := range c.Routed() {
+		collections[o.Feature.Collection] = append(collections[o.Feature.Collection], o)
+	}
 	for i, o := range c.Outboxes {
 		used[o.Table] = fmt.Sprintf("outboxes[%d]", i)
 	}
@@ -128,16 +131,14 @@ func (l *loader) checkTables(c *Config) {
 		l.checkOutboxStream(c, path+"stream", t.Stream)
 		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
 		l.checkTableSubject(c, path, t)
-		l.checkCollection(c, path+"collection", t)
+		l.checkCollection(collections[t.Collection], path+"collection", t)
 	}
 }
 
 // checkCollection refuses a default collection that another table has too, such as one of the same name in another schema.
-func (l *loader) checkCollection(c *Config, path string, t Table) {
-	all := c.Routed()
-	i := slices.IndexFunc(all, func(o Outbox) bool {
-		return o.Feature.Collection == t.Collection && cmp.Or(o.Feature.Table, o.Table) != t.Table
-	})
+// all are the outboxes that have the collection.
+func (l *loader) checkCollection(all []Outbox, path string, t Table) {
+	i := slices.IndexFunc(all, func(o Outbox) bool { return cmp.Or(o.Feature.Table, o.Table) != t.Table })
 	if i >= 0 && !l.isGiven(path) {
 		l.problem(path, "is also that of "+all[i].Table+", so consumers would confuse their rows", "give one of the two another collection")
 	}

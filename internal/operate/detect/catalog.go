@@ -113,30 +113,37 @@ func (t *relation) bindable() []event.Column {
 	return list
 }
 
+// mostDescribed is the number of columns above which a table's checks and predicates are not read. No outbox is that wide, and the time that
+// PostgreSQL takes to print an expression grows with the square of it. A default is printed without its table.
+const mostDescribed = "200"
+
 // query returns a row for each column of the users' ordinary and partitioned tables. Partitions are covered by their
 // partitioned table.
 const query = `
 SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
        c.reltuples > 0 OR coalesce(pg_stat_get_live_tuples(c.oid), 0) > 0,
        a.attname::text, t.oid, t.typname::text,
-       a.attidentity <> '' OR coalesce(pg_get_expr(d.adbin, d.adrelid), '') LIKE 'nextval(%',
+       a.attidentity <> '' OR given.value LIKE 'nextval(%',
        EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisunique AND i.indpred IS NULL AND i.indnkeyatts = 1 AND i.indkey[0] = a.attnum),
        coalesce((SELECT array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum) FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary AND i.indnkeyatts > 1), 0),
        t.typcategory = 'A', t.typname IN ('geometry', 'geography'),
        coalesce((SELECT fn.nspname || '.' || f.relname FROM pg_constraint k JOIN pg_class f ON f.oid = k.confrelid
                    JOIN pg_namespace fn ON fn.oid = f.relnamespace
                   WHERE k.conrelid = c.oid AND k.contype = 'f' AND k.conkey = ARRAY[a.attnum] ORDER BY k.oid LIMIT 1), ''),
-       a.attnotnull, a.attgenerated <> '', coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
+       a.attnotnull, a.attgenerated <> '', given.value,
        coalesce((SELECT string_agg(pg_get_constraintdef(k.oid), ' ' ORDER BY k.oid) FROM pg_constraint k
-                  WHERE k.contype = 'c' AND (k.conrelid = c.oid AND k.conkey = ARRAY[a.attnum] OR k.contypid = own.oid)), ''),
+                  WHERE k.contype = 'c' AND c.relnatts <= ` + mostDescribed + ` AND (k.conrelid = c.oid AND k.conkey = ARRAY[a.attnum] OR k.contypid = own.oid)), ''),
        (SELECT array_agg(e.enumlabel::text ORDER BY e.enumsortorder) FROM pg_enum e WHERE e.enumtypid = t.oid),
-       coalesce((SELECT string_agg(pg_get_expr(i.indpred, i.indrelid), chr(10) ORDER BY i.indexrelid) FROM pg_index i WHERE i.indrelid = c.oid), '')
+       partial.predicates
   FROM pg_class c
+ CROSS JOIN LATERAL (SELECT coalesce(string_agg(pg_get_expr(i.indpred, i.indrelid), chr(10) ORDER BY i.indexrelid), '') AS predicates
+                       FROM pg_index i WHERE i.indrelid = c.oid AND c.relnatts <= ` + mostDescribed + `) partial
   JOIN pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
   JOIN pg_type own ON own.oid = a.atttypid
   JOIN pg_type t ON t.oid = coalesce(nullif(own.typbasetype, 0), own.oid)
   LEFT JOIN pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum
+ CROSS JOIN LATERAL (SELECT CASE WHEN a.attgenerated <> '' THEN 'GENERATED' ELSE coalesce(pg_get_expr(d.adbin, 0), '') END AS value) given
  WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relpersistence <> 't'
    AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'tidegate') AND n.nspname !~ '^pg_(toast|temp)'
    AND position('.' IN n.nspname) = 0 AND position('.' IN c.relname) = 0
