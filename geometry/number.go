@@ -2,7 +2,9 @@ package geometry
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math"
+	mathbits "math/bits"
 	"strconv"
 )
 
@@ -45,16 +47,14 @@ func appendFixed(dst []byte, n uint64) []byte {
 	if frac == 0 {
 		return dst
 	}
-	digits := [1 + Decimals]byte{'.'}
-	for i := Decimals; i > 0; i-- {
-		digits[i] = '0' + byte(frac%10)
-		frac /= 10
-	}
-	end := Decimals
-	for digits[end] == '0' {
-		end--
-	}
-	return append(dst, digits[:end+1]...)
+	// The eight digits of 0xxxxxxx are computed side by side in one word, the first in its lowest byte: halves, then pairs, then digits.
+	halves := uint64(frac/10000) | uint64(frac%10000)<<32
+	high := halves * 10486 >> 20 & 0x7f_0000_007f
+	pairs := high | (halves-100*high)<<16
+	high = pairs * 103 >> 10 & 0xf_000f_000f_000f
+	digits := high | (pairs-10*high)<<8
+	dst = binary.LittleEndian.AppendUint64(dst, digits|0x30303030_30303000|'.')
+	return dst[:len(dst)-mathbits.LeadingZeros64(digits)/8]
 }
 
 // appendUint is a faster strconv.AppendUint for numbers of up to three digits, which degrees are.

@@ -17,10 +17,12 @@ type Builder struct {
 	// ReadLimits returns the current limits, which may have been raised. It is called before a row is refused for its size, at most
 	// once for each stream in a Build. It may be nil.
 	ReadLimits func(ctx context.Context, known Limits) Limits
-	// Parks means that rows which are Unpublishable will be parked. Their large bodies are then freed at once.
+	// Parks means that rows which are Unpublishable will be parked. Their large bodies are then freed at once, and no row keeps its
+	// geometries.
 	Parks bool
 
 	batch  []*lookup.Row
+	spare  []*geo
 	limits map[*publish.Stream]Limits // from ReadLimits
 }
 
@@ -30,6 +32,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 	b.batch, b.limits = b.batch[:0], nil
 	for _, r := range rows {
 		if r.Unpublishable == nil {
+			b.lend(r)
 			b.batch = r.AddLookups(b.batch)
 		}
 	}
@@ -51,9 +54,34 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 		if r.Unpublishable != nil && b.Parks {
 			r.dropBodies()
 		}
+		b.takeBack(r)
 	}
 	return nil
 }
+
+// lend gives a row the buffers for its geometries. They are larger than its message, and only needed until that is made.
+func (b *Builder) lend(r *Row) {
+	if n := len(b.spare) - 1; n >= 0 && r.geo == nil && r.needsGeo() {
+		r.geo, b.spare = b.spare[n], b.spare[:n]
+	}
+}
+
+func (b *Builder) takeBack(r *Row) {
+	if r.geo == nil || !b.Parks {
+		return
+	}
+	held := 0
+	for g := r.geo; g != nil; g = g.before {
+		g.lookup, g.feature.Previous, held = lookup.Row{}, nil, held+cap(g.feature.JSON)
+	}
+	if held <= maxKeptBody && len(b.spare) < maxSpare {
+		b.spare = append(b.spare, r.geo)
+	}
+	r.geo = nil
+}
+
+// maxSpare is about the rows of one Build.
+const maxSpare = 256
 
 // route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
 func (r *Row) route() error {

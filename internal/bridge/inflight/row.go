@@ -22,6 +22,7 @@ type Row struct {
 	Event  event.Event
 	geo    *geo           // for a looked-up geometry; nil until first needed
 	left   *event.Message // see Departure; nil until first needed
+	kept   int64          // its Memory while it is in the Pool
 	Outbox *source.Outbox
 	Number uint64 // in the session's tracker; unused in late rows
 	// Unpublishable is the reason why the row cannot be published; nil if it can.
@@ -127,7 +128,7 @@ func (p *Pool) Get() *Row {
 		r := p.free[n]
 		p.free[n] = nil
 		p.free = p.free[:n]
-		p.held -= r.Memory()
+		p.held -= r.kept
 		return r
 	}
 	r := &Row{}
@@ -150,9 +151,10 @@ func (p *Pool) Put(r *Row) {
 	}
 	r.Outbox, r.Unpublishable, r.whole, r.Unnamed = nil, nil, nil, ""
 	r.Owner, r.Parked, r.Stored = nil, false, nil
+	r.kept = r.Memory()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if held := p.held + r.Memory(); len(p.free) < maxFree && held <= maxFreeBytes {
+	if held := p.held + r.kept; len(p.free) < maxFree && held <= maxFreeBytes {
 		p.free, p.held = append(p.free, r), held
 	}
 }
