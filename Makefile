@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries faults chaos lint fmt cover fuzz bench bench-cluster bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -116,9 +116,9 @@ faults: setup ## inject faults with a slot and with polling, and count lost even
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|tables|migrations STEPS=swap,lock); logs of failures go to bin/chaos
+chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|tables|migrations STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
 	$(if $(filter own hosted mapped shared tables,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
-		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
+		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
@@ -139,23 +139,32 @@ cover: setup $(PROMTOOL) ## show the coverage of each package; fail if the core 
 fuzz: setup ## run every fuzz target (FUZZTIME=30s each)
 	scripts/fuzz.sh
 
-bench: setup build ## compare the speed with a raw publish and pg_recvlogical
-	bench/run
+# The last release takes turns with today's build.
+BESIDE := -released bin/released/8e3129e8 -rows 100000 -rounds $(or $(ROUNDS),5)
 
-bench-cluster: setup build ## measure with 3 replicas, on servers a millisecond apart
-	bench/run -shapes B -limit 10s -cluster -vary aggregates=1,100,10000
+bench: bench-durable ## compare the speed with the last release, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=5)
+	bench/run $(BESIDE) -shapes S,B,G -polling=false
+
+bench-durable: setup build bin/released/8e3129e8/tidegate ## measure with fsync and sync_interval: always, on one nats-server and on three
+	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,8e3129e8
+	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate polling,8e3129e8 polling'
+	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,8e3129e8
+
+bench-cluster: setup build bin/released/8e3129e8/tidegate ## measure with 3 replicas, on servers a millisecond apart
+	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,8e3129e8,raw publish'
 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
 		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
 
-bench-tables: setup build ## measure published tables: their changes, the cost to a writer, and a copy
+bench-tables: setup build bin/released/8e3129e8/tidegate ## measure published tables: their changes, the cost to a writer, and a copy at a distance
 	bench/run -changes -rows 100000
+	bench/run $(BESIDE) -copy -distance 2ms
 
-bench-stages: setup build bin/released/dedcfe5/tidegate bin/released/dedcfe5/bench-consumer ## measure slot, polling and inbox beside the last release (ONLY='inbox effect')
+bench-stages: setup build bin/released/8e3129e8/tidegate bin/released/8e3129e8/bench-consumer ## measure slot, polling and inbox beside the last release (ONLY='inbox effect')
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
-	bench/stages bin/released/dedcfe5 $(ONLY)
+	bench/stages bin/released/8e3129e8 $(ONLY)
 
 bench-recover: setup bin/released/8e3129e8/tidegate ## measure the recovery of 1,000 rows in an outbox of two million, beside the last release's replay
 	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench RecoverAGap -benchtime 1x ./test/repair

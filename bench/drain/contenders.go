@@ -20,6 +20,7 @@ type pass struct {
 	options *options
 	round   int
 	slot    string
+	peak    int64 // bytes of memory, of the last drainChanges
 }
 
 // figures are the measurements of one pass. CPU and memory are 0 if the system does not report them.
@@ -97,7 +98,7 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	if p.spatial {
 		outbox = `kind: feature, feature: {table: public.features}, subject: "outbox.{collection}.{event_type}.{h3}"`
 	}
-	text := fmt.Sprintf(bridgeConfig, p.slot, p.postgres.URL("postgres"), p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
+	text := fmt.Sprintf(bridgeConfig, p.slot, p.pgURL, p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
 	for i := range p.tables {
 		text += fmt.Sprintf(outboxConfig, tableName(i), streamName, outbox)
 	}

@@ -21,14 +21,46 @@ const (
 	copyTimeout  = 10 * time.Minute
 )
 
-// copyRows prints the time and memory of a table's first copy, and how long outbox events take meanwhile.
-func (p *pass) copyRows(ctx context.Context, out io.Writer, rows int) error {
-	if err := p.newOrders(ctx, rows, eventSubject); err != nil {
+// measureCopies compares the first copy of a table with the same rows from the slot.
+func (p *pass) measureCopies(ctx context.Context, out io.Writer) error {
+	const fromSlot = "from the slot"
+	turns, bridges := []turn{{fromSlot, backlogs[1].sql}}, map[string]rival{}
+	for _, r := range p.options.bridges() {
+		turns, bridges[r.name] = append(turns, turn{name: r.name}), r
+	}
+	peaks, waits := map[string][]float64{}, map[string][]float64{}
+	fmt.Fprintf(out, "A copy of %d rows, beside %d outbox events a second\n", p.options.rows, eventRate)
+	err := p.takeTurns(ctx, out, "rows/s", turns, func(ctx context.Context, t turn) (rate float64, err error) {
+		if t.name == fromSlot {
+			rate, err = p.drainChanges(ctx, t)
+			peaks[t.name] = append(peaks[t.name], float64(p.peak>>20))
+			return rate, err
+		}
+		f, p99, err := p.copyRows(ctx, bridges[t.name])
+		peaks[t.name], waits[t.name] = append(peaks[t.name], float64(f.PeakBytes>>20)), append(waits[t.name], p99.Seconds()*1000)
+		return f.RowsPerSec, err
+	})
+	if err != nil {
 		return err
+	}
+	for _, t := range turns {
+		if fmt.Fprintf(out, "  %-15s peak %s MiB", t.name, ranged(0, peaks[t.name])); t.name != fromSlot {
+			fmt.Fprintf(out, ", p99 of the events %s ms", ranged(0, waits[t.name]))
+		}
+		fmt.Fprintln(out)
+	}
+	return nil
+}
+
+// copyRows returns the rate and memory of a table's first copy, and how long outbox events take meanwhile.
+func (p *pass) copyRows(ctx context.Context, r rival) (f figures, p99 time.Duration, err error) {
+	rows := p.options.rows
+	if err := p.newOrders(ctx, rows, eventSubject); err != nil {
+		return f, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
-	err := p.withBridge(func(proc *process) error {
+	err = p.withBridge(r, func(proc *process) error {
 		began, err := p.awaitMarker(ctx, proc, "snapshot_begin")
 		if err != nil {
 			return err
@@ -52,11 +84,11 @@ func (p *pass) copyRows(ctx context.Context, out io.Writer, rows int) error {
 			return errors.Join(err, fmt.Errorf("the stream holds %d messages for %d rows and %d events", stored, rows, len(took)))
 		}
 		slices.Sort(took)
-		fmt.Fprintf(out, "  %8d rows: %.0f rows/s, %d MiB; %d events: p50 %d ms, p99 %d ms\n", rows, timed(rows, ended.Sub(began)).RowsPerSec,
-			peakBytes(proc.pid())>>20, len(took), took[len(took)/2].Milliseconds(), took[len(took)*99/100].Milliseconds())
+		f, p99 = timed(rows, ended.Sub(began)), took[len(took)*99/100]
+		f.PeakBytes = peakBytes(proc.pid())
 		return nil
 	})
-	return errors.Join(err, p.dropSlot(ctx, p.slot))
+	return f, p99, errors.Join(err, p.dropSlot(ctx, p.slot))
 }
 
 // awaitMarker returns when a marker of the table was stored.

@@ -45,9 +45,11 @@ func drain(t *testing.T, args ...string) (r report) {
 func TestTablesAreMeasured(t *testing.T) {
 	testkit.Long(t)
 	var out bytes.Buffer
-	err := run([]string{"-changes", "-rows", "1000", "-aggregates", "100", "-rounds", "1"}, nil, &out, t.Output())
-	if err != nil || !bytes.Contains(out.Bytes(), []byte("10000 rows:")) {
-		t.Fatalf("%v:\n%s", err, &out)
+	for what, want := range map[string]string{"-changes": "triggers", "-copy": "p99 of the events"} {
+		err := run([]string{what, "-sync", "-distance", "1ms", "-rows", "1000", "-aggregates", "100", "-rounds", "1"}, nil, &out, t.Output())
+		if err != nil || !bytes.Contains(out.Bytes(), []byte(want)) {
+			t.Fatalf("%v:\n%s", err, &out)
+		}
 	}
 }
 

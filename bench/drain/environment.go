@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,17 +33,17 @@ const (
 // environment holds what all contenders share: a directory, a PostgreSQL cluster, and NATS servers in processes of their own.
 // close removes it. If this process dies before that, the reaper does.
 type environment struct {
-	bin      string // PostgreSQL's programs
-	held     *reaper.Leash
-	postgres *pgcluster.Cluster
-	sql      *pgx.Conn
-	servers  []*process
-	natsURL  string // for the contenders
-	conn     *nats.Conn
-	js       jetstream.JetStream
-	stream   jetstream.StreamConfig // as a bridge creates it
-	passes   int                    // so far; each has a slot of its own
-	closers  []func() error
+	bin            string // PostgreSQL's programs
+	held           *reaper.Leash
+	postgres       *pgcluster.Cluster
+	sql            *pgx.Conn
+	servers        []*process
+	pgURL, natsURL string // for the contenders
+	conn           *nats.Conn
+	js             jetstream.JetStream
+	stream         jetstream.StreamConfig // as a bridge creates it
+	passes         int                    // so far; each has a slot of its own
+	closers        []func() error
 }
 
 // prepare creates the environment, with an empty database and an empty JetStream. After an error it removes everything again.
@@ -59,7 +60,7 @@ func prepare(ctx context.Context, o *options) (_ *environment, err error) {
 	if err = e.startPostgres(ctx, o); err != nil {
 		return nil, err
 	}
-	return e, e.startNATS(ctx, o.servers())
+	return e, e.startNATS(ctx, o)
 }
 
 func (e *environment) makeFolder() error {
@@ -80,7 +81,7 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 		return err
 	}
 	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: map[string]string{
-		"autovacuum": "off", "checkpoint_timeout": "1d", "max_wal_size": "64GB", "shared_buffers": "256MB",
+		"autovacuum": "off", "checkpoint_timeout": "1d", "max_wal_size": "64GB", "shared_buffers": "256MB", "fsync": strconv.FormatBool(o.sync),
 		"synchronous_commit": "off", "track_activity_query_size": "16384", "track_commit_timestamp": strconv.FormatBool(o.inbox || o.effect),
 	}})
 	if err != nil {
@@ -94,11 +95,20 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 		return err
 	}
 	e.closers = append(e.closers, func() error { return e.sql.Close(context.WithoutCancel(ctx)) })
+	address, err := url.Parse(e.postgres.URL("postgres"))
+	if err == nil && o.distance > 0 {
+		address.Host, err = e.delay(address.Host, o.distance)
+	}
+	if err != nil {
+		return err
+	}
+	e.pgURL = address.String()
 	return nil
 }
 
 // startNATS starts one server, or a cluster whose servers and clients reach each other through proxies that delay.
-func (e *environment) startNATS(ctx context.Context, servers int) error {
+func (e *environment) startNATS(ctx context.Context, o *options) error {
+	servers := o.servers()
 	ports := make([]int, 2*servers)         // for clients, then for the other servers
 	addresses := make([]string, len(ports)) // how they reach these ports
 	for i := range ports {
@@ -119,7 +129,13 @@ func (e *environment) startNATS(ctx context.Context, servers int) error {
 		}
 	}
 	for i := range servers {
-		if err := e.startServer(i, ports[i], ports[servers+i], addresses[servers:]); err != nil {
+		if err := e.startServer(i, ports[i], ports[servers+i], addresses[servers:], o.sync); err != nil {
+			return err
+		}
+	}
+	if o.distance > 0 {
+		var err error
+		if addresses[0], err = e.delay(direct, o.distance); err != nil {
 			return err
 		}
 	}
@@ -131,11 +147,14 @@ func (e *environment) startNATS(ctx context.Context, servers int) error {
 }
 
 // startServer starts the NATS server number i. If there are several routes, it joins the cluster.
-func (e *environment) startServer(i, port, routePort int, routes []string) error {
-	name := serverName(i)
+func (e *environment) startServer(i, port, routePort int, routes []string, sync bool) error {
+	name, interval := serverName(i), ""
+	if sync {
+		interval = ", sync_interval: always"
+	}
 	conf := filepath.Join(e.held.Dir(), name+".conf")
-	text := fmt.Sprintf("server_name: %s\nlisten: \"127.0.0.1:%d\"\njetstream { store_dir: %q, max_file_store: 64GB }\n",
-		name, port, filepath.Join(e.held.Dir(), name))
+	text := fmt.Sprintf("server_name: %s\nlisten: \"127.0.0.1:%d\"\njetstream { store_dir: %q, max_file_store: 64GB%s }\n",
+		name, port, filepath.Join(e.held.Dir(), name), interval)
 	if len(routes) > 1 {
 		others := slices.Delete(slices.Clone(routes), i, i+1)
 		// Nothing listens at the advertised address, so that the servers cannot bypass the proxies.

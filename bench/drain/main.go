@@ -39,7 +39,7 @@ func run(args []string, in io.Reader, out, log io.Writer) error {
 	if o.inbox || o.effect {
 		return measureConsumers(ctx, o, out)
 	}
-	if o.changes {
+	if o.changes || o.copy {
 		return measureTables(ctx, o, out)
 	}
 	r, err := measure(ctx, o, say)

@@ -45,7 +45,7 @@ func contenders(s shape, o *options) []contender {
 		list = append(list, contender{nameRecvlogical, func(ctx context.Context, p *pass) (figures, error) { return p.recvlogical(ctx) }})
 	}
 	list = append(list, contender{nameRaw, func(ctx context.Context, p *pass) (figures, error) { return p.rawPublish(ctx, p.rows, o.window) }})
-	if o.cluster {
+	if o.cluster && !o.sync {
 		list = append(list, contender{nameOneByOne, func(ctx context.Context, p *pass) (figures, error) { return p.rawPublish(ctx, oneByOneRows, 1) }})
 	}
 	if s.spatial {
@@ -140,6 +140,6 @@ func newReport(o *options) *report {
 	return &report{
 		Rows: o.rows, Payload: o.payload, Aggregates: o.aggregates, Tables: o.tables, Window: o.window, Rounds: o.rounds,
 		Time: time.Now().UTC().Format(time.RFC3339), CPUs: runtime.NumCPU(), Go: runtime.Version(), NATS: server.VERSION,
-		Servers: o.servers(), varied: o.varied,
+		Servers: o.servers(), Settings: o.describe(), varied: o.varied,
 	}
 }

@@ -21,6 +21,8 @@ type options struct {
 	shapes   []shape
 	varied   bool          // the shapes differ in size: print one table of all
 	cluster  bool          // publish to a cluster at a distance
+	sync     bool          // both servers sync each write
+	distance time.Duration // by which a round trip to either server takes longer
 	limit    time.Duration // the longest turn of a bridge; 0: until it has drained the backlog
 	tidegate string        // path of the program; if empty, it is built
 	rivals   []rival
@@ -29,6 +31,7 @@ type options struct {
 	polling  bool // compare a polling bridge with a plain loop too
 	latency  bool // measure the time from commit to consumer instead
 	changes  bool // measure published tables instead
+	copy     bool // measure the copy of a table instead
 	inbox    bool // measure consumers instead
 	effect   bool // measure the time from commit to the consumer's effect instead
 
@@ -139,6 +142,21 @@ func (o *options) servers() int {
 	return 1
 }
 
+// describe returns the settings of the servers.
+func (o *options) describe() string {
+	text := "Neither server syncs."
+	if o.sync {
+		text = "PostgreSQL runs with fsync, and nats-server with sync_interval: always."
+	}
+	if o.cluster {
+		text += fmt.Sprintf(" The stream has 3 replicas. A round trip to a server, or between two, takes %v longer than over loopback.", distance)
+	}
+	if o.distance > 0 {
+		text += fmt.Sprintf(" A bridge's round trip to either server takes %v longer.", o.distance)
+	}
+	return text
+}
+
 // check returns an error if no backlog of this size can be written.
 func (s size) check() error {
 	if min(s.rows, s.aggregates, s.tables) <= 0 {
@@ -166,6 +184,8 @@ func parse(args []string, log io.Writer) (*options, error) {
 			return nil
 		})
 	flags.BoolVar(&o.cluster, "cluster", false, "publish with 3 replicas to a cluster of three servers; between all of them a round trip takes 1 ms longer")
+	flags.BoolVar(&o.sync, "sync", false, "run PostgreSQL with fsync, and nats-server with sync_interval: always")
+	flags.DurationVar(&o.distance, "distance", 0, "make a bridge's round trips to PostgreSQL and to NATS this much longer")
 	flags.DurationVar(&o.limit, "limit", 0, "end a bridge's turn after this time, and count what it has published (default: no limit)")
 	flags.IntVar(&o.window, "window", 4096, "messages in flight, of the bridge and of the raw publish")
 	names := flags.String("shapes", "S,B", "S: one row a transaction; B: 100 rows a transaction; G: polygons of 65 vertices")
@@ -183,7 +203,8 @@ func parse(args []string, log io.Writer) (*options, error) {
 		o.only = strings.Split(s, ",")
 		return nil
 	})
-	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, the cost to a writer, and copies of 1 and 10 times -rows")
+	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, and the cost to a writer")
+	flags.BoolVar(&o.copy, "copy", false, "measure instead the copy of a table beside outbox events, and the same rows from the slot")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)

@@ -85,7 +85,7 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 		return f, err
 	}
 	file := filepath.Join(p.held.Dir(), "tidegate.yaml")
-	text := fmt.Sprintf(pollConfig, p.slot, p.postgres.URL("postgres"), streamName, p.natsURL, p.options.window, port)
+	text := fmt.Sprintf(pollConfig, p.slot, p.pgURL, streamName, p.natsURL, p.options.window, port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return f, err
 	}
@@ -139,7 +139,7 @@ func (p *pass) plainLoop(ctx context.Context) (f figures, err error) {
 	if err := p.fillPolled(ctx, rows, "CREATE INDEX ON polled (seq) WHERE published_at IS NULL"); err != nil {
 		return f, err
 	}
-	cmd, err := self("loop", p.postgres.URL("postgres"), p.natsURL)
+	cmd, err := self("loop", p.pgURL, p.natsURL)
 	if err != nil {
 		return f, err
 	}

@@ -20,6 +20,7 @@ type report struct {
 	Aggregates int           `json:"aggregates"`
 	Tables     int           `json:"tables"`
 	Servers    int           `json:"nats_servers"`
+	Settings   string        `json:"settings"`
 	Window     int           `json:"window"`
 	Rounds     int           `json:"rounds"`
 	Shapes     []shapeReport `json:"shapes"`
@@ -103,11 +104,7 @@ func (r *report) writeJSON(out io.Writer) error {
 func (r *report) writeText(out io.Writer) error {
 	fmt.Fprintf(out, "%d rows of %d bytes of JSON, %d aggregates, %d tables, %d messages in flight, %d rounds, contenders in turn; %s\n",
 		r.Rows, r.Payload, r.Aggregates, r.Tables, r.Window, r.Rounds, r.Time)
-	fmt.Fprintf(out, "PostgreSQL %s (fsync off), %d nats-server %s (file store, default sync_interval), %s, %d CPUs for everything\n",
-		r.Postgres, r.Servers, r.NATS, r.Go, r.CPUs)
-	if r.Servers > 1 {
-		fmt.Fprintf(out, "The stream has %d replicas. A round trip to a server, or between two, takes %v longer than over loopback.\n", r.Servers, distance)
-	}
+	fmt.Fprintf(out, "PostgreSQL %s, %d nats-server %s (file store), %s, %d CPUs for everything\n%s\n", r.Postgres, r.Servers, r.NATS, r.Go, r.CPUs, r.Settings)
 	if r.varied {
 		return r.writeVaried(out)
 	}

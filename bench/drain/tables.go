@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +59,7 @@ SELECT i, ST_Buffer(ST_SetSRID(ST_MakePoint(6 + i %% 9000 / 1000.0, 47 + i / 900
 // turn is a contender that differs from the others by SQL.
 type turn struct{ name, sql string }
 
-// measureTables measures published tables: the rate of their changes, their cost to a writer, and the copy of existing rows.
+// measureTables measures published tables: the rate of their changes and their cost to a writer, or the copy of existing rows.
 func measureTables(ctx context.Context, o *options, out io.Writer) (err error) {
 	e, err := prepare(ctx, o)
 	if err != nil {
@@ -69,19 +70,15 @@ func measureTables(ctx context.Context, o *options, out io.Writer) (err error) {
 		return err
 	}
 	p := &pass{environment: e, backlog: &backlog{}, options: o}
+	if fmt.Fprintln(out, o.describe()); o.copy {
+		return p.measureCopies(ctx, out)
+	}
 	fmt.Fprintf(out, "Draining %d changes, 100 a transaction\n", o.rows)
 	if err := p.takeTurns(ctx, out, "rows/s", backlogs, p.drainChanges); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "One UPDATE of %d polygons, while no bridge runs\n", o.rows)
-	if err := p.takeTurns(ctx, out, "ms", captures, p.bulkUpdate); err != nil {
-		return err
-	}
-	fmt.Fprintf(out, "A copy beside %d outbox events a second\n", eventRate)
-	if err := p.copyRows(ctx, out, o.rows); err != nil {
-		return err
-	}
-	return p.copyRows(ctx, out, 10*o.rows)
+	return p.takeTurns(ctx, out, "ms", captures, p.bulkUpdate)
 }
 
 // takeTurns measures each contender in each round, and prints the medians and the ratios to the first.
@@ -122,15 +119,20 @@ func (p *pass) newOrders(ctx context.Context, rows int, subject string) error {
 	}
 	p.passes++
 	p.slot = fmt.Sprintf("tables_%d", p.passes)
-	text := fmt.Appendf(nil, tablesConfig, p.slot, p.postgres.URL("postgres"), p.natsURL, port, p.stream.Replicas, subject)
+	text := fmt.Appendf(nil, tablesConfig, p.slot, p.pgURL, p.natsURL, port, p.stream.Replicas, subject)
 	return errors.Join(os.WriteFile(filepath.Join(p.held.Dir(), "tidegate.yaml"), text, 0o600), p.emptyStream(ctx),
 		p.exec(ctx, emptyDatabase+outboxTable+fmt.Sprintf(ordersTable, p.options.payload, rows), "VACUUM ANALYZE orders"))
 }
 
 // withBridge runs the bridge of newOrders while do runs.
-func (p *pass) withBridge(do func(*process) error) error {
-	cmd := exec.Command(p.options.tidegate, "run", "--config", "tidegate.yaml")
-	cmd.Env = cleanEnv()
+func (p *pass) withBridge(r rival, do func(*process) error) (err error) {
+	cmd := exec.Command(cmp.Or(r.program, p.options.tidegate), "run", "--config", "tidegate.yaml")
+	if p.options.profile != "" && r.program == "" {
+		if cmd, err = self("bridge", filepath.Join(p.held.Dir(), "tidegate.yaml"), filepath.Join(p.options.profile, p.slot)); err != nil {
+			return err
+		}
+	}
+	cmd.Env = cleanEnv(r.env...)
 	proc, err := startProcess(p.held, nameBridge, cmd)
 	if err != nil {
 		return err
@@ -154,16 +156,17 @@ func (p *pass) drainChanges(ctx context.Context, t turn) (float64, error) {
 		return err
 	}
 	p.rows = o.aggregates + 2 // with begin and end
-	if err := p.withBridge(watch); err != nil {
+	if err := p.withBridge(rival{}, watch); err != nil {
 		return 0, err
 	}
 	if err := p.exec(ctx, fmt.Sprintf(writeBacklog, o.aggregates, o.payload, o.rows, t.sql), "CHECKPOINT"); err != nil {
 		return 0, err
 	}
 	p.rows += o.rows
-	if err := p.withBridge(watch); err != nil {
+	if err := p.withBridge(rival{}, watch); err != nil {
 		return 0, err
 	}
+	p.peak = f.PeakBytes
 	return float64(o.rows) / f.Seconds, p.dropSlot(ctx, p.slot)
 }
 

@@ -74,6 +74,14 @@ func shortTimeouts() []testkit.PGOption {
 	}
 }
 
+// syncs makes nats-server sync every write if SYNC is set. The bridge then sends a backlog in batches of many aggregates.
+func syncs() []testkit.NATSOption {
+	if os.Getenv("SYNC") == "" {
+		return nil
+	}
+	return []testkit.NATSOption{testkit.NATSSyncAlways()}
+}
+
 func newSystem(t *testing.T, v variant) *system {
 	s := &system{t: t, variant: v, inbox: inbox.Config{Stream: env.Stream}, handler: record}
 	outbox := "{table: public.outbox}"
@@ -85,7 +93,7 @@ func newSystem(t *testing.T, v variant) *system {
 		o = v.mappedOptions()
 	}
 	o.Table.From = "public.ledger"
-	o.Postgres = shortTimeouts()
+	o.Postgres, o.NATS = shortTimeouts(), syncs()
 	if v.kind == "poll" {
 		o.Config += "poll: {published: " + v.published() + "}\n"
 	}
@@ -93,7 +101,7 @@ func newSystem(t *testing.T, v variant) *system {
 	if v.hosted {
 		then = s.host(&o)
 	} else if v.replicas() > 1 {
-		c := testkit.StartNATSCluster(t, leastprivilege.NATS(t, o.Config))
+		c := testkit.StartNATSCluster(t, append(syncs(), leastprivilege.NATS(t, o.Config))...)
 		o.NATSURL, o.AdminURL, o.JS, o.Servers = c.BridgeURL(), c.URL(), c.JetStream(t), c.Servers[:]
 	}
 	if s.System, s.servers = env.New(t, o), o.Servers; s.NATS != nil {

@@ -55,7 +55,7 @@ func TestTheCopyEqualsTheTable(t *testing.T) {
 
 func newTables(t *testing.T, v variant) *tables {
 	s := &tables{system: &system{t: t, variant: v}, random: rand.New(rand.NewPCG(v.seed, 0))}
-	s.System = env.New(t, env.Options{Config: tablesConfig, Setup: tablesSetup, Postgres: shortTimeouts()})
+	s.System = env.New(t, env.Options{Config: tablesConfig, Setup: tablesSetup, Postgres: shortTimeouts(), NATS: syncs()})
 	testkit.Exec(t, s.URL, "ALTER TABLE plain REPLICA IDENTITY DEFAULT; ALTER TABLE layer REPLICA IDENTITY FULL")
 	s.spatial = testkit.Value[bool](t, s.URL, "SELECT to_regtype('geometry') IS NOT NULL")
 	s.servers, s.entries, s.stream = []*testkit.NATSServer{s.NATS}, []*testkit.NATSServer{s.NATS}, mirror.NewStream(s.JS, tablesStream)
