@@ -814,7 +814,7 @@ const (
 	orderedqueueTime    = 20 * time.Millisecond
 
 	// Batches are sent for a period, and then single messages are measured again. The period doubles while they stay slow.
-	orderedfirstPeriod, orderedlongestPeriod = 2 * time.Second, time.Minute
+	orderedfirstPeriod, orderedlongestPeriod = 8 * time.Second, time.Minute
 )
 
 // pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.

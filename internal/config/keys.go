@@ -88,7 +88,7 @@ func Keys() []Key {
 		{Path: "streams[].max_age", Default: "168h", Doc: "How long a stream that tidegate creates keeps messages. 0: no limit."},
 		{Path: "streams[].max_bytes", Doc: "The size of a stream that tidegate creates. While it is full, events wait in PostgreSQL. Default: no limit, or up to 1GiB if the account requires a size."},
 		{Path: "streams[].duplicate_window", Default: "2m", Doc: "The duplicate window (deduplication by `Nats-Msg-Id`) of a stream that tidegate creates; at most `max_age`."},
-		{Path: "streams[].batches", Default: "true", Doc: "Send the events of a busy aggregate in atomic batches, if the stream allows them. Turn it off if another stream takes the same subjects, as through an account import: that stream would refuse these events."},
+		{Path: "streams[].batches", Default: "true", Doc: "Send events in atomic batches where that is faster, if the stream allows them. Turn it off if another stream takes the same subjects, as through an account import: that stream would refuse these events."},
 
 		{Path: "outboxes[].table", Doc: "The outbox table as `schema.table`, without quotes. Required."},
 		{Path: "outboxes[].kind", Default: "event", Values: []string{"event", "feature"}, Doc: "" +

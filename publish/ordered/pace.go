@@ -22,7 +22,7 @@ const (
 	queueTime    = 20 * time.Millisecond
 
 	// Batches are sent for a period, and then single messages are measured again. The period doubles while they stay slow.
-	firstPeriod, longestPeriod = 2 * time.Second, time.Minute
+	firstPeriod, longestPeriod = 8 * time.Second, time.Minute
 )
 
 // pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.
