@@ -479,7 +479,16 @@ func (p *orderedPublisher) waits(first *orderedaggregateQueue) bool {
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	return d.alone == 0 && d.inFlight >= orderedworthAlone && (d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
+	return d.alone == 0 && d.inFlight >= orderedworthAlone && p.canBatch(first.head, d.stream) &&
+		(d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
+}
+
+// backlogOf returns about how many rows wait for a stream.
+func (p *orderedPublisher) backlogOf(d *orderedstreamAcks) int {
+	if p.Stalled() {
+		return d.ready.rows
+	}
+	return p.waiting
 }
 
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
@@ -572,7 +581,7 @@ func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err err
 		return nil
 	}
 	last.batch = nil
-	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.waiting, now)
+	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.backlogOf(last.acks), now)
 	for i, r := range rows {
 		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))
@@ -829,9 +838,9 @@ type orderedpace struct {
 	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
 
 	stored, storedThen int       // rows so far, and at the end of the last round
-	gathered           int       // stored, once the batches of the last period are
 	then               time.Time // that end
 	idled              bool      // the stream has had no work at some time since
+	gathered           int       // what stored will be after the last batch of a period
 }
 
 // limits reports whether single messages wait until fewer are in flight.
@@ -939,6 +948,11 @@ func (p *orderedPublisher) ReadyBulk() (n int) {
 		n += d.ready.bulk
 	}
 	return n
+}
+
+// Stalled reports whether some of the Waiting rows wait for a stream that refuses messages, or for a consumer.
+func (p *orderedPublisher) Stalled() bool {
+	return p.held.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *orderedstreamAcks) bool { return d.refuses() })
 }
 
 // Idle reports whether every row that was added is done.
@@ -1158,7 +1172,7 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 		p.takeOutOfFlight(r)
 		return p.only(r), &orderedDuplicateError{Row: r, Seq: ack.seq}
 	}
-	r.acks.pace.measure(r, 1, r.acks.inFlight-1, p.waiting, now)
+	r.acks.pace.measure(r, 1, r.acks.inFlight-1, p.backlogOf(r.acks), now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}
@@ -1415,6 +1429,14 @@ type orderedreadyQueue struct {
 // bulkYields is by how many later rows a Bulk row may be passed.
 const orderedbulkYields = 8192
 
+// rank returns the number by which rows are sent, the lowest first.
+func (r *orderedRow) rank() uint64 {
+	if r.Bulk {
+		return r.ord + orderedbulkYields
+	}
+	return r.ord
+}
+
 // first returns the queue to send from, nil if there is none.
 func (q *orderedqueueHeap) first() *orderedaggregateQueue {
 	if len(q.queues) == 0 {
@@ -1425,11 +1447,10 @@ func (q *orderedqueueHeap) first() *orderedaggregateQueue {
 
 func (q *orderedqueueHeap) push(la *orderedaggregateQueue) {
 	la.ready, la.index = true, len(q.queues)
-	ord := la.head.ord
 	if la.head.Bulk {
-		ord, q.bulk = ord+orderedbulkYields, q.bulk+1
+		q.bulk++
 	}
-	q.queues = append(q.queues, orderedreadyQueue{ord, la})
+	q.queues = append(q.queues, orderedreadyQueue{la.head.rank(), la})
 	q.rows += la.rows
 	q.up(la.index)
 }
@@ -1783,7 +1804,7 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 			la = again
 			break
 		}
-		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.ord < la.head.ord) {
+		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.rank() < la.head.rank()) {
 			la = first
 		}
 	}

@@ -60,7 +60,16 @@ func (p *Publisher) waits(first *aggregateQueue) bool {
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	return d.alone == 0 && d.inFlight >= worthAlone && (d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
+	return d.alone == 0 && d.inFlight >= worthAlone && p.canBatch(first.head, d.stream) &&
+		(d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
+}
+
+// backlogOf returns about how many rows wait for a stream.
+func (p *Publisher) backlogOf(d *streamAcks) int {
+	if p.Stalled() {
+		return d.ready.rows
+	}
+	return p.waiting
 }
 
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
@@ -153,7 +162,7 @@ func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []
 		return nil
 	}
 	last.batch = nil
-	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.waiting, now)
+	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.backlogOf(last.acks), now)
 	for i, r := range rows {
 		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))

@@ -37,9 +37,9 @@ type pace struct {
 	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
 
 	stored, storedThen int       // rows so far, and at the end of the last round
-	gathered           int       // stored, once the batches of the last period are
 	then               time.Time // that end
 	idled              bool      // the stream has had no work at some time since
+	gathered           int       // what stored will be after the last batch of a period
 }
 
 // limits reports whether single messages wait until fewer are in flight.

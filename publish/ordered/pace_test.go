@@ -127,3 +127,16 @@ func TestRowsPassBulkRowsOfOtherAggregates(t *testing.T) {
 		t.Errorf("got %v, want %v", order, want)
 	}
 }
+
+func TestRowsThatFitNoBatchDoNotWaitForOne(t *testing.T) {
+	s := newPacedServer(t, 220*time.Microsecond, 30*time.Microsecond)
+	s.drain(20_000, 10_000)
+	for n := range 100 {
+		r := s.row("large"+strconv.Itoa(n), s.added+1+n)
+		r.Size = maxBatchedRow + 1
+		s.Add(r, s.now)
+	}
+	if err := s.Tick(s.now); err != nil || len(s.sent) != 100 {
+		t.Errorf("%d messages are sent: %v", len(s.sent), err)
+	}
+}

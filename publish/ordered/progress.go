@@ -2,6 +2,7 @@ package ordered
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -48,6 +49,11 @@ func (p *Publisher) ReadyBulk() (n int) {
 		n += d.ready.bulk
 	}
 	return n
+}
+
+// Stalled reports whether some of the Waiting rows wait for a stream that refuses messages, or for a consumer.
+func (p *Publisher) Stalled() bool {
+	return p.held.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *streamAcks) bool { return d.refuses() })
 }
 
 // Idle reports whether every row that was added is done.

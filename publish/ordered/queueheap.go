@@ -18,6 +18,14 @@ type readyQueue struct {
 // bulkYields is by how many later rows a Bulk row may be passed.
 const bulkYields = 8192
 
+// rank returns the number by which rows are sent, the lowest first.
+func (r *Row) rank() uint64 {
+	if r.Bulk {
+		return r.ord + bulkYields
+	}
+	return r.ord
+}
+
 // first returns the queue to send from, nil if there is none.
 func (q *queueHeap) first() *aggregateQueue {
 	if len(q.queues) == 0 {
@@ -28,11 +36,10 @@ func (q *queueHeap) first() *aggregateQueue {
 
 func (q *queueHeap) push(la *aggregateQueue) {
 	la.ready, la.index = true, len(q.queues)
-	ord := la.head.ord
 	if la.head.Bulk {
-		ord, q.bulk = ord+bulkYields, q.bulk+1
+		q.bulk++
 	}
-	q.queues = append(q.queues, readyQueue{ord, la})
+	q.queues = append(q.queues, readyQueue{la.head.rank(), la})
 	q.rows += la.rows
 	q.up(la.index)
 }

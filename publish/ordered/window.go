@@ -108,7 +108,7 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 			la = again
 			break
 		}
-		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.ord < la.head.ord) {
+		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.rank() < la.head.rank()) {
 			la = first
 		}
 	}

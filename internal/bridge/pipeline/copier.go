@@ -53,6 +53,9 @@ func (s *Session) AppendCopied(pending []inflight.Item, r *inflight.Row) []infli
 	return append(pending, inflight.Item{Row: r})
 }
 
+// IsCrowded reports whether rows hold more than a quarter of their memory. Any goroutine may call it.
+func (s *Session) IsCrowded() bool { return s.budget.Used() > s.budget.Limit/4 }
+
 // RequestKeepalive leads to a call of Copier.Reached even if the server is idle. Any goroutine may call it.
 func (s *Session) RequestKeepalive() { s.replication.RequestKeepalive() }
 

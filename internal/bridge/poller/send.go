@@ -29,7 +29,8 @@ const tick = 20 * time.Millisecond
 func (p *Poller) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	checked := time.Now()
+	checked, begun := time.Now(), make(chan struct{}, 1)
+	begun <- struct{}{} // rows that the publisher has gathered wait for a Tick
 	for !p.publisher.Idle() {
 		if ctx.Err() != nil {
 			return errorpolicy.FromNATS(context.Cause(ctx))
@@ -41,6 +42,7 @@ func (p *Poller) send(ctx context.Context) error {
 		case m := <-p.acks.C:
 			err = p.answered(ctx, m)
 		case <-p.Link.Changed:
+		case <-begun:
 		case <-ticker.C:
 			p.Health.Beat()
 		}

@@ -19,7 +19,7 @@ const (
 	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows double while they
 	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
 	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
-	chunkBytes                            = 3 << 20
+	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
 	chunkTime                             = 200 * time.Millisecond
 
 	longestTurn = time.Second // so that a table whose stream is full does not stop the others
@@ -201,7 +201,7 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *table.Chunk, err error) {
 	j.endTurn()
-	if j.unstored() >= cap(j.turn) { // turns end after a while, even if a stream is full
+	for j.unstored() >= turns || j.unstored() > 0 && j.IsCrowded() { // turns end after a while, even if a stream is full
 		if err := await(ctx, j.flying[0].done); err != nil {
 			return nil, err
 		}
@@ -218,11 +218,15 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	j.endTurn = sync.OnceFunc(func() { <-j.turn })
 	time.AfterFunc(longestTurn, j.endTurn)
+	bytes := int(max(smallChunkBytes, min(chunkBytes, j.Resources.Config.Publish.MaxInFlightBytes/16)))
+	if j.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
+		j.limit, bytes = min(j.limit, steadyRows), smallChunkBytes
+	}
 	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		j.window.open()
 		chunk, err = table.ReadChunk(ctx, conn, table.ChunkQuery{
 			Shape: j.window.shape, After: run.After, Upto: upto, Keys: run.Keys, Box: run.Box, AssumeSRID: j.outbox.Changes.AssumeSRID,
-			Rows: j.limit, Bytes: chunkBytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
+			Rows: j.limit, Bytes: bytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
 		})
 		return err
 	})
