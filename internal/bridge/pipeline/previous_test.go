@@ -290,9 +290,15 @@ func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	}
 	check(r)
 	l.pool.Put(r)
-	r.Outbox = o
-	if r.Previous != nil || r.LookedUp().Previous != nil {
-		t.Error("the next row that uses this memory has the previous geometry of this one")
+	l.begin()
+	s.change("b 1 "+parisPoint, "b 2 "+parisPoint)
+	s.emit("b", "2")
+	l.commit()
+	items = l.items()
+	next := items[0].Row
+	next.Event.XID = 0
+	if err := l.transformer.Prepare(t.Context(), items); err != nil || next != r || next.Pub.First != nil || strings.Contains(string(next.Pub.Msg.Body), `"previous"`) {
+		t.Errorf("the next row that uses this memory has the previous geometry of this one: %s, %v", next.Pub.Msg.Body, err)
 	}
 }
 
