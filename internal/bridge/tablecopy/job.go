@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows double while they
+	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows grow while they
 	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
 	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
 	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
@@ -235,7 +235,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	switch j.scanned += chunk.Scanned; {
 	case chunk.Scanned == j.limit:
-		j.limit = min(2*j.limit, max(steadyRows, int(j.timelyRows.Load())), chunkRows)
+		j.limit = min(8*j.limit, max(steadyRows, int(j.timelyRows.Load())), chunkRows)
 	case chunk.More:
 		j.limit = chunk.Scanned
 	}
