@@ -39,7 +39,7 @@ func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
 	return nil
 }
 
-// ReadShape is table.ReadShape, and also gives the columns their published names. It refuses a table that those names or its subject do
+// ReadShape is table.ReadShape, and also sets the published names of the columns. It refuses a table that those names or its subject do
 // not fit. It may be called during a session.
 func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table) (*changes.Shape, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
@@ -68,7 +68,7 @@ func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table
 	return shape, nil
 }
 
-// nameColumns gives the columns of a shape their published names. The error is a *slot.RefusedError.
+// nameColumns sets the published names of a shape's columns. The error is a *slot.RefusedError.
 func nameColumns(t *config.Table, shape *changes.Shape) error {
 	columns := make([]string, len(shape.Columns))
 	for i, c := range shape.Columns {
@@ -111,7 +111,7 @@ func (s *Source) DescribeTablesOf(ctx context.Context, q table.Querier, cp *publ
 	return s.DescribeTables(ctx, q)
 }
 
-// SetShape makes a published table route its rows as shape requires, and gives its columns their published names.
+// SetShape makes a published table route its rows as shape requires, and sets the published names of its columns.
 func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 	if err := nameColumns(o.Changes, shape); err != nil {
 		return err

@@ -48,7 +48,7 @@ func (m *pace) limits(inFlight int) bool { return inFlight>>m.doubled >= firstSi
 // isNear reports whether three batches in flight keep the server busy.
 func (m *pace) isNear() bool { return m.shortest < queueTime/2 }
 
-// measure takes the acknowledgement of n rows, of which r is the last. inFlight rows were sent after them, and others are waiting.
+// measure records that n rows were acknowledged; r is the last. inFlight rows were sent after them, and waiting rows are not sent yet.
 func (m *pace) measure(r *Row, n, inFlight, waiting int, now time.Time) {
 	if m.stored += n; m.gathers && (m.against == 0 || inFlight+waiting == 0) && !now.Before(m.until) {
 		m.gathers, m.against, m.period, m.gathered = false, rounds-2, min(2*m.period, longestPeriod), m.stored+inFlight

@@ -161,7 +161,7 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 		return table.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}
 	in, err := read()
-	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // whoever has dropped the publication may be about to restore it
+	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // a restore drops the publication, and then creates it itself
 	if err == nil && in.Absent && c.Create && m.added != shape.OID && !dropped && !isRestoring(ctx, sql) {
 		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)

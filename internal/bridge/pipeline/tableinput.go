@@ -99,7 +99,7 @@ func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 		delete(t.partial, part.OID)
 	}
 	_, lacksKey := t.outbox.Shape.Bind(part)
-	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.Geometry >= 0) && !s.isCovered(t) { // it is unfit, whatever the catalog says by now
+	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.Geometry >= 0) && !s.isCovered(t) { // it was unfit then, even if it is fixed by now
 		t.suspend(s.at.Commit)
 	}
 	if t.listed {
