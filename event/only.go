@@ -12,13 +12,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
+// Null stands for SQL's NULL among the values of Table.Only. No text in PostgreSQL is equal to it.
+const Null = "\x00"
+
 // filter is an entry of Table.Only.
 type filter struct {
 	at     int
 	values map[string]bool // as PostgreSQL prints them, without padding
 }
 
-// Selects reports whether Table.Only includes a row. NULL matches no value. A row that cannot be judged is included, so that Fill
+// Selects reports whether Table.Only includes a row. NULL matches only Null. A row that cannot be judged is included, so that Fill
 // reports it.
 func (b *Binding) Selects(row decoder.Tuple) bool {
 	if len(row) != b.width {
@@ -26,7 +29,7 @@ func (b *Binding) Selects(row decoder.Tuple) bool {
 	}
 	for _, f := range b.filters {
 		v := row[f.at]
-		if v.Kind == decoder.ValueNull || v.Kind == decoder.ValueText && !f.values[string(unpadded(b.columns[f.at].TypeOID, v.Data))] {
+		if v.Kind == decoder.ValueNull && !f.values[Null] || v.Kind == decoder.ValueText && !f.values[string(unpadded(b.columns[f.at].TypeOID, v.Data))] {
 			return false
 		}
 	}
@@ -75,6 +78,9 @@ var (
 
 // printed returns a configured value as PostgreSQL prints it for a type, or else what is wanted.
 func printed(oid uint32, value string) (text, want string) {
+	if value == Null {
+		return Null, ""
+	}
 	switch lower := strings.ToLower(value); oid {
 	case oidBool:
 		if i := slices.Index([]string{"t", "f", "true", "false", "yes", "no", "y", "n", "on", "off", "1", "0"}, lower); i >= 0 {

@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// Draft is the content of a new configuration file. All other keys are written as comments, with their defaults.
+// Draft is the content of a new configuration file.
 type Draft struct {
+	// Annotated explains every key, and writes those without a value as comments, with their defaults.
+	Annotated bool
 	// Values holds the keys outside the lists, such as "postgres.url".
 	Values map[string]string
 	// Streams and Outboxes are the items of the two lists. Their keys are relative, such as "name" or "columns.id". An empty
@@ -30,10 +33,28 @@ type DraftItem struct {
 	Values map[string]string
 	Nested map[string]any // like Values, for values that may be lists or maps
 	Notes  []string
+	// Questions take the place of their keys. Load refuses the file until each is answered.
+	Questions []Question
 }
 
-// Write writes the draft as YAML that Load can read. Each key is explained with its text from the documentation. If all values
-// are valid, Load finds no problem.
+// questionTag is the value of a key that the user has to choose.
+const questionTag = "!choose"
+
+// Question is a key of an item for which nothing supports a value.
+type Question struct {
+	Key     string   `json:"key"`
+	Text    string   `json:"text"`
+	Answers []Answer `json:"answers"`
+}
+
+// Answer is a value that the key of a question can have.
+type Answer struct {
+	Value   any    `json:"value"`
+	Meaning string `json:"meaning"`
+	Deletes bool   `json:"deletes,omitempty"` // it needs poll.published: delete
+}
+
+// Write writes the draft as YAML that Load can read. If all values are valid and there is no question, Load finds no problem.
 func (d Draft) Write(w io.Writer) error {
 	if len(d.Streams) == 0 {
 		d.Streams = []DraftItem{{Values: map[string]string{"name": defaultStream}}}
@@ -41,8 +62,12 @@ func (d Draft) Write(w io.Writer) error {
 	if len(d.Outboxes)+len(d.Tables) == 0 {
 		d.Outboxes = []DraftItem{{Values: map[string]string{"table": defaultOutbox}}}
 	}
-	p := &draftPage{types: keysByPath()}
-	p.WriteString(draftHead)
+	p := &draftPage{types: keysByPath(), annotated: d.Annotated}
+	if d.Annotated {
+		p.WriteString(annotatedHead)
+	} else {
+		p.WriteString(shortHead)
+	}
 	p.notes("", d.Notes)
 	for keys := Keys(); len(keys) > 0; {
 		top, _, _ := strings.Cut(keys[0].Path, ".")
@@ -50,9 +75,7 @@ func (d Draft) Write(w io.Writer) error {
 		for end < len(keys) && strings.HasPrefix(keys[end].Path, top+".") {
 			end++
 		}
-		if (top != "tables[]" || len(d.Tables) > 0) && (top != "outboxes[]" || len(d.Outboxes)+len(d.Skipped) > 0) {
-			fmt.Fprintf(p, "\n%s:\n", strings.TrimSuffix(top, "[]"))
-		}
+		p.heading = strings.TrimSuffix(top, "[]") + ":\n"
 		switch top {
 		case "streams[]":
 			p.items(keys[:end], "  ", d.Streams)
@@ -62,7 +85,7 @@ func (d Draft) Write(w io.Writer) error {
 		case "tables[]":
 			p.items(keys[:end], "  ", d.Tables)
 		default:
-			p.keys(keys[:end], "  ", DraftItem{Values: d.Values}, true)
+			p.keys(keys[:end], "  ", DraftItem{Values: d.Values}, d.Annotated)
 		}
 		keys = keys[end:]
 	}
@@ -70,14 +93,28 @@ func (d Draft) Write(w io.Writer) error {
 	return err
 }
 
-const draftHead = `# Written by "tidegate init". Commented-out keys show their defaults; docs/configuration.md explains every key.
+const shortHead = `# Written by "tidegate init". docs/configuration.md explains every key, and so does the file of "tidegate init --annotated".
+`
+
+const annotatedHead = `# Written by "tidegate init". Commented-out keys show their defaults; docs/configuration.md explains every key.
 # Each key is also an environment variable: TIDEGATE_SLOT_NAME sets slot.name. "tidegate config check" lists all problems.
 `
 
 // draftPage is the file while it is being written.
 type draftPage struct {
 	strings.Builder
-	types map[string]Key // the keys with their types
+	types     map[string]Key // the keys with their types
+	annotated bool
+	heading   string // of the present group, until begin has written it
+}
+
+// begin writes the heading of the present group before its first line. A group without lines is left out.
+func (p *draftPage) begin() {
+	if p.heading != "" && p.annotated {
+		p.WriteString("\n")
+	}
+	p.WriteString(p.heading)
+	p.heading = ""
 }
 
 // comment writes text as comment lines of at most 110 characters.
@@ -99,16 +136,30 @@ func (p *draftPage) notes(indent string, notes []string) {
 	}
 }
 
-// items writes the items of a list, as comments if the indentation contains #. Only the first live item has the keys without a
-// value, and explains every key.
+// items writes the items of a list, as comments if the indentation contains #. Only the first live item is annotated.
 func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 	for i, item := range items {
-		all := i == 0 && indent == "  "
-		if !all {
+		first := i == 0 && indent == "  "
+		if p.begin(); !first {
 			p.WriteString("\n")
 		}
 		p.notes("  ", item.Notes)
-		p.keys(keys, indent, item, all)
+		p.keys(keys, indent, item, first && p.annotated)
+		for _, q := range item.Questions {
+			p.question(indent+"  ", q)
+		}
+	}
+}
+
+func (p *draftPage) question(indent string, q Question) {
+	p.comment(indent, "? "+q.Text+" Replace the next line with one answer.")
+	fmt.Fprintf(p, "%s%s: %s\n", indent, q.Key, questionTag)
+	for _, a := range q.Answers {
+		if a.Deletes {
+			a.Meaning += "; with polling, also add the line poll: {published: delete} at the end of the file"
+		}
+		p.comment(indent, "- "+a.Meaning+":")
+		fmt.Fprintf(p, "%s#%s: %s\n", indent, q.Key, InlineYAML(a.Value))
 	}
 }
 
@@ -124,9 +175,12 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		}
 		nested, isNested := item.Nested[path]
 		given = given || isNested
-		if !given && !all {
+		file := item.Values[k.Path+fileSuffix]
+		asked := slices.ContainsFunc(item.Questions, func(q Question) bool { return strings.HasPrefix(path+".", q.Key+".") })
+		if asked || !given && !all && file == "" {
 			continue
 		}
+		p.begin()
 		at := indent
 		if inner, _, isInner := strings.Cut(path, "."); isInner {
 			if inner != group {
@@ -151,8 +205,10 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		if template, isText := nested.(string); isText && path == "subject" {
 			value = fmt.Sprintf("%q", template) // if the user removes its prefix, YAML must not read the brace as a map
 		}
-		fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
-		if file := item.Values[k.Path+fileSuffix]; k.Secret && file != "" {
+		if given || all {
+			fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
+		}
+		if k.Secret && file != "" {
 			fmt.Fprintf(p, "%s%s: %s\n", indent, last(k.Path)+fileSuffix, InlineYAML(file))
 		}
 	}

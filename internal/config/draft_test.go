@@ -42,8 +42,8 @@ var forOneKind = regexp.MustCompile(`(?m)^ *#(geometry|h3_resolution|h3_point|co
 
 func TestDraftExplainsEveryKeyAndKeepsTheDefaults(t *testing.T) {
 	url := map[string]string{"postgres.url": "postgres://tidegate@localhost:5432/app"}
-	text := draft(t, config.Draft{Values: url})
-	withTable := draft(t, config.Draft{Values: url, Tables: []config.DraftItem{{Values: map[string]string{"table": "public.piers"}}}})
+	text := draft(t, config.Draft{Values: url, Annotated: true})
+	withTable := draft(t, config.Draft{Values: url, Annotated: true, Tables: []config.DraftItem{{Values: map[string]string{"table": "public.piers"}}}})
 	for _, k := range config.Keys() {
 		text := text
 		if strings.HasPrefix(k.Path, "tables[]") {

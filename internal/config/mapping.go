@@ -102,12 +102,30 @@ func (l *loader) setEntries(path string, field reflect.Value) {
 			}
 		case map[string][]string:
 			var values []string
-			l.require(parseItems(reflect.ValueOf(&values).Elem(), asText(raw)) && len(values) > 0, child,
-				"is neither a value nor a list of values", "write it like v1, or like [v1, v2]; NULL cannot be selected")
+			l.require(parseItems(reflect.ValueOf(&values).Elem(), asText(withNulls(raw))) && len(values) > 0, child,
+				"is neither a value nor a list of values", "write it like v1, like [v1, v2], or null for NULL")
 			l.checkColumnName(child, name)
 			entries[name] = values
 		}
 	}
+}
+
+// onlyPath matches the values of outboxes[].only.
+var onlyPath = regexp.MustCompile(`^outboxes\[\d+\]\.only\.`)
+
+// withNulls returns a value, or a list of values, with event.Null for null.
+func withNulls(raw any) any {
+	switch v := raw.(type) {
+	case nil:
+		return event.Null
+	case []any:
+		items := make([]any, len(v))
+		for i, item := range v {
+			items[i] = withNulls(item)
+		}
+		return items
+	}
+	return raw
 }
 
 // setFields reads the keys of columns that are more than a name.

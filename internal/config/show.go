@@ -95,7 +95,9 @@ func yamlValue(v reflect.Value, typed bool) *yaml.Node {
 			n.Content = append(n.Content, yamlValue(name, typed), yamlValue(reflect.ValueOf(v.MapIndex(name).Interface()), typed))
 		}
 	case reflect.String:
-		n.SetString(v.String())
+		if n.SetString(v.String()); v.String() == event.Null {
+			n.Tag, n.Value = "!!null", "null"
+		}
 	default:
 		n.Value = formatValue(v)
 		if typed && v.Kind() != reflect.Bool && v.Kind() != reflect.Int {

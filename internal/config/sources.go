@@ -56,6 +56,13 @@ func (l *loader) addFile(named, text string) bool {
 		return true
 	}
 	l.addGroup("", values, func(path string) string { return place(name, o.lines, path) })
+	for _, path := range o.open {
+		l.failed[path] = true
+		l.problems = append(l.problems, Problem{
+			Key: path, Origin: place(name, o.lines, path), Reason: "is a question that tidegate init could not answer from the table",
+			Hint: "replace the line with one of the answers below it, or run tidegate init again on a terminal",
+		})
+	}
 	for _, p := range o.doubts {
 		p.Origin = place(name, o.lines, p.Key)
 		l.warnings = append(l.warnings, p)

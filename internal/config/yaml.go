@@ -29,6 +29,7 @@ const noBreakSpace = "a no-break space (U+00A0), as copied from a web page, wher
 type outline struct {
 	lines  map[string]int // of every key and list item
 	doubts []Problem      // of numbers that may be misread; without their origin
+	open   []string       // the keys that have the tag of a question
 	nodes  int
 }
 
@@ -45,6 +46,10 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		return fmt.Errorf("line %d: a list has more than the limit of %d items", n.Line, maxItems)
 	case n.Kind == yaml.AliasNode:
 		return o.read(path, n.Alias, depth+1)
+	case n.Tag == questionTag:
+		o.open, n.Tag, n.Value = append(o.open, path), "!!null", ""
+	case n.Tag == "!!null" && n.Value == "" && onlyPath.MatchString(path): // as billing in {queue: orders, billing}, which must not select NULL
+		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
 	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == yaml.TaggedStyle && !strings.HasPrefix(n.Tag, "!!"):
 		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
 	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):

@@ -17,7 +17,7 @@ import (
 // published. Open checks just the types. It needs USAGE on the schemas of the table and the types.
 func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
-		if err := t.holds(ctx, tx, "only", column, t.Only[column]); err != nil {
+		if err := t.holds(ctx, tx, "only", column, t.selected(column)); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,8 @@ func (t *Table) holds(ctx context.Context, tx pgx.Tx, key, column string, values
 		return fmt.Errorf("read constraints of column %s of %s: %w", column, t.Name, err)
 	}
 	if len(values) == 0 && notNull {
-		return &event.SchemaError{Table: t.Name, Column: column, Reason: "set as " + key + ", but NOT NULL: every row counts as published"}
+		outcome := map[string]string{"only": "no row is selected", "published": "every row counts as published"}
+		return &event.SchemaError{Table: t.Name, Column: column, Reason: "set as " + key + ", but NOT NULL: " + outcome[key]}
 	}
 	for _, value := range values {
 		// The cast cuts a value that is too long.

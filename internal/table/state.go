@@ -57,8 +57,10 @@ func (t *Table) checkMark() error {
 // checkValues has the server read the configured values as values of their columns, so that a wrong one is named.
 func (t *Table) checkValues(ctx context.Context, q Querier) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
-		if _, err := t.equal(ctx, q, "only", column, t.Only[column][0], t.Only[column]); err != nil {
-			return err
+		if values := t.selected(column); len(values) > 0 {
+			if _, err := t.equal(ctx, q, "only", column, values[0], values); err != nil {
+				return err
+			}
 		}
 	}
 	m := t.Published
@@ -132,14 +134,30 @@ const firstUserOID = 16384
 func (t *Table) Ours() string {
 	var terms []string
 	for _, name := range slices.Sorted(maps.Keys(t.Only)) {
-		in := " IN (" + list(t.Only[name], Literal) + ")"
-		terms = append(terms, Column(name)+in)
-		// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
-		if oid := t.typeOf(name); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
-			terms = append(terms, "CASE WHEN "+Column(name)+"::text"+bytewise+in+" THEN true END")
+		switch values, null := t.selected(name), Column(name)+" IS NULL"; len(values) {
+		case len(t.Only[name]):
+			terms = append(terms, t.isOneOf(name, values))
+		case 0:
+			terms = append(terms, null)
+		default:
+			terms = append(terms, "("+null+" OR "+t.isOneOf(name, values)+")")
 		}
 	}
 	return And(terms...)
+}
+
+// selected returns the values of a column of outboxes[].only, without NULL.
+func (t *Table) selected(column string) []string {
+	return slices.DeleteFunc(slices.Clone(t.Only[column]), func(value string) bool { return value == event.Null })
+}
+
+func (t *Table) isOneOf(column string, values []string) string {
+	in := " IN (" + list(values, Literal) + ")"
+	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
+	if oid := t.typeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
+		return And(Column(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
+	}
+	return Column(column) + in
 }
 
 func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
