@@ -22,6 +22,19 @@ func (l *loader) checkMapping(path string, o Outbox) {
 	l.checkPublished(path+"published.", o)
 }
 
+func (l *loader) checkDue(c *Config, path string, o Outbox) {
+	if o.Due == "" {
+		return
+	}
+	l.checkColumnName(path+"due", o.Due)
+	l.require(c.Polls(), path+"due", "needs polling: a slot publishes every row when it is committed",
+		"write source.kind: poll, or keep such rows in a second table until they are due (docs/recipes/due-later.md)")
+	l.require(o.Due != cmp.Or(o.Published.Column, "published_at") && o.Due != o.Published.At, path+"due",
+		"is also the mark of published rows", "name the column with the time at which a row is to be published")
+	l.require(len(o.OrderBy) == 0 || o.OrderBy[0] == o.Due, path+"order_by", "does not begin with the column of "+path+"due",
+		"write "+shorten(o.Due)+" first, or remove the key for the default")
+}
+
 func (l *loader) checkColumnName(path, name string) {
 	l.require(name != "" && len(name) <= 63, path, "has a column name that is empty or longer than 63 bytes", "write the column's name as it is stored")
 }

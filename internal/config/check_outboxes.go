@@ -67,6 +67,7 @@ func (l *loader) checkOutboxes(c *Config) {
 		l.checkReach(c, path+"subject", o)
 		l.checkColumns(path+"columns", o)
 		l.checkMapping(path, o)
+		l.checkDue(c, path, o)
 		l.require(o.Rows != "deleted" || c.Slot.OnLost != "replay", "slot.on_lost",
 			"is replay, and "+path+"rows is deleted: there is nothing to replay from", "write slot.on_lost: stop")
 		if o.Kind == "feature" {

@@ -102,6 +102,7 @@ type Outbox struct {
 	Subject      string   `key:"subject"`
 	Columns      Columns  `key:"columns"`
 	OrderBy      []string `key:"order_by"`
+	Due          string   `key:"due"` // the column with the time before which a row is not published
 	Rows         string   `key:"rows"`
 	Feature      Feature  `key:"feature"`
 	Geometry     string   `key:"geometry"`

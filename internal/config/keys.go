@@ -97,6 +97,9 @@ func Keys() []Key {
 		{Path: "outboxes[].subject", Doc: "The subject template. Default: `" + eventSubject + "`, for kind feature `" + featureSubject + "`."},
 		{Path: orderBy, Doc: "" +
 			"The column, or list of columns, by which the table is read in order. With a time, the order is approximate. Default: `seq`, or an integer `id`."},
+		{Path: "outboxes[].due", Doc: "" +
+			"Polling only: the column with the time before which a row is not published. NULL means at once. " +
+			"It must be the first column of `order_by`, whose default then begins with it."},
 		{Path: "outboxes[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages. `cloudevents` is CloudEvents in binary mode."},
 		{Path: "outboxes[].headers", Default: "{}", Doc: "" +
 			"Headers to add, each a field: `{Tenant: tenant_id, Content-Type: {value: application/json}}`. NULL or a missing member leaves the header out."},

@@ -31,9 +31,12 @@ func (s Spec) Rights(role string) []string {
 type Access struct {
 	Role                                string
 	Reads, Writes, RowSecurity, Indexed bool
-	Cached                              string   // the sequence of the first order column, if sessions cache its values; else ""
+	Cached                              string   // the sequence of the column Sequenced, if sessions cache its values; else ""
 	CreateIndex                         []string // the statements that create the index
 }
+
+// Sequenced returns the first of the order columns that a sequence may fill.
+func (t *Table) Sequenced(order []string) string { return append(t.lasting(order), t.Due)[0] }
 
 // Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added.
 func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
@@ -57,8 +60,8 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
    WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`),
  coalesce((SELECT format('%I.%I', sn.nspname, sc.relname) FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
    JOIN pg_class sc ON sc.oid = s.seqrelid JOIN pg_namespace sn ON sn.oid = sc.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
-   WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $4 AND s.seqcache > 1 LIMIT 1), '')
- FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).
+   WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $6 AND s.seqcache > 1 LIMIT 1), '')
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName(), t.Sequenced(order)).
 		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &partitioned, &nameTaken, &large, &a.Cached)
 	if err != nil {
 		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)

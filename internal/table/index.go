@@ -80,6 +80,9 @@ func (s Spec) IndexBlock() string {
 		null = "coalesce(" + among("''::text", types...) + first + ", " + null + ")"
 	}
 	order, keys := among("c", Seq, cmp.Or(s.Fields["id"].Column, s.Columns.ID, "id"))+" AND y.typcategory = 'N'"+first, "quote_ident(ord)"
+	if s.Due != "" && len(s.OrderBy) == 0 {
+		order, keys = "CASE WHEN "+order+" IS NOT NULL THEN "+among("c", s.Due)+") END", "quote_ident(ord) || ', ' || quote_ident("+order+")"
+	}
 	if len(s.OrderBy) > 0 {
 		order = among("c", s.OrderBy[0]) + ")"
 		keys = among("string_agg(quote_ident(c) || CASE y.typcategory WHEN 'S' THEN '"+bytewise+"' ELSE '' END, ', ' ORDER BY n)", s.OrderBy...) + ")"

@@ -50,10 +50,19 @@ func (t *Table) chooseOrder() Order {
 	default:
 		o.Columns, o.guessed = []string{cmp.Or(t.CreatedName(), t.IDName())}, true
 	}
+	if t.Due != "" && len(t.OrderBy) == 0 {
+		o.Columns = slices.Insert(t.lasting(o.Columns), 0, t.Due)
+	}
 	first := o.Columns[0]
 	o.ByTime = isTime(t.typeOf(first)) || first == t.CreatedName()
 	o.Integer = len(o.Columns) == 1 && isInteger(t.typeOf(first)) && !o.ByTime
 	return o
+}
+
+// Numbered reports whether the default order has its integer column.
+func (t *Table) Numbered() bool {
+	own := t.lasting(t.order.Columns)
+	return len(own) == 1 && isInteger(t.typeOf(own[0])) && own[0] != t.CreatedName()
 }
 
 // Counters returns those of seq and the id that are integer columns.
@@ -89,13 +98,13 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 // String returns the names of the columns.
 func (o Order) String() string { return strings.Join(o.Columns, ", ") }
 
-// Doubt returns why the columns may not order all rows, or "".
+// Doubt returns why the columns may not order all rows, or "". That the due column comes first is what the user has asked for.
 func (o Order) Doubt() string {
-	switch {
-	case o.ByTime:
+	switch nullable := o.table.lasting(o.nullable); {
+	case o.ByTime && o.table.Due == "":
 		return "column " + o.Columns[0] + " is a time, so the order is approximate: rows of overlapping transactions, or with equal values, may be out of order"
-	case len(o.nullable) > 0:
-		return "column " + o.nullable[0] + " allows NULL: such rows are read first, and may be out of order"
+	case len(nullable) > 0:
+		return "column " + nullable[0] + " allows NULL: such rows are read first, and may be out of order"
 	case !o.unique && !o.counted:
 		return "column " + o.String() + " allows equal values: such rows may be out of order"
 	}

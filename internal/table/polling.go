@@ -24,7 +24,7 @@ const (
 	ColCtid      // unique only within that
 	ColXmin      // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
 	ColPlace     // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
-	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns
+	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns without Due
 	ColAggregate // a hash; with Paged, that of a row whose aggregate is unknown
 	ColID        // a hash
 	ColVersion   // a hash: see Read and Listed
@@ -32,8 +32,8 @@ const (
 	ColValues    // the first of the table's own
 )
 
-// Polling builds the statements of a poller. A row is due if it is unpublished and not blocked. In statements about due rows, $1 holds
-// the hashes of the blocked aggregates, and $2 the places from which they are blocked.
+// Polling builds the statements of a poller. A row is due if it is unpublished, its time has come, and it is not blocked. In statements about
+// due rows, $1 holds the hashes of the blocked aggregates, and $2 the places from which they are blocked.
 type Polling struct {
 	ByID  bool // places do not identify rows
 	Paged bool // SQL cannot tell the aggregate, so the poller has to pass blocked rows itself. Implies ByID and Whole.
@@ -63,8 +63,12 @@ func (t *Table) Polling(indexed bool) *Polling {
 	p.place = "CASE WHEN " + p.by + " IS NULL THEN " + lowest + " ELSE " + p.place + " END"
 	own := p.place
 	if p.stamp = p.place; p.ByID {
-		p.stamp = hashOf(list(t.order.Columns, Column))
-		own = hashOf(t.ID() + ", " + list(t.order.Columns, Column))
+		columns := t.lasting(t.order.Columns)
+		if len(columns) == 0 {
+			columns = append(t.Counters(), t.IDName())
+		}
+		p.stamp = hashOf(list(columns, Column))
+		own = hashOf(t.ID() + ", " + list(columns, Column))
 	}
 	if p.aggregate, _ = t.AggregateHash(own); p.Paged {
 		p.aggregate, p.part = own, "0"
@@ -98,6 +102,7 @@ func (p *Polling) Mapping() string {
 	add("id", t.IDName())
 	add("created_at", t.CreatedName())
 	add("order_by", t.order.Columns...)
+	add("due", t.Due)
 	add("published", t.MarkColumn())
 	add("published.pending", slices.Sorted(slices.Values(t.Published.Pending))...)
 	add("published.done", t.Published.Done)
@@ -113,14 +118,15 @@ func (p *Polling) unpublished(part string) string {
 	return p.t.From() + " WHERE " + p.t.Unpublished() + " AND " + p.part + " = " + part
 }
 
-func (p *Polling) due(part string) string {
+// due returns the same for the due rows in one of the table's dueRanges.
+func (p *Polling) due(part, within string) string {
 	free := p.aggregate + " <> ALL ($1::bigint[])"
 	if p.ByID { // the planner removes the second term
 		free += " OR $2::bigint[] IS NULL"
 	} else {
 		free += " OR " + p.place + " < (SELECT b.place FROM unnest($1::bigint[], $2::bigint[]) AS b(aggregate, place) WHERE b.aggregate = " + p.aggregate + ")"
 	}
-	return p.unpublished(part) + " AND (cardinality($1::bigint[]) = 0 OR " + free + ")"
+	return And(p.unpublished(part), within, "(cardinality($1::bigint[]) = 0 OR "+free+")")
 }
 
 func (p *Polling) selectRows(version, rank string) string {
@@ -139,13 +145,18 @@ func tryLock(table, part string) string {
 // Claim locks up to $4 free partitions of the table named $3 that have due rows, the oldest first, and returns each with its first
 // place. With floor, it looks only at places from $5 on.
 func (p *Polling) Claim(floor bool) string {
-	due := p.due("p.part")
-	if floor {
-		due += " AND " + p.by + " >= $5::bigint"
+	head := p.t.eachDueRange(func(within string) string {
+		if floor {
+			within = And(within, p.by+" >= $5::bigint")
+		}
+		return "SELECT " + p.place + " AS place, " + p.by + " AS head" + p.due("p.part", within) + " ORDER BY " + p.by + " LIMIT 1"
+	})
+	if len(p.t.dueRanges()) > 1 {
+		head += " ORDER BY head NULLS FIRST LIMIT 1"
 	}
 	// MATERIALIZED keeps the planner from locking partitions before they are sorted, which would lock all of them.
-	return "WITH heads AS MATERIALIZED (SELECT p.part, h.place FROM " + everyPartition() + ", LATERAL (SELECT " + p.place + " AS place, " + p.by +
-		" AS head" + due + " ORDER BY " + p.by + " LIMIT 1) AS h ORDER BY h.head NULLS FIRST) SELECT part, place FROM heads WHERE " +
+	return "WITH heads AS MATERIALIZED (SELECT p.part, h.place FROM " + everyPartition() + ", LATERAL (" + head +
+		") AS h ORDER BY h.head NULLS FIRST) SELECT part, place FROM heads WHERE " +
 		tryLock("$3", "part") + " LIMIT $4::int"
 }
 
@@ -175,13 +186,18 @@ func (p *Polling) Read(retried bool) string {
 			ties = ", " + list(o.Columns[1:], o.sorted) + ties
 		}
 	}
-	first := func(only string) string { // the hashes are computed after a sort, for fewer rows
+	first := func(within string) string { // the hashes are computed after a sort, for fewer rows
 		return p.selectRows(version, "row_number() OVER (ROWS UNBOUNDED PRECEDING)") + " FROM (SELECT t.tableoid, t.ctid, t.xmin, " + p.t.All() +
-			p.due(part) + only + " ORDER BY " + p.by + ties + " LIMIT $4::int) AS t"
+			p.due(part, within) + " ORDER BY " + p.by + ties + " LIMIT $4::int) AS t"
 	}
-	rows := first("")
+	valued := p.by + " IS NOT NULL"
+	rows := first("true")
+	if p.t.Due != "" {
+		valued = p.t.reached()
+		rows = first(valued)
+	}
 	if o.Nullable { // an index has NULL last
-		rows = first(" AND "+p.by+" IS NULL") + " UNION ALL " + first(" AND "+p.by+" IS NOT NULL") + " ORDER BY row_place, row_rank LIMIT $4::int"
+		rows = first(p.by+" IS NULL") + " UNION ALL " + first(valued) + " ORDER BY row_place, row_rank LIMIT $4::int"
 	}
 	if p.Whole {
 		return rows
@@ -220,14 +236,18 @@ func (p *Polling) Named() string {
 }
 
 // Listed returns the unpublished rows of the partitions $1 whose ColID has the four low bytes of one of $2. ColVersion is a hash of the
-// columns that make the event.
-func (p *Polling) Listed() string {
-	return p.selectRows(p.event(), "0") + p.unpublished("ANY ($1::int[])") + " AND " +
+// columns that make the event. With postponed, it also reads all rows whose time has not come.
+func (p *Polling) Listed(postponed bool) string {
+	from := p.unpublished("ANY ($1::int[])")
+	if !postponed {
+		from = And(from, p.t.IsDue())
+	}
+	return p.selectRows(p.event(), "0") + from + " AND " +
 		among(p.t.IDHash()+" & 4294967295", "unnest($2::bigint[]) & 4294967295") + " ORDER BY " + p.t.order.SQL()
 }
 
 func (p *Polling) event() string {
-	columns := slices.Clone(p.t.order.Columns)
+	columns := p.t.lasting(p.t.order.Columns)
 	for key := range strings.FieldsSeq("id created_at aggregate_type aggregate_id feature_id event_type version feature_version payload") {
 		f := p.t.Binding.Field(key)
 		columns = append(append(columns, f.Column), f.Columns...)
@@ -248,8 +268,11 @@ func (p *Polling) FinishListed() string {
 		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.event(), "unnest($3::bigint[])") + " END"
 }
 
-// Count returns the number of unpublished rows, up to $1, and the age of the oldest in seconds.
+// Count returns the number of unpublished rows whose time has come, up to $1, and for how many seconds the oldest has been waiting.
 func (p *Polling) Count() string {
+	if p.t.Due != "" {
+		return p.countDue()
+	}
 	all := p.t.From() + " WHERE " + p.t.Unpublished()
 	head := func(from string) string {
 		return "(SELECT " + p.t.CreatedAt() + " AS created" + from + " ORDER BY " + p.by + " LIMIT 1) AS h"

@@ -19,7 +19,8 @@ import (
 // Spec is an outbox table as it is configured.
 type Spec struct {
 	*event.Table
-	OrderBy   []string // empty: seq, or an integer id
+	OrderBy   []string // empty: Due, and then seq or an integer id
+	Due       string   // the column with the time before which polling leaves a row alone, or ""
 	Published Mark     // outboxes[].published; see MarkColumn
 	Marks     bool     // polling marks published rows
 	Deletes   bool     // polling deletes them. With a slot, neither is set.
@@ -78,6 +79,9 @@ func Describe(s Spec, columns []event.Column) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{Spec: s, Binding: binding}
+	if err := t.checkDue(); err != nil {
+		return nil, err
+	}
 	if err := t.require("order_by", s.OrderBy...); err != nil {
 		return nil, err
 	}

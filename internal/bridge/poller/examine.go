@@ -55,10 +55,12 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.
 	}
 	var altered *Problem // the last one that adds a column. The index is created after it.
 	order, unordered := t.Order()
-	if unordered != nil || len(t.OrderBy) == 0 && !order.Integer {
+	if unordered != nil || len(t.OrderBy) == 0 && !t.Numbered() {
 		var added string
 		altered, added = unnumbered(t)
-		order.Columns = []string{added}
+		if order.Columns = []string{added}; t.Due != "" {
+			order.Columns = []string{t.Due, added}
+		}
 		found = append(found, altered)
 	} else if doubt := order.Doubt(); doubt != "" {
 		found = append(found, &Problem{Seen: doubt, Or: sqltable.OrderHint, Mild: true})
@@ -82,7 +84,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.
 	}
 	if a.Cached != "" {
 		found = append(found, &Problem{
-			Seen: "sessions take several values of " + order.Columns[0] + " at once, so rows are published out of order", Mild: true,
+			Seen: "sessions take several values of " + t.Sequenced(order.Columns) + " at once, so rows are published out of order", Mild: true,
 			SQL: []string{"ALTER SEQUENCE " + a.Cached + " CACHE 1"},
 		})
 	}
@@ -115,7 +117,12 @@ func unnumbered(t *sqltable.Table) (p *Problem, added string) {
 		Or: "set outboxes[].order_by to a column that increases with every insert, such as its time",
 	}
 	if added != sqltable.Seq {
-		p.OrderBy = added
+		if p.OrderBy = added; t.Due != "" {
+			p.OrderBy = "[" + t.Due + ", " + added + "]"
+		}
+	}
+	if t.Due != "" {
+		p.Or = "set outboxes[].order_by to " + t.Due + " and then a column that increases with every insert, such as its time"
 	}
 	return p, added
 }

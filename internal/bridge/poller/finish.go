@@ -45,7 +45,8 @@ func finishArgs(rows []*row) []any {
 	}
 }
 
-// finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them.
+// finishUpdated finishes the rows that have another ctid by now, but still hold the same event. Frameworks count attempts in them,
+// and postpone them.
 func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	published := map[int64]*row{}
 	for _, r := range b.rows {
@@ -55,7 +56,7 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	}
 	var ids, versions []int64
 	parts, changed := slices.Collect(maps.Keys(b.read)), false
-	err := p.query(ctx, b.table, b.sql.Listed(), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
+	err := p.query(ctx, b.table, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
 		if was := published[r.id]; was != nil && was.stamp == r.stamp && was.digest == b.digestOf(r) {
 			ids, versions = append(ids, r.id), append(versions, r.version)
 		} else if was != nil {

@@ -124,7 +124,7 @@ func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 		ids = append(ids, int64(id))
 	}
 	err = p.ask(ctx, func() error {
-		return p.query(ctx, t, t.sql.Listed(), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+		return p.query(ctx, t, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
 	})
 	return found, err
 }

@@ -106,7 +106,7 @@ func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []
 		return nil
 	}
 	blocked := p.parked.blocked(t)
-	return p.query(ctx, t, t.sql.Listed(), []any{parts, ids}, func(r *row) bool {
+	return p.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
 		entry := p.parked.find(r) // a corrected row that was parked alone waits for its retry
 		return blocked.has(r) || entry != nil && entry.State == parking.Parked && entry.Aggregate == "" || each(r)
 	})
