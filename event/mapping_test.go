@@ -195,6 +195,20 @@ func TestOnlyComparesByType(t *testing.T) {
 	}
 }
 
+func TestOnlySelectsNullOfAnyType(t *testing.T) {
+	table := minimal(nil)
+	table.Only = map[string][]string{"dead_at": {Null}, "n": {Null, "0"}}
+	b, err := table.BindColumns([]Column{{"id", oidInt8}, {"c", oidText}, {"dead_at", oidTimestamp}, {"n", oidInt4}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for row, want := range map[[2]string]bool{{sqlNull, sqlNull}: true, {sqlNull, "0"}: true, {sqlNull, "1"}: false, {"2026-01-01 00:00:00", "0"}: false} {
+		if got := b.Selects(tupleOf("1", "", row[0], row[1])); got != want {
+			t.Errorf("%q is selected: %t", row, got)
+		}
+	}
+}
+
 // fillTwoPaths returns a function that reads a row with 500 bytes of JSON.
 func fillTwoPaths(tb testing.TB) func() {
 	tb.Helper()

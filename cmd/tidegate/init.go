@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,9 @@ import (
 type initFlags struct {
 	url, output, provider, role, format, kind, passwordFile string
 	outboxes, tables                                        []string
-	force, sql, nats, namesSlot                             bool
+	force, sql, nats, namesSlot, annotated                  bool
+	// mayBeAway is set if url is that of --postgres-url, with which a file can also be written for a database that cannot be searched.
+	mayBeAway bool
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -30,9 +33,12 @@ func newInitCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
-		Long: "Writes a configuration file that explains every key. With --url it searches a database for outbox tables, and guesses their mapping\n" +
-			"from names, types, constraints and a sample of rows. It prints each guess, and the message that the newest row would become. It changes\n" +
-			"nothing in the database. A table that looks like an outbox, but is not taken, is added as a comment.\n" +
+		Long: "Writes a configuration file. With --url it searches a database for outbox tables, and guesses their mapping from names, types,\n" +
+			"constraints, indexes and a sample of rows. It prints each guess, what the first start will do with the rows, and the message of one of\n" +
+			"them. It changes nothing in the database. A table that looks like an outbox, but is not taken, is added as a comment.\n" +
+			"\n" +
+			"If nothing shows which rows are to be published, or what polling has to write, it asks. Without a terminal it writes the question\n" +
+			"and its answers into the file, which no command accepts until you have chosen one.\n" +
 			"\n" +
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
 			"that the commands need. It connects to no server.",
@@ -51,6 +57,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default wal, unless the provider allows no slot)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file")
+	flags.BoolVar(&f.annotated, "annotated", false, "write every key with its explanation and default, not only what was decided")
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
 	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default self; with --url detected)")
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
@@ -59,6 +66,9 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats {
+			f.url, f.mayBeAway = given.Value.String(), len(f.outboxes)+len(f.tables) == 0
+		}
 		if err := f.check(*asJSON); err != nil {
 			return err
 		}
@@ -80,8 +90,8 @@ func (f *initFlags) check(asJSON bool) error {
 		return usage("--sql and --nats were both given", "run the command once for each")
 	case reads && f.url != "":
 		return usage("--url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
-	case reads && (asJSON || f.kind != "" || f.passwordFile != ""):
-		return usage("--json, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
+	case reads && (asJSON || f.annotated || f.kind != "" || f.passwordFile != ""):
+		return usage("--json, --annotated, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
 	case f.passwordFile != "" && f.role == "":
 		return usage("--password-file needs a role", "add --role "+grants.DefaultName)
 	case f.url == "" && len(f.outboxes) > 0:
@@ -121,10 +131,21 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	f.namesSlot = given.Values["slot.name"] != ""
 	r := &initReport{File: cmp.Or(f.output, config.DefaultFile), Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
-	d, err := f.draft(cmd.Context(), cmd.ErrOrStderr(), r)
+	if err := f.refuseExisting(r.File); err != nil { // before any question is asked
+		return err
+	}
+	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON)
+	d, err := f.draft(cmd.Context(), ask, r)
+	if err != nil && f.mayBeAway && cmd.Context().Err() == nil {
+		given.Notes = append(given.Notes, "The database of --postgres-url was not searched for outboxes: "+oneLine(err).Error()+
+			". To search it, run init again with --force --url URL.")
+		f.url, *r = "", initReport{File: r.File, Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
+		d, err = f.draft(cmd.Context(), ask, r)
+	}
 	if err != nil {
 		return err
 	}
+	d.Annotated = f.annotated
 	maps.Copy(d.Values, given.Values)
 	d.Notes = append(d.Notes, given.Notes...)
 	newPasswordFile, err := f.addPassword(&d, r)
@@ -150,6 +171,7 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 		return err
 	}
 	delete(d.Values, "postgres.password_file") // the preview logs in with --url
+	d.Outboxes = slices.DeleteFunc(d.Outboxes, func(o config.DraftItem) bool { return len(o.Questions) > 0 })
 	page.Reset()
 	if err := d.Write(&page); err != nil {
 		return err
@@ -207,6 +229,21 @@ func (f *initFlags) write(cmd *cobra.Command, name, text string) error {
 	return writeNew(name, text, 0o644, f.force)
 }
 
+// refuseExisting returns the error that write would return for a file that exists.
+func (f *initFlags) refuseExisting(name string) error {
+	if _, err := os.Lstat(name); err == nil && name != "-" && !f.force {
+		return fileExists(name)
+	}
+	return nil
+}
+
+func fileExists(name string) error {
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),
+		Hint: "--force overwrites it, -o FILE writes another file, -o - prints to standard output",
+	}
+}
+
 // writeNew writes a file. It overwrites an existing one only if force is set.
 func writeNew(name, text string, perm fs.FileMode, force bool) error {
 	mode := os.O_WRONLY | os.O_CREATE | os.O_EXCL
@@ -215,10 +252,7 @@ func writeNew(name, text string, perm fs.FileMode, force bool) error {
 	}
 	file, err := os.OpenFile(name, mode, perm)
 	if errors.Is(err, fs.ErrExist) {
-		return &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),
-			Hint: "--force overwrites it, -o FILE writes another file, -o - prints to standard output",
-		}
+		return fileExists(name)
 	}
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("write %s: %w", name, err)}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"regexp"
 	"slices"
@@ -30,7 +29,7 @@ const defaultSlot = "tidegate"
 const lookTimeout = 30 * time.Second
 
 // draft returns the new configuration: for the outboxes of the database at --url, or else for the tables that migrate creates.
-func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (config.Draft, error) {
+func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (config.Draft, error) {
 	if title, _ := grants.Title(f.provider); f.provider != "" && title == "" {
 		return config.Draft{}, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("init: unknown --provider %s", f.provider), Hint: "one of " + strings.Join(grants.Providers(), ", "),
@@ -48,7 +47,7 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	if err != nil {
 		return config.Draft{}, err
 	}
-	end := showElapsed(log, "searching the database for outboxes")
+	end := showElapsed(ask.out, "searching the database for outboxes")
 	seen, err := look(ctx, f.url, f.outboxes, f.tables)
 	end()
 	if err != nil {
@@ -56,6 +55,15 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	}
 	f.provider = cmp.Or(f.provider, seen.signs.Provider())
 	polls, why := f.withoutSlot(seen.signs)
+	if !polls && f.kind == "" {
+		polls, why = seen.holdRows(why)
+	}
+	for i := range seen.finds {
+		seen.finds[i] = seen.finds[i].For(polls)
+		if err := ask.about(ctx, &seen.finds[i]); err != nil {
+			return config.Draft{}, err
+		}
+	}
 	if err := seen.keepUsable(polls, len(f.outboxes) > 0); err != nil {
 		return config.Draft{}, err
 	}
@@ -81,7 +89,8 @@ func (f *initFlags) draft(ctx context.Context, log io.Writer, r *initReport) (co
 	switch {
 	case f.passwordFile != "":
 	case f.role != "" && !r.roleExists:
-		d.Notes = append(d.Notes, "The new role gets no password. If the server asks for one, run init again with --force --password-file FILE.")
+		d.Notes = append(d.Notes, "The new role gets no password. If the server asks for one, run init again with --force --password-file FILE, "+
+			"or set one in psql with \\password "+f.role+".")
 	case hadPassword:
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
@@ -112,13 +121,25 @@ func (s *seen) addTables(d *config.Draft, polls bool) error {
 	return nil
 }
 
+// holdRows chooses polling for outboxes whose rows have to wait. If other tables need a slot, it skips these outboxes instead. why is the
+// note about the source kind so far.
+func (s *seen) holdRows(why string) (polls bool, note string) {
+	if waits := detect.NeedPolling(s.finds); waits != "" && len(s.tables) == 0 {
+		return true, waits
+	}
+	var waiting []detect.Skipped
+	s.finds, waiting = detect.WithoutWaiting(s.finds)
+	s.skipped = append(s.skipped, waiting...)
+	return false, why
+}
+
 // keepUsable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a requested table is skipped.
 func (s *seen) keepUsable(polls, requested bool) error {
 	refuse := func(t detect.Skipped, hint string) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + printable([]byte(t.Table+": "+t.Reason))), Hint: hint}
 	}
 	if requested && len(s.skipped) > 0 {
-		return refuse(s.skipped[0], "add the column, or map the table by hand: see docs/your-outbox.md")
+		return refuse(s.skipped[0], "see docs/your-outbox.md, which also shows how to map a table by hand")
 	}
 	usable, others := detect.Usable(s.finds, polls)
 	if len(others) > 0 && (requested || len(usable) == 0) {

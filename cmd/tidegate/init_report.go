@@ -13,8 +13,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
+	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // initReport is what init has found and written.
@@ -34,14 +36,16 @@ type initReport struct {
 }
 
 type foundOutbox struct {
-	Table     string          `json:"table"`
-	Kind      string          `json:"kind"`
-	Framework string          `json:"framework,omitempty"`
-	Guessed   map[string]any  `json:"guessed"`
-	Existing  string          `json:"existing_rows"`
-	Notes     []string        `json:"notes"`
-	Message   *render.Message `json:"message"`           // of the newest row
-	Problem   string          `json:"problem,omitempty"` // why it has none
+	Table     string            `json:"table"`
+	Kind      string            `json:"kind"`
+	Framework string            `json:"framework,omitempty"`
+	Guessed   map[string]any    `json:"guessed"`
+	Existing  string            `json:"existing_rows"`
+	Notes     []string          `json:"notes"`
+	Plan      *firststart.Plan  `json:"plan,omitempty"`
+	Questions []config.Question `json:"questions,omitempty"` // those that are open
+	Message   *render.Message   `json:"message"`             // of the newest row that would be published, or else of the newest row
+	Problem   string            `json:"problem,omitempty"`   // why it has none
 }
 
 type skippedTable struct {
@@ -54,6 +58,7 @@ func (r *initReport) add(s seen) {
 	for _, f := range s.finds {
 		r.Outboxes = append(r.Outboxes, foundOutbox{
 			Table: f.Table, Kind: f.Kind, Framework: f.Framework, Guessed: f.Keys, Existing: f.Existing(), Notes: append([]string{}, f.Notes...),
+			Questions: f.Questions,
 		})
 	}
 	for _, t := range s.tables {
@@ -67,7 +72,7 @@ func (r *initReport) add(s seen) {
 	}
 }
 
-// preview adds the message of each outbox's newest row. It loads the new file as run will, but logs in with url.
+// preview adds each outbox's plan, and a message. It loads the new file as run will, but logs in with url.
 func (r *initReport) preview(ctx context.Context, text, url string) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -79,11 +84,41 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 	}
 	for _, found := range [][]foundOutbox{r.Outboxes, r.Tables} {
 		for i := range found {
-			if o := &found[i]; err != nil {
+			switch o := &found[i]; {
+			case len(o.Questions) > 0:
+				o.Existing = "depends on your answer; tidegate doctor then shows the plan"
+			case err != nil:
 				o.Problem = "the file is not valid yet: " + oneLine(err).Error()
-			} else {
+			default:
 				o.Message, o.Problem = newestMessage(ctx, src, o.Table)
 			}
+		}
+	}
+	if err == nil && len(r.Outboxes) > 0 {
+		r.plan(ctx, src, url)
+	}
+}
+
+// plan counts the rows of the outboxes. One that cannot be counted gets a note.
+func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
+	conn, failed := connectToLook(ctx, url)
+	if failed == nil {
+		defer conn.Close(context.WithoutCancel(ctx))
+	}
+	for i := range r.Outboxes {
+		o, err := &r.Outboxes[i], failed
+		if len(o.Questions) > 0 {
+			continue
+		}
+		var t *table.Table
+		if err == nil {
+			t, err = table.Open(ctx, conn, src.Outbox(o.Table).Spec())
+		}
+		if err == nil {
+			o.Plan, err = firststart.Read(ctx, conn, t, !src.Config.Polls() && src.Config.Slot.Snapshot == "skip")
+		}
+		if err != nil {
+			o.Notes = append(o.Notes, "Its rows were not counted: "+oneLine(err).Error())
 		}
 	}
 }
@@ -132,6 +167,9 @@ func (o *foundOutbox) print(w io.Writer) {
 	if o.Kind == "table" {
 		what, row = "a table whose changes are published", "a row"
 	}
+	if o.Plan != nil && o.Plan.Publish > 0 {
+		row = "a row to publish"
+	}
 	fmt.Fprintf(w, "found %s, %s\n", printable([]byte(o.Table)), what)
 	lines("framework", o.Framework)
 	var guessed []string
@@ -152,9 +190,19 @@ func (o *foundOutbox) print(w io.Writer) {
 		message = append(message, "body    "+cut(body, shownBody))
 	}
 	lines(row, message...)
-	lines("existing rows", o.Existing)
+	if p := o.Plan; p == nil {
+		lines("existing rows", o.Existing)
+	} else {
+		lines("first start", p.Rows()...)
+		lines("check", p.Doubts()...)
+		lines("polling then", p.Writes)
+		lines("goes nowhere", strings.Join(p.Unused, ", "))
+	}
 	for _, note := range o.Notes {
 		lines("note", note)
+	}
+	for _, q := range o.Questions {
+		lines("question", q.Text)
 	}
 	fmt.Fprintln(w)
 }
@@ -166,6 +214,9 @@ func (f *initFlags) next(r *initReport) string {
 	doctor := "tidegate doctor" + file
 	if r.undecided {
 		first = "set slot.snapshot in the file, then "
+	}
+	if slices.ContainsFunc(r.Outboxes, func(o foundOutbox) bool { return len(o.Questions) > 0 }) {
+		first = "choose an answer for each !choose in the file, then " + first
 	}
 	switch {
 	case f.url == "":

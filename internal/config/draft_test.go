@@ -70,6 +70,20 @@ func TestDraftExplainsEveryKeyAndKeepsTheDefaults(t *testing.T) {
 	}
 }
 
+func TestShortDraftHasOnlyItsValuesAndTheSameMeaning(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d := config.Draft{Values: map[string]string{"postgres.url": "postgres://tidegate@localhost:5432/app", "postgres.password_file": secret}}
+	short := draft(t, d)
+	d.Annotated = true
+	a, b := loadText(t, short), loadText(t, draft(t, d))
+	if lines := strings.Count(short, "\n"); lines > 10 || !reflect.DeepEqual(a.Outboxes, b.Outboxes) || !reflect.DeepEqual(a.Postgres, b.Postgres) {
+		t.Errorf("it has %d lines, or another meaning than the annotated one:\n%s", lines, short)
+	}
+}
+
 func TestDraftLoadsWithTheValuesItWasGiven(t *testing.T) {
 	c := loadText(t, draft(t, config.Draft{
 		Values:  map[string]string{"postgres.url": "postgres://u@h/app?sslmode=require", "source.name": "no"},

@@ -22,7 +22,7 @@ func TestMappingIsReadAndShown(t *testing.T) {
       payload: {columns: [a, b]}
     subject: "events.{column:Name...}"
     headers: {app.Retries: Retries, Content-Type: {value: application/json}}
-    only: {Version: [1.10, 2026-01-01], live: true}
+    only: {Version: [1.10, 2026-01-01], live: true, dead_at: null, n: [null, 0]}
     order_by: [Added, Id]
     published: {column: Status, pending: 0, done: 1, at: Sent}
     format: cloudevents
@@ -38,7 +38,7 @@ func TestMappingIsReadAndShown(t *testing.T) {
 		},
 		event.HeaderField{Name: "app.Retries", Field: event.Field{Column: "Retries"}},
 		[]string{"Name"},
-		map[string][]string{"Version": {"1.10", "2026-01-01"}, "live": {"true"}},
+		map[string][]string{"Version": {"1.10", "2026-01-01"}, "live": {"true"}, "dead_at": {event.Null}, "n": {event.Null, "0"}},
 		config.Published{Column: "Status", Pending: []string{"0"}, Done: "1", At: "Sent"},
 		config.Published{Column: "sent"},
 	}
@@ -72,7 +72,8 @@ func TestWrongMappingNamesItsLine(t *testing.T) {
 		"headers: {Nats-Rollup: a}":                   "is reserved",
 		"headers: {a b: a}":                           "is not a valid header name",
 		"headers: meta":                               "is not a group",
-		"only: {a: null}":                             "is neither a value nor a list",
+		"only: {a: x, b}":                             "is neither a value nor a list",
+		"published: !choose":                          "is a question",
 		"only: {a: []}":                               "is neither a value nor a list",
 		"order_by: [a, a]":                            "names a column twice",
 		"published: {done: 1}":                        "is given without published.column",

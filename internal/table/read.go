@@ -57,14 +57,23 @@ func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Ro
 	})
 }
 
-// Newest returns the last of our rows in the table's order, or in the best guess at it.
+// Newest returns the last row that would be published now, in the table's order or in the best guess at it. If there is none, it returns
+// the last of our rows.
 func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
+	r, err := last(ctx, conn, s, func(t *Table) string { return And(t.Unpublished(), t.IsDue()) })
+	if err != nil || r.Values != nil {
+		return r, err
+	}
+	return last(ctx, conn, s, (*Table).Ours)
+}
+
+func last(ctx context.Context, conn *pgx.Conn, s Spec, where func(*Table) string) (Row, error) {
 	return one(ctx, conn, s, "", nil, func(t *Table) string {
 		descending := " DESC, "
 		if t.order.Nullable {
 			descending = " DESC NULLS LAST, "
 		}
-		return " WHERE " + t.Ours() + " ORDER BY " + strings.Join(t.order.Keys(), descending) + descending + "t.ctid DESC LIMIT 1"
+		return " WHERE " + where(t) + " ORDER BY " + strings.Join(t.order.Keys(), descending) + descending + "t.ctid DESC LIMIT 1"
 	})
 }
 

@@ -30,7 +30,13 @@ type Find struct {
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
 	Numbering string
-	Notes     []string
+	// Waits describes the rows that must not be published when they are written; "" if the table has none.
+	Waits string
+	Due   string // the column that holds a row until its time
+	Notes []string
+	// Questions are what the table does not show, and the user has to decide. For sets them.
+	Questions           []config.Question
+	forSlot, forPolling []config.Question
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
@@ -46,6 +52,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	for _, t := range tables {
 		g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
+		g.tally, g.only = t.tally(ctx, conn), filter{}
 		switch {
 		case g.recognize(all, len(named) > 0):
 			finds = append(finds, g.Find)
@@ -87,11 +94,13 @@ func choose(all []*relation, names []string, what string) ([]*relation, error) {
 func (g *guess) recognize(all []*relation, requested bool) bool {
 	g.assign()
 	if (g.payload == nil || !g.hasAggregate()) && g.asFeature(all) {
+		g.due = g.findDue()
 		g.mark = g.findMark()
 	} else if !g.asEvent(requested) {
 		return false
 	}
-	g.finish()
+	g.finish(all)
+	g.delay()
 	g.order()
 	g.remark()
 	if g.reject != "" && requested {
@@ -106,6 +115,7 @@ func (g *guess) asEvent(requested bool) bool {
 	if !requested && !g.mayBeOutbox() && (f == nil || g.isOther()) {
 		return false
 	}
+	g.due = g.findDue()
 	g.mark = g.findMark()
 	switch {
 	case f != nil:

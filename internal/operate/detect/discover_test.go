@@ -48,7 +48,11 @@ func describe(finds []detect.Find, skipped []detect.Skipped) map[string]string {
 		texts[s.Table] = "skipped: " + s.Reason
 	}
 	for _, f := range finds {
+		f = f.For(true)
 		lines := append([]string{"not polled: " + f.NotPolled}, f.Notes...)
+		for _, q := range f.Questions {
+			lines = append(lines, "asks "+config.InlineYAML(q))
+		}
 		for key, value := range f.Keys {
 			lines = append(lines, key+": "+config.InlineYAML(value))
 		}
@@ -67,7 +71,11 @@ func describe(finds []detect.Find, skipped []detect.Skipped) map[string]string {
 func wantFit(t *testing.T, conn *pgx.Conn, finds []detect.Find) {
 	t.Helper()
 	for _, polls := range []bool{false, true} {
-		usable, skipped := detect.Usable(finds, polls)
+		var decided []detect.Find
+		for _, f := range finds {
+			decided = append(decided, answered(f.For(polls))[0])
+		}
+		usable, skipped := detect.Usable(decided, polls)
 		var text strings.Builder
 		if err := detect.Draft(usable, skipped, polls).Write(&text); err != nil {
 			t.Fatal(err)

@@ -30,6 +30,33 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 	return usable, skipped
 }
 
+// NeedPolling returns why the finds should be polled although a slot is possible, or "": one of them has rows that must wait, and polling
+// can publish all of them.
+func NeedPolling(finds []Find) string {
+	polled := make([]Find, len(finds))
+	for i, f := range finds {
+		polled[i] = f.For(true)
+	}
+	i := slices.IndexFunc(finds, func(f Find) bool { return f.Waits != "" })
+	if _, skipped := Usable(polled, true); i < 0 || len(skipped) > 0 {
+		return ""
+	}
+	return "Table " + finds[i].Table + " can have " + finds[i].Waits + ". A slot would publish them at once, so the outboxes are polled (source.kind: poll)."
+}
+
+// WithoutWaiting skips the finds whose rows a slot would publish early, and that polling could publish with a configuration of their own.
+func WithoutWaiting(finds []Find) (rest []Find, skipped []Skipped) {
+	for _, f := range finds {
+		if f.Waits != "" && f.NotPolled == "" {
+			skipped = append(skipped, Skipped{f, "it can have " + f.Waits + ", which only polling holds, and the other tables need a slot: write a second " +
+				"file with --outbox " + f.Table + " and give it its own source.name, or publish them at once with --source-kind wal"})
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return rest, skipped
+}
+
 // Draft returns a configuration for the finds. Without finds it lists no outboxes. polls is set if rows will be read from their tables
 // and not from a slot; the finds must be Usable.
 func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
@@ -50,7 +77,7 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	}
 	d.Values["slot.snapshot"] = "publish"
 	// slot.snapshot applies to all outboxes. If skip could leave out rows that are pending or can be published, the user decides.
-	maySkip := !slices.ContainsFunc(finds, func(f Find) bool { return f.Numbering == "" || f.Marks })
+	maySkip := !slices.ContainsFunc(finds, func(f Find) bool { return f.Numbering == "" || f.selects() })
 	for _, f := range finds {
 		d.Outboxes = append(d.Outboxes, f.item())
 		switch {
@@ -67,23 +94,27 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	}
 	if !slices.ContainsFunc(finds, func(f Find) bool { return f.Marks || f.NotPolled != "" || !polls && !f.Deletes }) {
 		d.Values["poll.published"] = "delete"
-		d.Notes = append(d.Notes, "No column marks published rows, so init guessed that they are not kept: polling DELETES each row after publishing it "+
+		d.Notes = append(d.Notes, "Nothing marks published rows, so they are not kept: polling DELETES each row after publishing it "+
 			"(poll.published: delete). To keep them, add a column published_at timestamptz and run init again.")
 	}
 	if polls {
 		d.Notes = append(d.Notes, "Stop the application's own relay before the first start: tidegate never sees a row that the relay finishes first.")
-	} else if slices.ContainsFunc(finds, func(f Find) bool { return f.Marks || f.Deletes }) {
-		d.Notes = append(d.Notes, "Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does.")
+	} else {
+		d.Notes = append(d.Notes, "If a relay publishes these rows today, stop it before the first start, or every new row is published twice. "+
+			"Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does.")
 	}
 	return d
 }
+
+// selects reports whether a column shows which rows are pending.
+func (f *Find) selects() bool { return f.Marks || f.Keys["published.column"] != nil }
 
 // Existing returns what the first start does with the rows that are in the table.
 func (f *Find) Existing() string {
 	switch {
 	case f.Numbering != "":
 		return "cannot be published, because they have no order"
-	case f.Marks:
+	case f.selects():
 		return "the first start publishes the pending ones, and not those marked as published"
 	case f.Keys["only"] != nil:
 		return "the first start publishes all that the key only selects"
@@ -93,7 +124,7 @@ func (f *Find) Existing() string {
 
 // item returns the outbox as an item of the configuration's list.
 func (f *Find) item() config.DraftItem {
-	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: f.Notes}
+	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: f.Notes, Questions: f.Questions}
 	if f.Kind != "event" {
 		item.Values["kind"] = f.Kind
 	}

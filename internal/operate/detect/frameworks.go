@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
 // framework holds what the names and types of a framework's table do not show.
@@ -62,7 +64,7 @@ func dotnetCAP(g *guess) {
 	g.Keys["columns.headers"] = field{Column: g.nameOf("content"), Path: "Headers"}
 	g.extra["Content-Type"] = field{Value: "application/json"}
 	g.mark = mark{Column: g.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
-	g.note("tidegate cannot delay rows: a slot publishes new Delayed rows at once.")
+	g.note("A slot publishes new Delayed rows at once, and polling leaves them out.")
 }
 
 func debezium(g *guess) {
@@ -112,8 +114,8 @@ func messageDB(g *guess) {
 var idMember = regexp.MustCompile(`^\w+(Id|ID|_id)$`)
 
 func modulith(g *guess) {
-	g.mark = mark{Column: g.nameOf("completiondate")}
-	g.only("listenerid", "externaliz", "org.springframework.modulith.events.support.DelegatingEventExternalizer.externalize(java.lang.Object)")
+	g.mark, g.status = mark{Column: g.nameOf("completiondate")}, nil
+	g.share("listenerid", "externaliz", "org.springframework.modulith.events.support.DelegatingEventExternalizer.externalize(java.lang.Object)")
 	body := g.t.called("serializedevent")
 	keys := slices.DeleteFunc(commonMembers(g.sample(body, documentRows)), func(name string) bool {
 		return !idMember.MatchString(name) || among([]string{name}, idNames+" "+contextNames) != nil
@@ -128,7 +130,7 @@ func symfony(g *guess) {
 	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
 	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
 	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
-	g.only("queuename", "outbox|event", "outbox")
+	g.share("queuename", "outbox|event", "")
 }
 
 func watermill(g *guess) {
@@ -143,9 +145,9 @@ func watermill(g *guess) {
 	}
 }
 
-// only selects the rows of a table that the application also uses for its own work: those whose column matches a pattern, or else
-// has its usual value.
-func (g *guess) only(folded, pattern, usual string) {
+// share selects the rows of a table that the application also uses for its own work: those whose column matches a pattern. If no row
+// does, it takes the framework's own value, or else asks.
+func (g *guess) share(folded, pattern, own string) {
 	c, wanted := g.t.called(folded), regexp.MustCompile(pattern)
 	var ours, others []string
 	for _, v := range g.sample(c, labelRows) {
@@ -155,13 +157,24 @@ func (g *guess) only(folded, pattern, usual string) {
 			others = append(others, v)
 		}
 	}
-	if ours == nil {
-		ours = []string{usual}
-		g.note("Check only: no row shows which " + c.Name + " is meant for other services. Guessed: " + usual + ". No other row is published.")
+	switch {
+	case ours != nil:
+	case own != "":
+		ours = []string{own}
+		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so " + g.Framework + "'s own was taken. No other row is published.")
+	default:
+		q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
+		for _, v := range append(others[:min(len(others), mostAnswers)], "outbox") {
+			q.Answers = append(q.Answers, config.Answer{
+				Value: filter{c.Name: {v}}.value(), Meaning: v + " (" + rowsHave(g.count(isOneOf(c, []string{v}))) + " it)",
+			})
+		}
+		g.ask(q)
+		return
 	}
 	if others != nil {
 		g.note("Rows whose " + c.Name + " is " + list(others) + " are not published. To publish them, add the value to only.")
 	}
 	slices.Sort(ours)
-	g.Keys["only"] = map[string][]string{c.Name: ours}
+	g.only[c.Name] = ours
 }

@@ -14,10 +14,14 @@ type guess struct {
 	Find
 	t      *relation
 	sample sampler
+	tally  tally
 
 	id, payload, eventType, aggregateType, aggregateID, topic, headers, created, version *column
 
+	due    *column
+	status *status // nil: the table has none
 	mark   mark
+	only   filter
 	extra  map[string]any // the value of the key headers
 	native bool           // the names need no configuration: they are tidegate's or Debezium's
 	reject string         // why the table is taken only on request
@@ -123,7 +127,7 @@ func (g *guess) isStore() bool {
 	if outboxTable.MatchString(words(g.t.bareName())) {
 		return false
 	}
-	return storeTable.MatchString(words(g.t.Name)) || g.version != nil && g.eventType != nil && (g.mark.Column == "" || g.mark.guessed)
+	return storeTable.MatchString(words(g.t.Name)) || g.version != nil && g.eventType != nil && (g.mark.Column == "" || g.mark.open != nil)
 }
 
 // order sets order_by, unless the default (seq, or an integer id) is right. Without any order, it proposes a column.
@@ -158,9 +162,6 @@ func (g *guess) remark() {
 	}
 	if !g.id.Unique {
 		g.note("Column " + g.id.Name + " has no unique index, but events are identified by it.")
-	}
-	if c := t.find(func(c *column) bool { return dueName.MatchString(c.folded) }); c != nil {
-		g.note("tidegate cannot delay rows: those that are due later (" + c.Name + ") are published at once.")
 	}
 	if g.HasRows = len(g.sample(g.id, 1)) > 0; t.unread != nil {
 		g.HasRows = t.HasRows

@@ -2,44 +2,57 @@ package detect
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // mark is the value of the key published.
 type mark struct {
-	Column, Done, At string
-	Pending          []string
+	Column  string   `json:"column,omitempty" yaml:"column,omitempty"`
+	Pending []string `json:"pending,omitempty" yaml:"pending,omitempty"`
+	Done    string   `json:"done,omitempty" yaml:"done,omitempty"`
+	At      string   `json:"at,omitempty" yaml:"at,omitempty"`
 
-	guessed bool     // the table does not show what the values mean
-	others  []string // values that are neither pending nor done
+	others []string // values that are neither pending nor done
+	open   *status  // the table does not show what all of its values mean
 }
 
 // findMark returns how the table's own relay marks published rows. Its column is "" if none was recognized.
+//
+// A status outranks a time, because many relays set the time at every attempt, also at one that fails.
 func (g *guess) findMark() mark {
-	at := g.markColumn(func(c *column) bool { return c.isUnsetTime() && c != g.created })
-	var m mark
-	if c := g.t.named(statusNames, (*column).isKey); c != nil {
-		m = g.status(c)
+	at, flag := g.timeMark(), g.flag()
+	c := g.statusColumn()
+	if c == nil && flag.Done != "" && !g.isFlag(flag) {
+		c, flag = g.t.column(flag.Column), mark{}
 	}
-	if m.Column == "" || m.guessed {
-		if flag := g.flag(); flag.Column != "" {
-			m = flag
+	if c != nil {
+		g.status = g.readStatus(c, at)
+	}
+	switch s := g.status; {
+	case s != nil && s.pending != nil && s.done != "" && !s.isUnused():
+		return s.mark()
+	case flag.Column != "":
+		flag.At = at.name()
+		return flag
+	case s != nil && (!s.hasNoDone() || at == nil):
+		m := s.mark()
+		if g.Deletes = s.hasNoDone(); !g.Deletes {
+			m.open = s
 		}
-	}
-	if at == nil && (m.Column == "" || m.guessed) {
+		return m
+	case at == nil:
 		at = g.epochMark()
 	}
-	if at != nil && (m.Column == "" || m.guessed) {
-		if m.Column != "" {
-			g.note("The table does not show what the values of " + m.Column + " mean, so only " + at.Name + " marks published rows.")
-		}
-		return mark{Column: at.Name}
-	}
-	m.At = at.name()
-	return m
+	return mark{Column: at.name()}
+}
+
+func (g *guess) timeMark() *column {
+	return g.markColumn(func(c *column) bool { return c.isUnsetTime() && c != g.created })
 }
 
 // epochMark returns a bigint column that is NULL until it gets the time of publication, or nil. A small value, such as 0, may mean pending.
@@ -67,16 +80,16 @@ func (g *guess) checkUnit(c *column) {
 // markColumn returns a column that fits, and that is named like a mark or is in the condition of a partial index.
 func (g *guess) markColumn(fits func(*column) bool) *column {
 	named := func(c *column) bool { return fits(c) && markName.MatchString(c.folded) }
-	indexed := func(c *column) bool {
-		name := `"?` + regexp.QuoteMeta(c.Name) + `"?`
-		return fits(c) && regexp.MustCompile(`\((`+name+` (IS NULL|= false|IS FALSE|IS NOT TRUE)|NOT `+name+`)\)`).MatchString(g.t.Predicates)
-	}
+	outward := func(c *column) bool { return named(c) && outwardName.MatchString(c.folded) }
+	indexed := func(c *column) bool { return fits(c) && slices.ContainsFunc(g.t.terms(c), term.isUnset) }
 	return cmp.Or(
-		g.t.find(func(c *column) bool { return named(c) && outwardName.MatchString(c.folded) }),
+		g.t.find(func(c *column) bool { return outward(c) && indexed(c) }),
 		g.t.find(func(c *column) bool { return named(c) && indexed(c) }),
+		g.t.find(outward),
+		g.t.find(func(c *column) bool { return named(c) && sentName.MatchString(c.folded) }),
 		g.t.find(named),
 		g.t.find(func(c *column) bool {
-			return indexed(c) && !notMarkName.MatchString(c.folded) && !dueName.MatchString(c.folded)
+			return indexed(c) && !notMarkName.MatchString(c.folded) && !deadName.MatchString(c.folded) && !dueName.MatchString(c.folded)
 		}),
 	)
 }
@@ -99,150 +112,134 @@ func (g *guess) flag() mark {
 	return mark{}
 }
 
-var literal = regexp.MustCompile(`'((?:[^']|'')*)'|(?:^|[ \[(])(\d+)\b`)
-
-// literals returns the strings and integers in an SQL expression.
-func literals(sql string) (values []string) {
-	for _, m := range literal.FindAllStringSubmatch(sql, -1) {
-		if v := strings.ReplaceAll(m[1], "''", "'") + m[2]; v != "" {
-			values = append(values, v)
-		}
-	}
-	return values
+// isFlag reports whether a number that is named like a flag has no third value.
+func (g *guess) isFlag(m mark) bool {
+	c := g.t.column(m.Column)
+	return !c.isInteger() || len(without(distinct(g.sample(c, labelRows), literals(c.Default+" "+c.Checks)), "0", "1")) == 0
 }
 
-// status returns the mark for a status column, from its default, its allowed values, partial indexes and rows.
-func (g *guess) status(c *column) mark {
-	allowed := c.Labels
-	if allowed == nil && strings.Contains(c.Checks, " = ") {
-		allowed = literals(c.Checks)
-	}
-	compared := regexp.MustCompile(`\b` + regexp.QuoteMeta(c.Name) + `"?\)?(?:::text)? (?:=|<>) [^)\n]*`)
-	indexed := literals(strings.Join(compared.FindAllString(g.t.Predicates, -1), " "))
-	known := distinct(g.sample(c, labelRows), allowed, indexed)
-	m := mark{Column: c.Name, Pending: distinct(literals(c.Default), among(known, pendingLabels))}
+// pending returns the condition for the rows that the mark shows as pending.
+func (g *guess) pending() string {
+	c := g.t.column(g.mark.Column)
 	switch {
-	case len(m.Pending) > 0:
-	case c.isInteger():
-		m.Pending = firstNumbers(known, allowed)
-	case len(allowed) > 0:
-		m.Pending, m.guessed = allowed[:1], true
-	default:
-		m.Pending, m.guessed = []string{"pending", "PENDING", "Pending", "new", "NEW", "New"}, true
+	case c == nil:
+		return "true"
+	case g.mark.Pending != nil:
+		return isOneOf(c, g.mark.Pending)
+	case c.Type == "bool":
+		return table.Column(c.Name) + " IS NOT TRUE"
 	}
-	known = slices.DeleteFunc(known, func(v string) bool { return slices.Contains(m.Pending, v) })
-	if done := among(known, doneLabels); len(done) > 0 {
-		m.Done = done[0]
-	} else if m.Done, m.guessed = guessDone(c, m.Pending[0], known), true; len(allowed) > 0 && !slices.Contains(allowed, m.Done) {
-		return mark{}
-	}
-	m.others = slices.DeleteFunc(known, func(v string) bool { return v == m.Done })
-	return m
+	return isOneOf(c, []string{event.Null})
 }
 
-// firstNumbers returns the pending values of an integer status without a default. An enumeration begins with 0 or with 1.
-func firstNumbers(known, allowed []string) []string {
+// finish decides which rows go out, and what polling does with them afterwards.
+func (g *guess) finish(all []*relation) {
+	if g.NotPolled == eventStore {
+		return
+	}
+	position := g.positionTable(all)
+	unknown := slices.DeleteFunc(slices.Clone(g.t.columns), func(c *column) bool { return !g.mayMark(c) })
 	switch {
-	case slices.Contains(known, "0"):
-	case slices.Contains(allowed, "1"):
-		return []string{"1"}
-	case len(known) > 0 && known[0] == "2": // most rows are published
-		return []string{"0", "1"}
-	}
-	return []string{"0"}
-}
-
-// guessDone returns the likeliest status of published rows: the first other one that means neither failure nor work in progress,
-// else a new one in the style of pending.
-func guessDone(c *column, pending string, others []string) string {
-	for _, v := range others {
-		if name := fold(v); !notMarkName.MatchString(name) && !strings.HasSuffix(name, "ing") && !strings.HasPrefix(name, "in") {
-			return v
-		}
-	}
-	n, err := strconv.Atoi(pending)
-	switch {
-	case c.isInteger(), err == nil:
-		return strconv.Itoa(n + 1)
-	case len(pending) == 1:
-		return "S"
-	case pending == strings.ToUpper(pending):
-		return "SENT"
-	case pending == strings.ToLower(pending):
-		return "sent"
-	}
-	return "Sent"
-}
-
-// distinct returns the values of the lists, each once.
-func distinct(lists ...[]string) (values []string) {
-	for _, v := range slices.Concat(lists...) {
-		if !slices.Contains(values, v) {
-			values = append(values, v)
-		}
-	}
-	return values
-}
-
-// finish decides what polling does with published rows.
-func (g *guess) finish() {
-	m := g.mark
-	unknown := cmp.Or(g.t.find(func(c *column) bool {
-		return c != g.created && (markName.MatchString(c.folded) || c == g.t.called(statusNames))
-	}), g.t.find(g.mayMark))
-	switch {
-	case g.NotPolled != "":
-	case m.Column != "":
-		g.setMark(m)
+	case g.mark.open != nil:
+		g.askStatus(g.mark.open)
+	case g.mark.Column != "":
+		g.setMark(g.mark)
+		g.askRival()
 	case g.Deletes:
-	case unknown != nil:
-		g.NotPolled = "column " + unknown.Name + " may mark published rows, but its values were not understood: " +
-			"write the file for a slot, then set source.kind: poll, and published or poll.published: delete"
-		g.note("Column " + unknown.Name + " may mark published rows, but its values were not understood: set published.")
+	case position != "":
+		g.NotPolled = cmp.Or(g.NotPolled, "its relay appears to keep its position in "+position+", so its rows must not be marked or deleted")
+		g.note("Table " + position + " appears to hold the offsets of its relay, which tidegate does not read: rows that the relay has sent are " +
+			"published again. To avoid that, let the relay catch up, and set slot.snapshot to skip (docs/your-outbox.md#take-over).")
+	case g.NotPolled != "":
+	case len(unknown) > 0:
+		g.askColumn(unknown)
 	case !g.t.isNamedOutbox():
 		g.NotPolled = "no column marks its published rows, and nothing shows that they may be deleted: add a column published_at timestamptz"
 	case g.t.named("deletedat", (*column).isUnsetTime) != nil: // its relay deletes rows, and the ORM turns that into a mark
-		g.setMark(mark{Column: g.nameOf("deletedat")})
+		g.mark = mark{Column: g.nameOf("deletedat")}
+		g.setMark(g.mark)
 	default:
 		g.Deletes = g.t.called(attemptNames) != nil
 	}
+	g.leaveOut()
 }
 
-// mayMark reports whether a column has the type of a mark, and a name that does not show another purpose. Polling must not delete
-// the rows of such a table: its relay probably keeps them.
+// positionTable returns the name of a table in which the outbox's relay appears to keep its position, or "".
+func (g *guess) positionTable(all []*relation) string {
+	schema, _, _ := strings.Cut(g.Table, ".")
+	own := strings.Fields(words(g.t.bareName()))
+	for _, t := range all {
+		name := words(t.bareName())
+		related := outboxTable.MatchString(name) || strings.Contains(name, "relay") || len(own) > 0 && every(own, func(w string) bool { return strings.Contains(name, w) })
+		if t != g.t && strings.HasPrefix(t.Name, schema+".") && related && positionTable.MatchString(name) {
+			return t.Name
+		}
+	}
+	return ""
+}
+
+// hasPart reports whether a column is a part of the message.
+func (g *guess) hasPart(c *column) bool {
+	return slices.Contains([]*column{g.id, g.payload, g.eventType, g.aggregateType, g.aggregateID, g.topic, g.headers, g.created, g.version}, c)
+}
+
+// mayMark reports whether a column has the name or the type of a mark, and a name that does not show another purpose. The table's relay
+// then probably keeps its rows.
 func (g *guess) mayMark(c *column) bool {
 	name := c.folded
-	due := dueName.MatchString(name) && !strings.HasSuffix(name, "time")             // send_time can mean either
-	written := createdName.MatchString(name) && !strings.HasPrefix(name, "enqueued") // so can enqueued_at
-	if c == g.created || due || written || notMarkName.MatchString(name) || strings.Contains(name, "modif") {
+	written := createdName.MatchString(name) && !strings.HasPrefix(name, "enqueued") // enqueued_at can mean either
+	switch {
+	case c.Generated || g.hasPart(c) || c == g.due && !g.mayBeMark(c):
+		return false
+	case markName.MatchString(name), c == g.t.called(statusNames):
+		return true
+	case written || notMarkName.MatchString(name) || deadName.MatchString(name) || strings.Contains(name, "modif"):
 		return false
 	}
 	return c.Type == "bool" || c.isUnsetTime() || c.isKey() && strings.HasSuffix(name, "status")
 }
 
+// mayBeMark reports whether a column that is named like a delay, such as send_at, can also be the time at which a row was sent.
+func (g *guess) mayBeMark(c *column) bool { return c.isUnsetTime() && eitherName.MatchString(c.folded) }
+
 // setMark sets the keys under published, and notes which rows they leave out.
 func (g *guess) setMark(m mark) {
-	g.Marks = true
-	g.Keys["published.column"] = m.Column
-	if c := g.t.column(m.Column); m.Done == "" && c.isInteger() {
+	g.putMark(m)
+	c := g.t.column(m.Column)
+	if m.Pending == nil && c.isInteger() {
 		g.checkUnit(c)
-	}
-	if m.Done != "" {
-		g.Keys["published.pending"], g.Keys["published.done"] = m.Pending, m.Done
-	}
-	if m.At != "" {
-		g.Keys["published.at"] = m.At
-	}
-	if m.guessed {
-		g.note("Check published: the table does not show what the values of " + m.Column + " mean. Guessed: " +
-			strings.Join(m.Pending, " or ") + " before a row is published, " + m.Done + " after.")
 	}
 	if len(m.others) > 0 {
 		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(m.others) + ". To publish them, add the value to published.pending.")
 	}
-	if c := g.t.column(m.Column); m.Done != "" && !c.NotNull && c.Default == "" {
+	if m.Pending != nil && !c.NotNull && c.Default == "" {
 		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL.")
 	}
+	if s := g.status; s != nil && s.Name == m.Column && s.isInteger() && s.initial == nil && s.terms == nil {
+		g.note(m.Column + " has no default. " + list(m.Pending) + " was taken for pending, because it is the first state or its rows were not sent.")
+	}
+}
+
+// putMark sets the keys under published. A mark that has pending values, and none for done, selects rows that polling deletes.
+func (f *Find) putMark(m mark) {
+	f.Marks = m.Column != "" && (m.Pending == nil || m.Done != "")
+	for key, value := range map[string]string{"column": m.Column, "done": m.Done, "at": m.At} {
+		if value != "" {
+			f.Keys["published."+key] = value
+		}
+	}
+	if m.Pending != nil {
+		f.Keys["published.pending"] = m.Pending
+	}
+}
+
+// nextNumber returns the lowest integer above the first value that is none of the values.
+func nextNumber(values []string) string {
+	n, _ := strconv.Atoi(values[0])
+	for slices.Contains(values, strconv.Itoa(n)) {
+		n++
+	}
+	return strconv.Itoa(n)
 }
 
 // list returns the first few values as text.
@@ -251,5 +248,5 @@ func list(values []string) string {
 	if len(values) > shown {
 		values = append(values[:shown:shown], "…")
 	}
-	return strings.Join(values, ", ")
+	return strings.ReplaceAll(strings.Join(values, ", "), event.Null, "NULL")
 }

@@ -27,7 +27,10 @@ const (
 
 // Common values of a status, folded. The first value for published rows is preferred.
 const (
-	pendingLabels = "pending new created ready scheduled waiting queued enqueued unpublished notpublished unsent notsent unprocessed open todo init initial retry retrying"
+	pendingLabels = "pending new created ready unpublished notpublished unsent notsent unprocessed todo init initial"
+	queuedLabels  = "scheduled waiting queued enqueued open" // pending, unless another value is
+	retryLabels   = "retry retrying"
+	heldLabels    = "draft staged staging prepared hold held onhold paused"
 	doneLabels    = "published sent dispatched relayed delivered processed succeeded success completed complete done finished"
 )
 
@@ -44,20 +47,34 @@ const (
 var (
 	createdName = regexp.MustCompile(`^(date)?(created?|creation|inserted|occur{1,2}ed|added|recorded|enqueued|raised|event|publication|)` + timeSuffix)
 	markName    = regexp.MustCompile(`^(is|was|has|hasbeen|date)?(` + markVerbs + `)(to(kafka|nats|rabbitmq|broker|bus|queue))?` + timeSuffix)
-	dueName     = regexp.MustCompile(`^(available|scheduled|run|due|visible|enqueue|deliver|publish|send|process|delay|delayed|not)(at|for|after|until|before|time)(utc)?$`)
+	dueName     = regexp.MustCompile(`^((available|scheduled?|run|execute|due|visible|enqueue|deliver|publish|dispatch|send|process|fire|release|delay|delayed|not)` +
+		`(at|on|for|from|after|until|before|time|date)|scheduled|due|(scheduled|earliest)[a-z]+(at|time))(utc)?$`)
+	eitherName = regexp.MustCompile(`^(enqueue|deliver|publish|dispatch|send|process)(at|on|time|date)(utc)?$`) // a delay, or a mark
+	retryName  = regexp.MustCompile(`^(next[a-z]+|retry(at|after)(utc)?)$`)
+	sentName   = regexp.MustCompile(`publish|dispatch|relay|forward|sent`) // it is not set by an attempt that fails
+	deadName   = regexp.MustCompile(`^(is|was|movedto|sentto)?(dead(letter|lettered)?|dlq|abandon(ed)?|discard(ed)?|cancell?ed|poison(ed)?|g(iven|ave)up|quarantined|` +
+		`parked|rejected|skipped|ignored|expired|deleted|blocked|exhausted|(permanently|terminally|finally)failed|failedpermanently)` + timeSuffix)
+	domainName  = regexp.MustCompile(`delet|cancel|reject|expir|block`) // of those, the ones that can also describe the entity of an event
+	failedName  = regexp.MustCompile(`^(is|has)?(failed|errored|error)` + timeSuffix)
+	errorName   = regexp.MustCompile(`error|fail|exception`)
+	attemptName = regexp.MustCompile(`attempt|retr(y|ies)|tries`)
+	limitName   = regexp.MustCompile(`max|limit|left|remain`)
+	lockName    = regexp.MustCompile(`(^|[^b])lock|lease|claim|reserv|owner|worker|instance|processing|flight|progress`)
+	busyName    = regexp.MustCompile(`^(processing|sending|publishing|dispatching|delivering|running|in(progress|flight|process))$`)
 	notMarkName = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
 	outwardName = regexp.MustCompile(`publish|dispatch|relay|forward|emit|produc`)
 )
 
 // Patterns for the words of a table's name.
 var (
-	outboxTable = regexp.MustCompile(`out ?box|\b(outgoing|outbound) (event|message)`)
-	eventsTable = regexp.MustCompile(`event|message`)
-	storeTable  = regexp.MustCompile(`(event|message) ?store|stored ?event|event journal`)
-	neverTable  = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(state|lock|lease|offset|cursor|consumer|error|attempt|setting|config|migration)s?$|` + copyTable)
-	otherTable  = regexp.MustCompile(`audit|webhook|\bprocessed\b|\b(jobs?|tasks?|snapshots?( \w+)*|versions|activities|notifications?|(job|task) queue|(activity|change) ?logs?)$`)
-	wordStart   = regexp.MustCompile(`([a-z0-9])([A-Z])`)
-	separators  = regexp.MustCompile(`[-_ ]+`)
+	outboxTable   = regexp.MustCompile(`out ?box|\b(outgoing|outbound) (event|message)`)
+	eventsTable   = regexp.MustCompile(`event|message`)
+	storeTable    = regexp.MustCompile(`(event|message) ?store|stored ?event|event journal`)
+	neverTable    = regexp.MustCompile(`inbox|dead ?letter|\b(received|incoming|inbound|consumed|dead|dlq|failed)\b|\b(state|lock|lease|offset|cursor|consumer|error|attempt|setting|config|migration)s?$|` + copyTable)
+	otherTable    = regexp.MustCompile(`audit|webhook|\bprocessed\b|\b(jobs?|tasks?|snapshots?( \w+)*|versions|activities|notifications?|(job|task) queue|(activity|change) ?logs?)$`)
+	positionTable = regexp.MustCompile(`\b(offset|cursor|position|checkpoint|progress|watermark)s?\b`)
+	wordStart     = regexp.MustCompile(`([a-z0-9])([A-Z])`)
+	separators    = regexp.MustCompile(`[-_ ]+`)
 )
 
 // fold returns a name without its case style: createdAt, CreatedAt and created_at are all createdat.

@@ -34,21 +34,8 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		}
 		sql := fmt.Sprintf(`SELECT v::bytea FROM (SELECT %s AS v FROM %s LIMIT %d) s WHERE length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
 			value, table.Quote(t.Name), limit, maxValue, documentRows)
-		t.unread = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-			if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'`); err != nil {
-				return err
-			}
-			rows, err := tx.Query(ctx, sql)
-			if err != nil {
-				return err
-			}
-			var v []byte
-			_, err = pgx.ForEachRow(rows, []any{&v}, func() error {
-				values = append(values, string(v))
-				return nil
-			})
-			return err
-		})
+		var v []byte
+		t.unread = readRows(ctx, conn, sql, []any{&v}, func() { values = append(values, string(v)) })
 		return values
 	}
 }

@@ -182,6 +182,20 @@ func tableChecks() []check {
 			checkRows,
 		},
 		{
+			planCheck, "until the first start: how many rows it publishes, skips and holds, what polling writes, which columns go nowhere, and whether another column contradicts that",
+			"a row that has been published cannot be taken back",
+			"correct `published`, `only` or `due` in the [mapping](your-outbox.md#mapping)",
+			[]need{sql, server},
+			checkFirstStart,
+		},
+		{
+			"due", "whether an outbox has a column that is named like the time at which a row is due, and `outboxes[].due` is not set",
+			"a row that is due next week would be published now",
+			"`outboxes[].due` with polling; with a slot, [a second table](recipes/due-later.md)",
+			[]need{sql, server},
+			checkDue,
+		},
+		{
 			"publication", "whether it publishes every insert, with every column, under the table's name, and nothing else", "rows that it leaves out are lost without an error; PostgreSQL 18 only warns if the publication is missing",
 			"the SQL in the finding",
 			[]need{withSlot(), sql, server},

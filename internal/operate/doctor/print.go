@@ -7,13 +7,13 @@ import (
 )
 
 // Print writes each finding that is not ok, with why it matters and how to fix it, and counts all findings. With passed, it writes
-// those that are ok too. Checks that were skipped for the same reason share one line.
+// those that are ok too; the plan of the first start it writes always. Checks that were skipped for the same reason share one line.
 func Print(w io.Writer, all []Finding, passed bool) error {
 	width, unmade, count := 0, map[string]int{}, map[Level]int{}
 	var shown []Finding
 	for _, f := range all {
 		count[f.Level]++
-		if f.Level == OK && !passed {
+		if f.Level == OK && !passed && f.Check != planCheck {
 			continue
 		}
 		shown = append(shown, f)

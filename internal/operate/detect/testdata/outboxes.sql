@@ -9,7 +9,7 @@ CREATE TABLE rails_outboxes (id bigserial PRIMARY KEY, identifier uuid NOT NULL 
 CREATE TABLE event_store_events (id bigserial PRIMARY KEY, event_id uuid NOT NULL UNIQUE, event_type varchar NOT NULL, metadata bytea,
   data bytea NOT NULL, created_at timestamp NOT NULL, valid_at timestamp);
 
--- laravel_outbox: columns.id: uuid | pending: [pending] | done: sent | published.at: sent_at | status is processing, failed | due later (available_at)
+-- laravel_outbox: columns.id: uuid | pending: [pending] | done: sent | published.at: sent_at | status is processing, failed | due: available_at
 CREATE TABLE laravel_outbox (id bigserial PRIMARY KEY, uuid uuid NOT NULL UNIQUE, event_name varchar NOT NULL, payload json NOT NULL,
   status varchar(255) NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'processing', 'sent', 'failed')),
   available_at timestamp(0), sent_at timestamp(0), created_at timestamp(0), updated_at timestamp(0));
@@ -18,7 +18,7 @@ CREATE TABLE laravel_outbox (id bigserial PRIMARY KEY, uuid uuid NOT NULL UNIQUE
 CREATE TABLE stored_events (id bigserial PRIMARY KEY, aggregate_uuid uuid, aggregate_version bigint, event_class varchar NOT NULL,
   event_properties jsonb NOT NULL, meta_data jsonb NOT NULL, created_at timestamp NOT NULL, UNIQUE (aggregate_uuid, aggregate_version));
 
--- shop_outboxmessage: subject: outbox.{column:routing_key...} | order_by: created | approximate | rows pending: [NEW] | rows done: DELIVERED
+-- shop_outboxmessage: subject: outbox.{column:routing_key...} | order_by: created | approximate | rows published.pending: [NEW] | rows published.done: DELIVERED
 CREATE TABLE shop_outboxmessage (id uuid PRIMARY KEY, exchange varchar NOT NULL, routing_key varchar NOT NULL, body jsonb NOT NULL,
   state varchar(16) NOT NULL, modified timestamptz NOT NULL, created timestamptz NOT NULL);
 
@@ -67,7 +67,7 @@ CREATE TYPE progress AS ENUM ('READY', 'DEAD', 'DISPATCHED');
 CREATE TABLE "DOMAIN_EVENTS" ("EVENT_ID" char(26) PRIMARY KEY, "ENTITY_ID" text NOT NULL, "VERSION" int NOT NULL, "EVENT_TYPE" text NOT NULL,
   "EVENT_DATA" text, "STATUS" progress NOT NULL, "OCCURRED_ON" timestamptz NOT NULL);
 
--- indexed_outbox: pending: [queued, retry] | Check published | columns.id: id
+-- indexed_outbox: pending: [queued, retry] | asks | columns.id: id
 CREATE TABLE indexed_outbox (id bigserial PRIMARY KEY, event_id uuid NOT NULL, subject text NOT NULL, data jsonb, status varchar NOT NULL);
 CREATE INDEX ON indexed_outbox (id) WHERE status IN ('queued', 'retry');
 
@@ -77,7 +77,7 @@ CREATE TABLE letter_outbox (id serial PRIMARY KEY, message text, processed char(
 -- epoch_outbox: published.column: sent_at | rows another unit | rows columns.created_at: ""
 CREATE TABLE epoch_outbox (id serial PRIMARY KEY, payload json, attempts int, created_at bigint NOT NULL, sent_at bigint);
 
--- zero_outbox: rows not polled: column sent_at may mark
+-- zero_outbox: rows asks
 CREATE TABLE zero_outbox (id serial PRIMARY KEY, payload json, sent_at bigint);
 
 -- synced_outbox: published.column: synced_at
@@ -92,26 +92,26 @@ CREATE TABLE broker_outbox (id serial PRIMARY KEY, payload json, has_been_sent b
 -- gorm_outbox: published.column: deleted_at
 CREATE TABLE gorm_outbox (id serial PRIMARY KEY, created_at timestamptz, updated_at timestamptz, deleted_at timestamptz, payload json);
 
--- german_outbox: not polled: column gesendet_am may mark | !deletes
+-- german_outbox: asks | {column: gesendet_am} | !published.column
 CREATE TABLE german_outbox (id serial PRIMARY KEY, daten json, attempts int, erstellt_am timestamptz NOT NULL, gesendet_am timestamptz);
 
--- flagged_outbox: not polled: column enviado may mark | !published.column
+-- flagged_outbox: asks | {column: enviado} | !published.column
 CREATE TABLE flagged_outbox (id serial PRIMARY KEY, payload json, enviado boolean, deleted_at timestamptz);
 
--- kafka_status_outbox: not polled: column kafka_status may mark
+-- kafka_status_outbox: asks | {column: kafka_status
 CREATE TABLE kafka_status_outbox (id serial PRIMARY KEY, payload json, kafka_status text);
 
--- leased_outbox: deletes | !may mark
+-- leased_outbox: deletes | !asks | due: available_at
 CREATE TABLE leased_outbox (id serial PRIMARY KEY, payload json, locked boolean, locked_until timestamptz, available_at timestamptz,
   created_at timestamptz, occurred_at timestamptz, modified_at timestamptz);
 
--- checked_outbox: pending: ["1"] | done: "2" | Check published
+-- checked_outbox: pending: ["1"] | done: "2" | asks
 CREATE TABLE checked_outbox (id serial PRIMARY KEY, payload json, status_id smallint NOT NULL CHECK (status_id IN (1, 2, 3)));
 
--- from_one_outbox: rows pending: ["0", "1"] | rows done: "2" | Check published
+-- from_one_outbox: asks | !published.column
 CREATE TABLE from_one_outbox (id serial PRIMARY KEY, payload json, status int NOT NULL);
 
--- published: pending: ["1"] | done: "2" | subject: outbox.{column:destination...} | !Check published
+-- published: pending: ["1"] | done: "2" | subject: outbox.{column:destination...} | !asks
 CREATE TABLE published (id uuid PRIMARY KEY, version varchar, destination varchar NOT NULL, body jsonb NOT NULL, added timestamptz NOT NULL,
   expires_at timestamptz NOT NULL, retry int NOT NULL, status int NOT NULL);
 
@@ -119,7 +119,29 @@ CREATE TABLE published (id uuid PRIMARY KEY, version varchar, destination varcha
 CREATE TABLE outbox_record (id varchar PRIMARY KEY, record_key varchar NOT NULL, record_type varchar NOT NULL, payload text NOT NULL,
   created_at timestamptz NOT NULL, completed_at timestamptz);
 
+-- draft_outbox: pending: [ready] | done: sent | !asks
+CREATE TABLE draft_outbox (id serial PRIMARY KEY, payload json, status text NOT NULL DEFAULT 'draft' CHECK (status IN ('draft', 'ready', 'sent')));
+
+-- again_outbox: pending: [pending, failed] | status is dead
+CREATE TABLE again_outbox (id serial PRIMARY KEY, payload json, status varchar(9) NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'failed', 'dead', 'sent')));
+CREATE INDEX ON again_outbox (id) WHERE status IN ('pending', 'failed');
+
+-- limited_outbox: only: {dead_at: null, tries: [0, 1, 2]} | !locked_by
+CREATE TABLE limited_outbox (id serial PRIMARY KEY, payload json, sent_at timestamptz, dead_at timestamptz, tries int, locked_by text);
+CREATE INDEX ON limited_outbox (id) WHERE sent_at IS NULL AND tries <= 2 AND locked_by IS NULL;
+
+-- tombstone_outbox: asks | deleted is set
+CREATE TABLE tombstone_outbox (id serial PRIMARY KEY, payload json, sent_at timestamptz, deleted boolean NOT NULL);
+
+-- twice_outbox: rows asks | rows {column: processed_at}
+CREATE TABLE twice_outbox (id serial PRIMARY KEY, payload json, processed_at timestamptz, sent_at timestamptz);
+
+-- backoff_outbox: rows due: next_attempt_at
+CREATE TABLE backoff_outbox (id serial PRIMARY KEY, payload json, attempts int NOT NULL DEFAULT 0, next_attempt_at timestamptz, sent_at timestamptz);
+
 -- Rows
+INSERT INTO twice_outbox (processed_at) VALUES (now());
+INSERT INTO backoff_outbox (next_attempt_at) VALUES (now() + interval '7 days');
 INSERT INTO from_one_outbox (status) VALUES (2), (2);
 INSERT INTO zero_outbox (sent_at) VALUES (0), (1768471201000);
 INSERT INTO shop_outboxmessage SELECT gen_random_uuid(), 'shop', 'order.paid', '{}', s, now(), now() FROM unnest('{NEW,DELIVERED}'::text[]) s;

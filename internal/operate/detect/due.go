@@ -1,0 +1,73 @@
+package detect
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// IsDelay reports whether a column's name is that of the time at which a row is to be published.
+func IsDelay(column string) bool { return dueName.MatchString(fold(column)) }
+
+// IsMark reports whether a column's name is that of a time or a flag that shows a row as published.
+func IsMark(column string) bool { return markName.MatchString(fold(column)) }
+
+// IsBookkeeping reports whether a column's name shows that only a relay needs it, for locks, retries or expiry.
+func IsBookkeeping(column string) bool {
+	name := fold(column)
+	return notMarkName.MatchString(name) || attemptName.MatchString(name) || lockName.MatchString(name) || deadName.MatchString(name)
+}
+
+// findDue returns the column that holds a row until its time, or nil. The time of the next attempt is one only if the application sets it:
+// a row that has never failed then waits for it.
+func (g *guess) findDue() *column {
+	if c := g.t.find(func(c *column) bool { return c.isTime() && c != g.created && dueName.MatchString(c.folded) }); c != nil {
+		return c
+	}
+	return g.t.find(func(c *column) bool {
+		const waits = " > now() + interval '1 day'" // more than any difference of time zones
+		return c.isTime() && retryName.MatchString(c.folded) && g.count(table.And(table.Column(c.Name)+waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
+	})
+}
+
+// delay records why the table's rows may have to wait, which only polling can make them do.
+func (g *guess) delay() {
+	isAsked := slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
+	switch epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) }); {
+	case g.due != nil && g.mayBeMark(g.due) && g.mark.Column == "" && isAsked:
+		g.note("If " + g.due.Name + " is the time at which a row is to be published, poll with due: " + g.due.Name + ", and write it first in order_by.")
+	case g.due != nil && g.due.Name != g.mark.Column:
+		g.Due, g.Waits = g.due.Name, "rows that are due later ("+g.due.Name+")"
+	case g.status != nil && g.status.holdsNew():
+		g.Waits = "rows whose " + g.status.Name + " is still " + list(g.status.initial)
+	case epoch != nil:
+		g.note("Rows that are due later (" + epoch.Name + ") are published at once: due needs a timestamp, not a number.")
+	}
+}
+
+// For returns the outbox as a source kind publishes it, with the questions that this kind needs answered.
+func (f Find) For(polls bool) Find {
+	f.Keys, f.Notes = maps.Clone(f.Keys), slices.Clone(f.Notes)
+	if f.Questions = f.forSlot; polls {
+		f.Questions = f.forPolling
+	}
+	for _, q := range f.Questions {
+		f.forget(q.Key)
+		f.Marks = f.Marks || q.Key == "published" // nothing is deleted before the answer
+	}
+	switch {
+	case f.Waits != "" && !polls:
+		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them.")
+	case f.Due != "" && polls:
+		f.Keys["due"] = f.Due
+		switch order := f.Keys["order_by"].(type) {
+		case string:
+			f.Keys["order_by"] = distinct([]string{f.Due, order})
+		case []string:
+			f.Keys["order_by"] = distinct([]string{f.Due}, order)
+		}
+	}
+	return f
+}

@@ -1,0 +1,119 @@
+package detect
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// group is the sampled rows that have one value.
+type group struct {
+	value  string // event.Null for NULL
+	rows   int
+	timed  int // rows that have a time of publication
+	failed int // rows that show an error or a retry
+	clean  int // rows that have that time, and show none
+}
+
+// tally groups the sampled rows that meet a condition by an expression, the most frequent first. at is the time of publication, or nil.
+type tally func(by, where string, at *column) []group
+
+// tally returns a tally of the table's newest rows, or of any if no index finds those. After an error it returns no groups, and
+// t.unread is set.
+func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
+	rows := "SELECT * FROM " + table.Quote(t.Name)
+	if c := t.find(func(c *column) bool { return c.isCounter() && c.Unique }); c != nil {
+		rows += " AS t ORDER BY " + table.Column(c.Name) + " DESC"
+	}
+	return func(by, where string, at *column) (groups []group) {
+		if t.unread != nil {
+			return nil
+		}
+		sql := fmt.Sprintf(`SELECT v, count(*), count(*) FILTER (WHERE timed), count(*) FILTER (WHERE failed), count(*) FILTER (WHERE timed AND NOT failed)
+ FROM (SELECT left((%s)::text, 200) AS v, %s IS NOT NULL AS timed, (%s) IS TRUE AS failed FROM (%s LIMIT %d) AS t WHERE %s) AS s
+ GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, table.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
+		var (
+			g     group
+			value *string
+		)
+		t.unread = readRows(ctx, conn, sql, []any{&value, &g.rows, &g.timed, &g.failed, &g.clean}, func() {
+			if g.value = event.Null; value != nil {
+				g.value = *value
+			}
+			groups = append(groups, g)
+		})
+		return groups
+	}
+}
+
+// failed returns the condition that a row shows a failed attempt.
+func (t *relation) failed() string {
+	signs := []string{"false"}
+	for _, c := range t.columns {
+		switch sql := table.Column(c.Name); {
+		case limitName.MatchString(c.folded):
+		case c.isInteger() && (errorName.MatchString(c.folded) || strings.Contains(c.folded, "retr")):
+			signs = append(signs, sql+" > 0")
+		case c.isInteger() && attemptName.MatchString(c.folded): // the first attempt may be counted
+			signs = append(signs, sql+" > 1")
+		case (c.isText() || c.isJSON() || c.isUnsetTime()) && errorName.MatchString(c.folded):
+			signs = append(signs, sql+"::text NOT IN ('', 'null', '{}', '[]')")
+		}
+	}
+	return strings.Join(signs, " OR ")
+}
+
+// count returns the number of sampled rows that meet a condition.
+func (g *guess) count(where string) int {
+	for _, all := range g.tally("1", where, nil) {
+		return all.rows
+	}
+	return 0
+}
+
+// readRows runs a query with a time limit, in a transaction that cannot write.
+func readRows(ctx context.Context, conn *pgx.Conn, sql string, targets []any, each func()) error {
+	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'`); err != nil {
+			return err
+		}
+		rows, err := tx.Query(ctx, sql)
+		if err != nil {
+			return err
+		}
+		_, err = pgx.ForEachRow(rows, targets, func() error {
+			each()
+			return nil
+		})
+		return err
+	})
+}
+
+// isOneOf returns the condition that a column has one of some values.
+func isOneOf(c *column, values []string) string {
+	terms := []string{"false"}
+	for _, v := range values {
+		if v == event.Null {
+			terms = append(terms, table.Column(c.Name)+" IS NULL")
+		} else {
+			terms = append(terms, table.Column(c.Name)+" = "+table.Literal(v))
+		}
+	}
+	return "(" + strings.Join(terms, " OR ") + ")"
+}
+
+// rowsHave returns "1 row has", or the like.
+func rowsHave(n int) string {
+	switch n {
+	case 0:
+		return "no row has"
+	case 1:
+		return "1 row has"
+	}
+	return fmt.Sprintf("%d rows have", n)
+}

@@ -1,0 +1,88 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+)
+
+// planCheck is the check whose findings are printed although they pass.
+const planCheck = "first-start"
+
+// checkFirstStart repeats the plan that init has shown, until the first start.
+func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
+	if !f.isBeforeFirstStart(ctx) {
+		return nil
+	}
+	for i, o := range f.bridge.Outboxes {
+		if p, err := f.plan(ctx, o.Table.Name); err != nil {
+			all = append(all, unseen("what the first start does with its rows", err).of(o.Table.Name))
+		} else if p != nil {
+			all = append(all, f.planFinding(p, i).of(o.Table.Name))
+		}
+	}
+	return all
+}
+
+func (f *Facts) planFinding(p *firststart.Plan, outbox int) Finding {
+	text := "the first start " + strings.Join(p.Rows(), "; ")
+	if p.Writes != "" {
+		text += "; polling then " + p.Writes
+	} else {
+		text += "; stop the old relay first, if there is one"
+	}
+	if len(p.Unused) > 0 {
+		text += "; columns that go nowhere: " + strings.Join(p.Unused, ", ")
+	}
+	if doubts := p.Doubts(); len(doubts) > 0 {
+		return found(Warn, text+"; "+strings.Join(doubts, "; "),
+			step(Do, "compare outboxes[%d].published, only and due with the query of the old relay", outbox))
+	}
+	return ok("%s", text)
+}
+
+// isBeforeFirstStart reports whether nothing shows that the source has been published.
+func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
+	if !f.polls() {
+		return f.checkpoint == nil && f.server.Slot == nil
+	}
+	never := true
+	if f.nats != nil {
+		_ = f.refusals.ask(ctx, func(ctx context.Context) error { // other checks report what NATS refuses
+			isNew, err := f.bridge.NeverPolled(ctx, f.nats)
+			never = isNew || err != nil
+			return err
+		})
+	}
+	return never
+}
+
+// plan counts the rows of an outbox. It returns nil for one that cannot be read, which other checks report.
+func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error) {
+	t := f.tables[name]
+	if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
+		return nil, nil
+	}
+	return firststart.Read(ctx, f.sql, t.outbox, !f.polls() && f.config.Slot.Snapshot == "skip")
+}
+
+// checkDue warns about a column that delays rows, and that the configuration does not wait for.
+func checkDue(_ context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil || t.outbox.Due != "" {
+			continue
+		}
+		fix := []Step{step(Do, "with source.kind: poll, set outboxes[%d].due to the column, and write it first in order_by", i)}
+		if !f.polls() {
+			fix = append(fix, step(Do, "or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
+		}
+		for _, column := range firststart.Delays(t.outbox) {
+			seen := fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column)
+			all = append(all, found(Warn, seen, fix...).of(o.Table.Name))
+		}
+	}
+	return all
+}

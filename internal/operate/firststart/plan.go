@@ -1,0 +1,249 @@
+// Package firststart counts what the first start does with the rows that are in an outbox. init shows that, and doctor repeats it until
+// the start.
+package firststart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// Plan is what the first start does with a table as it is.
+type Plan struct {
+	Publish int64 `json:"publish"`
+	NotDue  int64 `json:"not_due"`
+	Done    int64 `json:"done"`
+	// Others are the rows that are neither pending nor done, by the value of the mark.
+	Others []Count `json:"others"`
+	// LeftOut are the rows that outboxes[].only does not select.
+	LeftOut int64 `json:"left_out"`
+	// Skipped are the pending rows that slot.snapshot: skip leaves out.
+	Skipped int64 `json:"skipped"`
+	// Disagree holds, for each other column that looks like a mark, the rows to be published in which it is set.
+	Disagree []Count `json:"disagree"`
+	// Early holds, for each column that may delay a row and is not outboxes[].due, the rows to be published whose time has not come.
+	Early []Count `json:"early"`
+	// Unused are the columns that neither become a part of the message nor decide anything.
+	Unused []string `json:"unused_columns"`
+	// Writes is what polling does to a published row; "" with a slot.
+	Writes string `json:"writes,omitempty"`
+	// Sample is the percentage of the table's pages that was read, if the counts are estimates; else 0.
+	Sample float64 `json:"sample_percent,omitempty"`
+
+	mark  string
+	only  []string
+	exact bool // Publish and NotDue were counted, although there is a Sample
+}
+
+// Count is a number of rows that have a column, or one of its values.
+type Count struct {
+	Column string `json:"column"`
+	Value  string `json:"value,omitempty"`
+	Rows   int64  `json:"rows"`
+}
+
+const (
+	// wholeBytes is the size up to which a table is read whole. Of a larger one, about this much is read.
+	wholeBytes = 32 << 20
+	// longest bounds each statement.
+	longest = 2 * time.Second
+	// mostValues is the number of values of the mark that are listed.
+	mostValues = 8
+)
+
+// Read counts the rows of a table. skips is set if the first start publishes no existing row.
+func Read(ctx context.Context, conn *pgx.Conn, t *table.Table, skips bool) (*Plan, error) {
+	own := *t
+	own.Marks = t.Marks && t.Has(t.MarkColumn()) // the rows can be counted before the column is added
+	t = &own
+	p := &Plan{Others: []Count{}, Unused: unused(t), Writes: writes(t), mark: t.MarkColumn()}
+	for column := range t.Only {
+		p.only = append(p.only, column)
+	}
+	slices.Sort(p.only)
+	err := reading(ctx, conn, func(tx pgx.Tx) error { return p.count(ctx, tx, t) })
+	if err == nil && p.Sample > 0 {
+		err = p.countPending(ctx, conn, t)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("count the rows of %s: %w", t.Name, err)
+	}
+	if skips {
+		p.Skipped, p.Publish, p.Disagree, p.Early = p.Publish, 0, []Count{}, []Count{}
+	}
+	return p, nil
+}
+
+// reading is table.Reading for up to three statements that end before ctx does, because its end would close the connection.
+func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
+	limit := longest
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, (time.Until(end)-time.Second)/3)
+	}
+	if limit < time.Millisecond {
+		return context.DeadlineExceeded
+	}
+	return table.Reading(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", limit.Milliseconds())); err != nil {
+			return err
+		}
+		return read(tx)
+	})
+}
+
+func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
+	const size = `SELECT coalesce((SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree($1::text::regclass)), pg_relation_size($1::text::regclass))::float8`
+	var bytes float64
+	if err := tx.QueryRow(ctx, size, t.Quoted()).Scan(&bytes); err != nil {
+		return err
+	}
+	from, scale := t.From(), 1.0
+	if bytes > wholeBytes {
+		scale = bytes / wholeBytes
+		p.Sample = 100 / scale
+		from += " TABLESAMPLE SYSTEM (" + strconv.FormatFloat(p.Sample, 'f', -1, 64) + ") REPEATABLE (0)"
+	}
+	publish := table.And(t.Unpublished(), t.IsDue())
+	conditions := []string{publish, table.And(t.Unpublished(), "NOT "+t.IsDue()), t.Done(), "(" + t.Ours() + ") IS NOT TRUE"}
+	counts := []*int64{&p.Publish, &p.NotDue, &p.Done, &p.LeftOut}
+	rivals, delays := suspects(t)
+	p.Disagree, p.Early = make([]Count, len(rivals)), make([]Count, len(delays))
+	for i, c := range rivals {
+		set := " IS NOT NULL"
+		if c.TypeOID == pgtype.BoolOID {
+			set = " IS TRUE"
+		}
+		p.Disagree[i].Column = c.Name
+		conditions, counts = append(conditions, table.And(publish, table.Column(c.Name)+set)), append(counts, &p.Disagree[i].Rows)
+	}
+	for i, c := range delays {
+		p.Early[i].Column = c.Name
+		conditions, counts = append(conditions, table.And(publish, later(t, c.Name))), append(counts, &p.Early[i].Rows)
+	}
+	targets := make([]any, len(counts))
+	for i, n := range counts {
+		targets[i] = n
+	}
+	sql := "SELECT count(*) FILTER (WHERE " + strings.Join(conditions, "), count(*) FILTER (WHERE ") + ")" + from
+	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(targets...); err != nil {
+		return err
+	}
+	estimate := func(n int64) int64 { return int64(math.Round(float64(n) * scale)) }
+	for _, n := range counts {
+		*n = estimate(*n)
+	}
+	isZero := func(c Count) bool { return c.Rows == 0 }
+	p.Disagree, p.Early = slices.DeleteFunc(p.Disagree, isZero), slices.DeleteFunc(p.Early, isZero)
+	if p.mark == "" {
+		return nil
+	}
+	rows, err := tx.Query(ctx, "SELECT coalesce(left("+table.Column(p.mark)+"::text, 100), 'NULL'), count(*)"+from+" WHERE "+
+		table.And(t.Ours(), "("+t.Unpublished()+" OR "+t.Done()+") IS NOT TRUE")+" GROUP BY 1 ORDER BY 2 DESC, 1", pgx.QueryExecModeExec)
+	if err != nil {
+		return err
+	}
+	other := Count{Column: p.mark}
+	_, err = pgx.ForEachRow(rows, []any{&other.Value, &other.Rows}, func() error {
+		if other.Rows = estimate(other.Rows); len(p.Others) <= mostValues {
+			p.Others = append(p.Others, other)
+		} else {
+			p.Others[mostValues].Value = "another value"
+			p.Others[mostValues].Rows += other.Rows
+		}
+		return nil
+	})
+	return err
+}
+
+// countPending replaces the estimates of pending rows, if they can be counted in time. A sample easily misses them: they are few, and lie
+// together.
+func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *table.Table) error {
+	err := reading(ctx, conn, func(tx pgx.Tx) error {
+		sql := "SELECT count(*) FILTER (WHERE " + t.IsDue() + "), count(*) FILTER (WHERE NOT " + t.IsDue() + ")" + t.From() + " WHERE " + t.Unpublished()
+		return tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&p.Publish, &p.NotDue)
+	})
+	const canceled = "57014"
+	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == canceled {
+		return nil
+	}
+	p.exact = err == nil
+	return err
+}
+
+// suspects returns the columns that could also show a row as published, and those that could delay it.
+func suspects(t *table.Table) (marks, delays []event.Column) {
+	for _, c := range t.Binding.Columns() {
+		isTime := c.TypeOID == pgtype.TimestampOID || c.TypeOID == pgtype.TimestamptzOID
+		switch {
+		case c.Name == t.MarkColumn() || c.Name == t.Due || c.Name == t.CreatedName():
+		case (isTime || c.TypeOID == pgtype.BoolOID) && (c.Name == t.Published.At || detect.IsMark(c.Name)):
+			marks = append(marks, c)
+		case isTime && (detect.IsDelay(c.Name) || !detect.IsBookkeeping(c.Name)):
+			delays = append(delays, c)
+		}
+	}
+	return marks, delays
+}
+
+// Delays returns the columns that are named like the time at which a row is due, and that the configuration does not use as that.
+func Delays(t *table.Table) (names []string) {
+	_, delays := suspects(t)
+	for _, c := range delays {
+		if detect.IsDelay(c.Name) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// later returns the condition that a column's time has not come. A name that does not show a delay must be ahead by more than time zones differ.
+func later(t *table.Table, column string) string {
+	if !detect.IsDelay(column) {
+		return table.Column(column) + " > now() + interval '1 day'"
+	}
+	delayed := *t
+	delayed.Due = column
+	return "NOT " + delayed.IsDue()
+}
+
+func unused(t *table.Table) []string {
+	used := append(t.Binding.Mapped(), t.MarkColumn(), t.Published.At, t.Due)
+	order, _ := t.Order() // the best guess is used too
+	names := []string{}
+	for _, c := range t.Binding.Columns() {
+		if !slices.Contains(used, c.Name) && !slices.Contains(order.Columns, c.Name) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+func writes(t *table.Table) string {
+	switch {
+	case t.Deletes:
+		return "DELETES the row"
+	case !t.Marks:
+		return ""
+	}
+	text := "sets " + t.MarkColumn()
+	if t.Published.Done != "" {
+		text += " to " + t.Published.Done
+	}
+	if t.Published.At != "" {
+		text += ", and " + t.Published.At + " to the time"
+	}
+	return text
+}
