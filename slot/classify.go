@@ -16,6 +16,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 // classify turns an error of PostgreSQL, or of connecting to it, into the type that callers
@@ -57,7 +59,7 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 	case Transient(err):
 		return err
 	}
-	if hint := hintServer(pe); hint != "" {
+	if hint := hintServer(err, pe); hint != "" {
 		return &RefusedError{Check: "PostgreSQL", Seen: pe.Message + " (SQLSTATE " + pe.Code + ")", Fix: hint, Err: err}
 	}
 	return err
@@ -195,7 +197,7 @@ func tlsTrouble(err error) bool {
 		return true
 	}
 	return errors.As(err, &authority) || errors.As(err, &host) || errors.As(err, &invalid) || errors.As(err, &verify) ||
-		errors.As(err, &record) || errors.As(err, &alert) || strings.Contains(err.Error(), refusedTLS)
+		errors.As(err, &record) || errors.As(err, &alert) || strings.Contains(err.Error(), pgsession.DeclinedTLS)
 }
 
 // tlsOptional reports whether pc allows a TCP connection without TLS, as sslmode=prefer and allow do. A Unix socket never has TLS,
@@ -207,6 +209,3 @@ func tlsOptional(pc *pgconn.Config) bool {
 	}
 	return pc != nil && (plain(&pgconn.FallbackConfig{Host: pc.Host, TLSConfig: pc.TLSConfig}) || slices.ContainsFunc(pc.Fallbacks, plain))
 }
-
-// refusedTLS is pgconn's message for a server without TLS. That error has no type of its own.
-const refusedTLS = "server refused TLS connection"

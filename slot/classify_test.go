@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
@@ -123,7 +124,7 @@ func TestOnlyRecoverableErrorsAreTransient(t *testing.T) {
 	}
 	for _, err := range []error{
 		nil, context.Canceled, wire.ErrMalformed, &RefusedError{}, &LostError{}, &MissingSlotError{}, &DriftError{}, &TooLargeError{},
-		&CreateTimeoutError{}, errors.New(refusedTLS), fmt.Errorf("lost: %w", &LostError{Err: io.EOF}),
+		&CreateTimeoutError{}, errors.New(pgsession.DeclinedTLS), fmt.Errorf("lost: %w", &LostError{Err: io.EOF}),
 	} {
 		if Transient(err) {
 			t.Errorf("%v is transient", err)

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 // hinted is an error that carries its fix.
@@ -26,7 +28,7 @@ func Explain(err error) string {
 	case errors.As(err, &typed):
 		return typed.Hint()
 	case errors.As(err, &pe):
-		return hintServer(pe)
+		return hintServer(err, pe)
 	case tlsTrouble(err):
 		return hintTLS(err)
 	}
@@ -34,7 +36,7 @@ func Explain(err error) string {
 }
 
 func hintTLS(err error) string {
-	if strings.Contains(err.Error(), refusedTLS) {
+	if strings.Contains(err.Error(), pgsession.DeclinedTLS) {
 		return "the server has no TLS: set ssl = on there, or sslmode=disable in postgres.url if you trust the network"
 	}
 	if strings.Contains(err.Error(), "remote error") {
@@ -47,11 +49,17 @@ func hintTLS(err error) string {
 // Messages differ between versions and may be translated, so an SQLSTATE's general hint comes last.
 type serverHint struct{ code, text, fix string }
 
-func hintServer(pe *pgconn.PgError) string {
+// hintServer returns the fix for pe, which is a part of err.
+func hintServer(err error, pe *pgconn.PgError) string {
 	if transientInPooler(pe) {
 		return ""
 	}
+	var connect *pgconn.ConnectError
+	hasNoTLS := errors.As(err, &connect) && strings.Contains(connect.Error(), pgsession.DeclinedTLS)
 	for _, h := range serverHints {
+		if hasNoTLS && h.fix == fixUseTLS {
+			continue
+		}
 		if h.code == pe.Code && strings.Contains(pe.Message, h.text) {
 			return h.fix
 		}
@@ -61,6 +69,7 @@ func hintServer(pe *pgconn.PgError) string {
 
 const (
 	fixReplication = "ALTER ROLE <role> REPLICATION; on RDS and Aurora: GRANT rds_replication TO <role>"
+	fixUseTLS      = "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"
 	fixDirect      = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint"
 )
 
@@ -84,7 +93,7 @@ var serverHints = []serverHint{
 	{"53300", "", "raise max_connections, or the role's CONNECTION LIMIT"},
 	{"42602", "", "use only a-z, 0-9 and _ in slot.name"},
 	{"42710", "replication slot", "the name is taken: use another slot.name. All databases of a server share the names of slots"},
-	{"28000", "no encryption", "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"},
+	{"28000", "no encryption", fixUseTLS},
 	{"28000", "client certificate", "set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"},
 	{"28000", "pg_hba", "add a pg_hba.conf line for this host, role and database (lines for \"replication\" do not match logical replication), then SELECT pg_reload_conf()"},
 	{"28000", "", "check the role in postgres.url: CREATE ROLE <role> LOGIN REPLICATION"},

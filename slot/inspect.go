@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 )
 
 // Server is what Inspect has read about a server and the slot on it.
@@ -58,7 +59,7 @@ func dialSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
 	pc.DefaultQueryExecMode = pgx.QueryExecModeExec
 	conn, err := pgx.ConnectConfig(ctx, pc)
 	if err != nil {
-		return nil, fmt.Errorf("open SQL connection: %w", classify(err, c))
+		return nil, fmt.Errorf("open SQL connection: %w", classify(pgsession.Decisive(err), c))
 	}
 	return conn, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
@@ -102,7 +103,7 @@ func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
 	}
 	pg, err := pgconn.ConnectConfig(ctx, pc)
 	if err != nil {
-		return nil, fmt.Errorf("open replication connection: %w", classify(err, c))
+		return nil, fmt.Errorf("open replication connection: %w", classify(pgsession.Decisive(err), c))
 	}
 	return pg, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -85,7 +86,7 @@ func TestServerWithoutTLSIsRefusedOnlyIfTLSIsRequired(t *testing.T) {
 		c.ReplicationURL = fmt.Sprintf("postgres://%s@%s,127.0.0.1:%d/%s?target_session_attrs=standby&sslmode=%s",
 			up.User, down.Addr(), up.Port, up.Database, mode)
 		_, err := Connect(t.Context(), c)
-		if got := kindOf(err); got != want || !strings.Contains(err.Error(), refusedTLS) || (Explain(err) == "") != (want == "transient") {
+		if got := kindOf(err); got != want || strings.Contains(err.Error(), pgsession.DeclinedTLS) != (want == "refused") || (Explain(err) == "") != (want == "transient") {
 			t.Errorf("sslmode=%s: %s, want %s: %v (%s)", mode, got, want, err, Explain(err))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -222,7 +223,7 @@ func explainMigration(err error) error {
 		pg      *pgconn.PgError
 		connect *pgconn.ConnectError
 	)
-	switch errors.As(err, &pg); {
+	switch errors.As(pgsession.Decisive(err), &pg); {
 	case errors.Is(err, migrations.ErrNoPostGIS):
 		e.Err, e.Hint = err, installPostGIS
 	case errors.Is(err, migrations.ErrNewer):
@@ -244,7 +245,7 @@ func explainMigration(err error) error {
 // connectHint returns a hint for an error of the server or of the connection to it, or "" if there is none. url is the
 // name of the setting or flag that holds the address.
 func connectHint(err error, url string) string {
-	if hint := slot.Explain(err); hint != "" {
+	if hint := slot.Explain(pgsession.Decisive(err)); hint != "" {
 		return strings.NewReplacer("postgres.url_file", "postgres.url_file", "postgres.url", url).Replace(hint)
 	}
 	var connect *pgconn.ConnectError
@@ -254,8 +255,8 @@ func connectHint(err error, url string) string {
 	return exitcode.Hint(err)
 }
 
-// oneLine returns an error of pgx in this program's style: pgx writes a line for each address that it tried.
+// oneLine returns an error of pgx in this program's style: pgx writes a line for each attempt to connect.
 func oneLine(err error) error {
-	text := strings.Join(strings.Fields(err.Error()), " ")
+	text := strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " ")
 	return errors.New(strings.ReplaceAll(text, "failed to connect", "connect"))
 }

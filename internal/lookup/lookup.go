@@ -23,6 +23,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -129,7 +130,7 @@ func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn 
 			adjust(config)
 			conn, err = pgconn.ConnectConfig(ctx, config)
 		}
-		return err
+		return pgsession.Decisive(err)
 	})
 	return conn, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -94,7 +95,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, c)
 	if err != nil {
-		return nil, err
+		return nil, pgsession.Decisive(err)
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	there, err := slot.Inspect(ctx, conn, slot.Config{Slot: name})

@@ -1,0 +1,64 @@
+package pgsession
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// DeclinedTLS is pgconn's message for a server without TLS. That error has no type of its own.
+const DeclinedTLS = "server refused TLS connection"
+
+// Decisive shortens the error of a failed connection to one line, with the attempts that decided. With sslmode=prefer, which is the
+// default, pgx tries each address with TLS and without, and joins the errors. The attempt that the server declines then hides why the
+// other one failed. errors.As finds the decisive errors first, and still finds all others. Any other error is returned unchanged.
+func Decisive(err error) error {
+	var (
+		connect *pgconn.ConnectError
+		joined  interface{ Unwrap() []error }
+	)
+	if errors.As(err, new(*decided)) || !errors.As(err, &connect) || !errors.As(connect, &joined) || len(joined.Unwrap()) < 2 {
+		return err
+	}
+	var kept []error
+	var texts []string
+	for _, attempt := range joined.Unwrap() {
+		hides := func(other error) bool { return addressOf(other) == addressOf(attempt) && yields(attempt, other) }
+		if !slices.ContainsFunc(joined.Unwrap(), hides) && !slices.Contains(texts, attempt.Error()) {
+			kept, texts = append(kept, attempt), append(texts, attempt.Error())
+		}
+	}
+	short := fmt.Sprintf("failed to connect to `user=%s database=%s`: %s", connect.Config.User, connect.Config.Database, strings.Join(texts, "; "))
+	return &decided{strings.Replace(err.Error(), connect.Error(), short, 1), append(kept, err)}
+}
+
+// yields reports whether an attempt says only that the server wants the other kind of connection, which has come further.
+func yields(attempt, other error) bool {
+	if strings.Contains(attempt.Error(), DeclinedTLS) {
+		return !strings.Contains(other.Error(), DeclinedTLS)
+	}
+	var refusal, answer *pgconn.PgError
+	return errors.As(attempt, &refusal) && byHBA(refusal) && errors.As(other, &answer) && !byHBA(answer)
+}
+
+// byHBA reports whether pg_hba.conf does not admit the connection. Translated messages name the file too.
+func byHBA(e *pgconn.PgError) bool {
+	return e.Code == "28000" && strings.Contains(e.Message, "pg_hba.conf")
+}
+
+// addressOf returns the address with which pgconn begins the error of an attempt.
+func addressOf(attempt error) string {
+	address, _, _ := strings.Cut(attempt.Error(), " (")
+	return address
+}
+
+type decided struct {
+	text   string
+	causes []error
+}
+
+func (e *decided) Error() string   { return e.text }
+func (e *decided) Unwrap() []error { return e.causes }
