@@ -1,7 +1,10 @@
 package testkit
 
 import (
+	"bufio"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"os"
@@ -32,8 +35,49 @@ func PgBouncer(t testing.TB, database string, settings ...string) string {
 	if password, has := u.User.Password(); has {
 		target += " password='" + password + "'"
 	}
-	u.Host = startBouncer(t, "nobody", target, append([]string{"auth_type = any", "default_pool_size = 5"}, settings...), nil)
+	u.Host = withoutCancels(t, startBouncer(t, "nobody", target, append([]string{"auth_type = any", "default_pool_size = 5"}, settings...), nil))
 	return u.String()
+}
+
+// withoutCancels returns an address that passes every connection on to target, except requests to cancel a query. PgBouncer 1.18
+// and 1.19.0 crash if the sender of such a request leaves before the answer (https://github.com/pgbouncer/pgbouncer/pull/846). pgx sends one
+// in the background when a context ends, so any process that exits may do that. PostgreSQL never promises that a request has an effect.
+func withoutCancels(t testing.TB, target string) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() }) // the connections end with PgBouncer
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go passUnlessCancel(client, target)
+		}
+	}()
+	return listener.Addr().String()
+}
+
+func passUnlessCancel(client net.Conn, target string) {
+	const cancelCode = 80877102
+	defer client.Close()
+	from := bufio.NewReader(client)
+	if head, err := from.Peek(8); err != nil || binary.BigEndian.Uint32(head[4:]) == cancelCode {
+		return
+	}
+	server, err := net.Dial("tcp", target)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	go func() {
+		_, _ = io.Copy(server, from)
+		server.Close()
+	}()
+	_, _ = io.Copy(client, server)
 }
 
 func parsePGURL(t testing.TB, database string) *url.URL {
