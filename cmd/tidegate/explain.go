@@ -20,7 +20,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		Use:   "explain ID",
 		Short: "Show the message of an outbox row, and whether it was published",
 		Long: "Shows what happened to one outbox row: its message (subject, headers and body), and whether it is published (with its stream\n" +
-			"sequence), parked, waiting behind a parked row, not published yet, or removed from the stream.\n" +
+			"sequence), parked, waiting behind a parked row, not published yet, sent by an earlier relay, or removed from the stream.\n" +
 			"\n" +
 			"ID is the id of the outbox row, not of its aggregate or feature. If several outboxes have the id, write schema.table:id.\n" +
 			"For a row of a published table write schema.table:key: it lists the last ten messages about that key, and a parked change.\n" +

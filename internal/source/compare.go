@@ -93,7 +93,7 @@ func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *pu
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
-	side.Takeover, err = s.takeover(ctx, conn, o)
+	side.Takeover, err = s.Takeover(ctx, conn, o)
 	return side, errorpolicy.FromNATS(err)
 }
 

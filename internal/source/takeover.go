@@ -82,8 +82,8 @@ func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, err
 	return !isPolled(mark), errorpolicy.FromNATS(err)
 }
 
-// takeover returns what RecordTakeover has stored. Without a record no row is left out.
-func (s *Source) takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
+// Takeover returns what RecordTakeover has stored. Without a record no row is left out.
+func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
 	if !o.TakesOver() {
 		return k, nil
 	}

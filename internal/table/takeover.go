@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 
@@ -16,9 +17,11 @@ type Takeover struct {
 	Rows bool `json:"rows"` // there were such rows
 	// UpTo holds their highest created_at, and their highest value in the first order column, by column.
 	UpTo map[string]string `json:"up_to,omitempty"`
-	// Pending holds the ids of up to 500 pending rows between them.
+	// Pending holds the ids of up to maxPending pending rows between them.
 	Pending []string `json:"pending,omitempty"`
 }
+
+const maxPending = 500
 
 // settled returns the condition for our rows that are done, or in a third state.
 func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
@@ -48,7 +51,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
 		}
 	}
 	id := t.ID() + "::text"
-	sql := "SELECT ARRAY(SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT 500)"
+	sql := "SELECT ARRAY(SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(maxPending) + ")"
 	err := tx.QueryRow(ctx, sql).Scan(&k.Pending)
 	return k, err
 }
@@ -69,4 +72,16 @@ func (t *Table) Before(k Takeover) string {
 		return "false"
 	}
 	return And(t.settled(), t.upTo(k), t.ID()+"::text <> ALL (ARRAY["+list(k.Pending, Literal)+"]::text[])")
+}
+
+// Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column
+// bounds them, or more rows were pending between them than k lists.
+func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
+	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
+		return false, nil
+	}
+	later, err := one(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
+		return " WHERE " + And(t.ID()+" = $1", t.Ours(), "("+t.Before(k)+") IS NOT TRUE")
+	})
+	return err == nil && later.Values == nil, err
 }

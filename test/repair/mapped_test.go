@@ -95,3 +95,36 @@ func TestLostSlotOfAMappedTableIsReplayedInTheOrderOfStatements(t *testing.T) {
 	}
 	wantIDs(t, s, 3, "z y x")
 }
+
+func TestExplainTellsRowsOfTheOldRelayFromRemovedMessages(t *testing.T) {
+	t.Parallel()
+	for mode, failed := range map[env.Mode]string{env.Slot: "done_before", env.Mark: "excluded"} {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			s, p := takeOver(t, mode, mappedOutbox)
+			want := func(id, state, detail string) {
+				t.Helper()
+				if out := run(t, s, 0, "explain", id, "--json"); !strings.Contains(out, `"state": "`+state+`"`) || !strings.Contains(out, detail) {
+					t.Errorf("%s: want %s, %s:\n%s", id, state, detail, out)
+				}
+			}
+			want("sent", "done_before", "marked as published before tidegate")
+			want("failed", failed, "neither pending nor done")
+			env.Stop(t, p)
+			testkit.Exec(t, s.URL, `UPDATE "Out" SET "State" = 'SENT' WHERE "State" = 'NEW'`)
+			want("a", "published", "sequence 1")
+			stream, err := s.JS.Stream(t.Context(), env.Stream)
+			if err == nil {
+				err = stream.DeleteMsg(t.Context(), 1)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.RecordLost(1)
+			if out := run(t, s, 0, "explain", "a"); strings.Contains(out, "done_before") { // it is older than "sent", but was pending
+				t.Error(out)
+			}
+			want("sent", "done_before", "")
+		})
+	}
+}

@@ -47,12 +47,13 @@ type Explanation struct {
 
 // The states of rows that are not parked.
 const (
-	StatePublished = "published" // its stream has it
-	StateWaiting   = "waiting"   // it is not published yet
-	StateGone      = "gone"      // it was published, but the stream does not have it any more
-	StateUnknown   = "unknown"   // waiting or gone
-	StateExcluded  = "excluded"  // outboxes[].only or outboxes[].published excludes it
-	StateNowhere   = "nowhere"   // neither the table nor the stream nor the parked rows have it
+	StatePublished  = "published"   // its stream has it
+	StateWaiting    = "waiting"     // it is not published yet
+	StateGone       = "gone"        // it was published, but the stream does not have it any more
+	StateDoneBefore = "done_before" // it was not pending at the first start, so tidegate has left it out
+	StateUnknown    = "unknown"     // waiting or gone
+	StateExcluded   = "excluded"    // outboxes[].only or outboxes[].published excludes it
+	StateNowhere    = "nowhere"     // neither the table nor the stream nor the parked rows have it
 )
 
 // explaining is the work on one Explanation.

@@ -99,7 +99,7 @@ func (x *explaining) find(ctx context.Context) (known bool, err error) {
 	case x.excluded:
 		x.out.State, x.out.Detail = StateExcluded, "outboxes[].only excludes the row as it is now, and stream "+x.out.Stream+" does not have it"
 	default:
-		return false, nil
+		return x.findDoneBefore(ctx)
 	}
 	return true, nil
 }

@@ -128,7 +128,8 @@ function highlight(text) {
 const states = {
   published: ["ok", "Yes, it was published."],
   released: ["ok", "Yes, it was published."],
-  gone: ["ok", "Yes, it was published. The stream no longer has it."],
+  gone: ["unknown", "The stream does not have it, and the bridge will not send it."],
+  done_before: ["unknown", "Not by tidegate. It was no longer pending at the first start."],
   waiting: ["warn", "Not yet. It is waiting."],
   parked: ["bad", "No. It is parked."],
   discarded: ["bad", "No. It was discarded."],

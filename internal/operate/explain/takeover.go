@@ -1,0 +1,33 @@
+package explain
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+)
+
+// findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.
+func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error) {
+	if !x.out.InTable || x.pending || x.Polls() && !x.marked { // polling publishes a row in a third state once it is pending again
+		return false, nil
+	}
+	if x.Polls() && x.state.Last == 0 {
+		never, err := x.NeverPolled(ctx, x.conn)
+		if err != nil || never {
+			x.out.State, x.out.Detail = StateExcluded, "it is marked as published (outboxes[].published), so the first start leaves it out; NATS has no record that a bridge has polled this source"
+			return never, err
+		}
+	}
+	takeover, err := x.Takeover(ctx, x.conn, x.outbox)
+	if err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	if known, err = takeover.Has(ctx, x.sql, x.outbox.Spec(), x.event.ID); !known {
+		return false, err
+	}
+	x.out.State, x.out.Detail = StateDoneBefore, "it was marked as published before tidegate first published this outbox: the earlier relay has sent it, and tidegate has left it out"
+	if !x.marked {
+		x.out.Detail = "its mark is neither pending nor done (outboxes[].published), and it was not pending when tidegate first published this outbox, so tidegate has left it out"
+	}
+	return true, nil
+}
