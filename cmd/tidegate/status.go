@@ -261,5 +261,14 @@ func printBridge(line liner, b *slotmonitor.Bridge) {
 	}
 	line("checkpoint", "%s ago", b.CheckpointAge.Span("?"))
 	line("heartbeat", "%s", b.Heartbeat.Span("?"))
-	line("parked", "%d rows", b.Parked)
+	line("parked", "%s", parkedCount(b))
+}
+
+// parkedCount counts the parked rows of a bridge apart from those that wait behind them.
+func parkedCount(b *slotmonitor.Bridge) string {
+	text := count(b.Parked-b.Waiting, "row", "rows")
+	if b.Waiting > 0 {
+		text += fmt.Sprintf(", and %d waiting", b.Waiting)
+	}
+	return text
 }

@@ -45,7 +45,7 @@ func printPolled(w io.Writer, st *status.Polled) error {
 	}
 	if b := st.Bridge; b != nil {
 		printRole(line, b)
-		line("parked", "%d rows", b.Parked)
+		line("parked", "%s", parkedCount(b))
 	} else {
 		line("bridge", "not reached: %s", firstLine(st.BridgeUnknown))
 	}

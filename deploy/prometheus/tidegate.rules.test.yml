@@ -220,7 +220,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, severity: critical}
             exp_annotations:
-              summary: '8001 rows of tidegate are parked: at park.max_rows (10000 by default) the bridge stops publishing'
+              summary: '8001 rows of tidegate are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
 
   - name: messages are sent again and again

@@ -1,6 +1,9 @@
 package slotmonitor
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Bridge is what a running bridge reports about itself. Where rows wait in the pipeline cannot be seen in the database.
 type Bridge struct {
@@ -22,7 +25,8 @@ type Bridge struct {
 	Rows      int    `json:"in_flight_rows"` // received; not all rows up to them are stored or parked
 	Bytes     int64  `json:"in_flight_bytes"`
 	HotRows   int    `json:"hottest_rows,omitempty"` // rows of the aggregate that has the most; its id is row data, and not reported
-	Parked    int    `json:"parked_rows"`
+	Parked    int    `json:"parked_rows"`            // including Waiting
+	Waiting   int    `json:"parked_waiting_rows"`    // rows in the bucket that only wait behind a parked row
 	ParkedAge Number `json:"parked_oldest_seconds"`
 
 	Rate          Number `json:"rows_per_second"`
@@ -68,3 +72,24 @@ const (
 	StagePublish    = "publish"
 	StageCheckpoint = "checkpoint"
 )
+
+// ParkedText says how many rows are parked. Of the rows, waiting only wait behind a parked one.
+func ParkedText(rows, waiting int) string {
+	parked := rows - waiting
+	text, them := fmt.Sprintf("%d rows are parked", parked), "them"
+	switch {
+	case parked == 0 && waiting == 1: // the row before it was just retried or discarded
+		return "1 row waits to be released"
+	case parked == 0 && waiting > 1:
+		return fmt.Sprintf("%d rows wait to be released", waiting)
+	case parked == 1:
+		text, them = "1 row is parked", "it"
+	}
+	switch waiting {
+	case 0:
+		return text
+	case 1:
+		return text + ", and 1 waits behind " + them
+	}
+	return fmt.Sprintf("%s, and %d wait behind %s", text, waiting, them)
+}

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -72,6 +73,28 @@ func TestParkedRowIsRetriedFromThePage(t *testing.T) {
 	do(b, chromedp.Click(byName("Retry 1")))
 	do(b, chromedp.Click(byName("Retry")))
 	b.await(timeout, shows("No row is parked")+" && "+shows("1 row published"))
+}
+
+func TestOverviewTellsParkedRowsFromWaitingOnes(t *testing.T) {
+	s := newSystem(t)
+	s.insertOrder(t, "1001", "OrderPaid", `"`+strings.Repeat("x", maxMessage)+`"`)
+	s.insertOrder(t, "1001", "OrderSent", `{}`)
+	b := openBrowser(t, s.address)
+	b.await(timeout, shows("1 row is parked, and 1 waits behind it")+` && /\b1\s*parked, 1 waiting/.test(document.querySelector('main').innerText)`)
+}
+
+func TestNoticeOfTheMapCoversNoControl(t *testing.T) {
+	s := newSystemWith(t, regexp.MustCompile(`.*kind: feature.*\n`).ReplaceAllString(config, ""))
+	b := openBrowser(t, s.address)
+	b.open("Map")
+	b.await(timeout, shows("events have no place")+" && document.querySelector('.leaflet-control-zoom')")
+	for _, width := range []int64{width, 400} {
+		do(b, chromedp.EmulateViewport(width, height))
+		b.await(time.Second, `[...document.querySelectorAll('.leaflet-control')].every((control) => {
+			const a = control.getBoundingClientRect(), b = document.querySelector('.over').getBoundingClientRect();
+			return a.top >= b.bottom || a.bottom <= b.top || a.left >= b.right || a.right <= b.left;
+		})`)
+	}
 }
 
 func TestOverviewShowsCauseAndCommandWhenNATSIsDown(t *testing.T) {

@@ -36,6 +36,11 @@ type system struct {
 // newSystem starts everything. The console gets the flags.
 func newSystem(t *testing.T, flags ...string) *system {
 	t.Helper()
+	return newSystemWith(t, config, flags...)
+}
+
+func newSystemWith(t *testing.T, config string, flags ...string) *system {
+	t.Helper()
 	s := &system{url: testkit.SharedPostgres(t).Database(t), nats: testkit.NATS(t)}
 	if _, err := migrations.Up(t.Context(), s.url, migrations.Options{RequirePostGIS: true}); err != nil {
 		t.Fatal(err)

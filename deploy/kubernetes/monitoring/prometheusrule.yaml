@@ -158,7 +158,7 @@ spec:
           expr: max by (namespace, job) (tidegate_parked_rows) > 8000
           labels: {severity: critical}
           annotations:
-            summary: '{{ $value }} rows of {{ $labels.job }} are parked: at park.max_rows (10000 by default) the bridge stops publishing'
+            summary: '{{ $value }} rows of {{ $labels.job }} are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
   
         - alert: TidegatePublishRetries

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -316,7 +317,7 @@ func text(p instance.ParkedStats, unreadable []string) string {
 	case len(unreadable) > 0:
 		return fmt.Sprintf("outboxes that cannot be read as configured: %v; their rows are parked: tidegate parked list", unreadable)
 	}
-	return fmt.Sprintf("%d rows are parked and %d wait behind them: tidegate parked list", p.Parked, p.Rows-p.Parked)
+	return slotmonitor.ParkedText(p.Rows, p.Rows-p.Parked) + ": tidegate parked list"
 }
 
 func isOversize(err error) bool {

@@ -105,7 +105,7 @@ func (b *Relay) own() slotmonitor.Bridge {
 		g.NATSDown = l.Why
 	}
 	parked := b.Parked.Load()
-	g.Parked, g.ParkedAge = parked.Rows, slotmonitor.Number(0)
+	g.Parked, g.Waiting, g.ParkedAge = parked.Rows, parked.Rows-parked.Parked, slotmonitor.Number(0)
 	if !parked.Oldest.IsZero() {
 		g.ParkedAge = slotmonitor.Number(time.Since(parked.Oldest).Seconds())
 	}

@@ -48,7 +48,8 @@ type bridgeJSON struct {
 	Role     *string             `json:"role"`
 	InFlight *int                `json:"in_flight"`
 	Rate     *slotmonitor.Number `json:"rate"`
-	Parked   *int                `json:"parked"`
+	Parked   *int                `json:"parked"` // including Waiting
+	Waiting  *int                `json:"parked_waiting"`
 }
 
 type natsJSON struct {
@@ -205,5 +206,5 @@ func bridgePart(f *facts) bridgeJSON {
 	if len(b.Problems) > 0 {
 		text = cmp.Or(b.Problems[0].Why, text)
 	}
-	return bridgeJSON{partJSON{true, text}, &b.Role, &b.Rows, &b.Rate, &b.Parked}
+	return bridgeJSON{partJSON{true, text}, &b.Role, &b.Rows, &b.Rate, &b.Parked, &b.Waiting}
 }

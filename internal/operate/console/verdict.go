@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -179,11 +178,7 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 		}
 	}
 	if b.Parked > 0 {
-		rows := "1 row is parked"
-		if b.Parked > 1 {
-			rows = fmt.Sprintf("%d rows are parked", b.Parked)
-		}
-		all = append(all, finding{warn, rows, "It cannot be published as it is, and later rows of its aggregate wait behind it", hints("", "tidegate parked")})
+		all = append(all, finding{warn, slotmonitor.ParkedText(b.Parked, b.Waiting), "A parked row cannot be published as it is, and later rows of its aggregate wait behind it", hints("", "tidegate parked")})
 	}
 	if s.config.Polls() && f.backlog != nil {
 		if is := status.BacklogLevel(s.config, f.backlog, b); is != slotmonitor.OK {

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -100,6 +99,6 @@ func (s *Summary) addBridge(b *slotmonitor.Bridge) {
 		}
 	}
 	if b.Parked > 0 {
-		s.raise(slotmonitor.Warn, fmt.Sprintf("rows are parked (%d): tidegate parked lists them", b.Parked))
+		s.raise(slotmonitor.Warn, slotmonitor.ParkedText(b.Parked, b.Waiting)+": tidegate parked list")
 	}
 }

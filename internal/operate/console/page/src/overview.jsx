@@ -100,7 +100,12 @@ function Path({ status }) {
       <Arrow moving={moving} value={bridge?.rate == null ? unknown : `${rate(bridge.rate)}/s`} label="events" />
       <Stop name="tidegate" part={bridge}>
         <Fact value={count(bridge?.in_flight)} label="in flight" />
-        <Fact value={count(bridge?.parked)} label="parked" warn={bridge?.parked > 0} href={link("parked")} />
+        <Fact
+          value={count(bridge?.parked && bridge.parked - bridge.parked_waiting)}
+          label={bridge?.parked_waiting > 0 ? `parked, ${count(bridge.parked_waiting)} waiting` : "parked"}
+          warn={bridge?.parked > 0}
+          href={link("parked")}
+        />
       </Stop>
       <Arrow
         moving={moving}
