@@ -108,6 +108,13 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 	}
 	checkReady(exitcode.OK)
 	checkWatchRepeats(t, file)
+	testkit.Exec(t, url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, headers)
+		VALUES ('order', '0', 'placed', '{"Nats-Rollup": "all"}'), ('order', '0', 'paid', '{}')`)
+	await("status with a parked row", exitcode.OK, `^parked +1 row, and 1 waiting$`, `^ +1 row is parked, and 1 waits behind it: `)
+	if text, code := runCommand("parked", "discard", "--all", "--yes", "--config", file); code != exitcode.OK {
+		t.Fatal(text)
+	}
+	testkit.Exec(t, url, "DELETE FROM outbox") // they would count in the backlog below
 	server.Stop(t)
 	await("status while NATS is down", exitcode.Found, `^level +CRITICAL$`, `NATS`)
 	server.Start(t)
