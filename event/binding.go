@@ -91,10 +91,14 @@ func (b *Binding) AggregateColumns() (typ, id string) {
 func (b *Binding) Collection() []byte { return b.collection }
 
 // ContentType returns the media type of the payload, derived from its column's type. It is empty for kind feature.
-// A payload that is a string member of JSON may have another: see Event.ContentType.
+// A payload that is decoded, or is a string member of JSON, may have another: see Event.ContentType.
 func (b *Binding) ContentType() string { return b.contentType }
 
-const textType = "text/plain; charset=utf-8"
+const (
+	textType   = "text/plain; charset=utf-8"
+	jsonType   = "application/json"
+	binaryType = "application/octet-stream"
+)
 
 func (b *Binding) payloadType() string {
 	f, oid := b.field(partPayload), uint32(0)
@@ -104,10 +108,12 @@ func (b *Binding) payloadType() string {
 	switch {
 	case f.Column == "" && f.Value == "" && len(f.Columns) == 0:
 		return ""
+	case f.Decode != "":
+		return binaryType
 	case (isJSON(oid) || f.Path != "" || len(f.Columns) > 0) && f.Before+f.After == "":
-		return "application/json"
+		return jsonType
 	case oid == oidBytea:
-		return "application/octet-stream"
+		return binaryType
 	}
 	return textType
 }

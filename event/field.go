@@ -18,6 +18,8 @@ type Field struct {
 	Default *string
 	// Columns become the members of a JSON object.
 	Columns []string
+	// Decode is "base64" if the text encodes the value, else "". Only the payload can be decoded. Default is taken as it is.
+	Decode string
 }
 
 // HeaderField is a header that the configuration adds to each message.
@@ -30,7 +32,7 @@ type HeaderField struct {
 func (f Field) IsColumn() bool { return f.Column != "" && !f.converts() }
 
 func (f Field) converts() bool {
-	return f.Path != "" || f.Before != "" || f.After != "" || f.Default != nil
+	return f.Path != "" || f.Before != "" || f.After != "" || f.Default != nil || f.Decode != ""
 }
 
 // Validate returns what is wrong with f in any table.
@@ -41,9 +43,11 @@ func (f Field) Validate() error {
 	case column && columns, value && (column || columns):
 		return errors.New("has more than one of column, columns and value")
 	case !column && f.converts():
-		return errors.New("has path, default, before or after without column")
+		return errors.New("has path, default, before, after or decode without column")
 	case f.Before != "" && f.After != "":
 		return errors.New("has both before and after")
+	case f.Decode != "" && f.Decode != "base64":
+		return errors.New("has a decode other than base64")
 	case slices.Contains(f.Columns, "") || len(slices.Compact(slices.Sorted(slices.Values(f.Columns)))) < len(f.Columns):
 		return errors.New("has an empty or repeated name in columns")
 	}

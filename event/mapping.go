@@ -124,6 +124,9 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	if r.part != parts && new(Event).target(r.part) == nil {
 		return &SchemaError{Table: b.table.Name, Reason: r.key + " must be a whole column"}
 	}
+	if r.Decode != "" && r.part != partPayload {
+		return &SchemaError{Table: b.table.Name, Reason: r.key + " has decode, which only columns.payload can have"}
+	}
 	names := r.Columns
 	if r.Column != "" {
 		names = []string{r.Column}

@@ -91,7 +91,6 @@ func TestFieldGivesAValueOrAReason(t *testing.T) {
 }
 
 func TestPayloadFromAMemberOrSeveralColumns(t *testing.T) {
-	const jsonType = "application/json"
 	member, both := Field{Column: "c", Path: "v"}, Field{Columns: []string{"id", "c"}}
 	for _, c := range []struct {
 		Field

@@ -3,6 +3,7 @@ package event
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -143,7 +144,7 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 	case value == nil:
 		return r.without("the member is missing", r.identifies() || r.part == partPayload)
 	}
-	return r.cut(value)
+	return r.cut(ev, value)
 }
 
 // identifies reports whether every event needs the value.
@@ -165,12 +166,15 @@ func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 		return nil, "an object or array cannot be used in " + r.key
 	}
 	if len(member) == 0 || member[0] != '"' {
+		if r.Decode != "" && len(member) > 0 && string(member) != "null" {
+			return nil, "not a string, but " + r.key + " has decode: base64"
+		}
 		return member, ""
 	}
 	if value = unquote(member); len(value) != len(member)-2 {
 		value = ev.keep(value) // so that Size counts it
 	}
-	if r.part == partPayload && (!isContainer(bytes.TrimSpace(value)) || !json.Valid(value)) {
+	if r.part == partPayload && r.Decode == "" && !isDocument(value) {
 		ev.ContentType = textType
 	}
 	return value, ""
@@ -178,7 +182,11 @@ func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 
 func isContainer(doc []byte) bool { return len(doc) > 0 && (doc[0] == '{' || doc[0] == '[') }
 
-func (r *reader) cut(text []byte) (value []byte, why string) {
+// isDocument reports whether text is a JSON object or array.
+func isDocument(text []byte) bool { return isContainer(bytes.TrimSpace(text)) && json.Valid(text) }
+
+// cut applies Before or After, and then Decode.
+func (r *reader) cut(ev *Event, text []byte) (value []byte, why string) {
 	found := true
 	if r.Before != "" {
 		text, _, _ = bytes.Cut(text, []byte(r.Before))
@@ -188,7 +196,22 @@ func (r *reader) cut(text []byte) (value []byte, why string) {
 	if !found {
 		return r.without(fmt.Sprintf("the separator %q is missing", r.After), r.identifies() || r.part == partPayload)
 	}
+	if r.Decode != "" {
+		return r.fromBase64(ev, text)
+	}
 	return slices.Clip(text), ""
+}
+
+// fromBase64 decodes a payload in the standard alphabet with padding. Line breaks are ignored, because PostgreSQL's encode writes them.
+func (r *reader) fromBase64(ev *Event, text []byte) (value []byte, why string) {
+	value, err := base64.StdEncoding.AppendDecode([]byte{}, text)
+	if err != nil {
+		return nil, err.Error() + ", but " + r.key + " has decode: base64"
+	}
+	if isDocument(value) && utf8.Valid(value) {
+		ev.ContentType = jsonType
+	}
+	return ev.keep(value), ""
 }
 
 func (r *reader) describe(why string) string {

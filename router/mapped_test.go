@@ -45,6 +45,9 @@ func TestColumnsBecomeTokens(t *testing.T) {
 		{"e.v-{column:topic...}-w.z", []byte("a b.*.>"), "e.v-a%20b.%2A.%3E-w.z"},
 		{"e.{column:topic...}", []byte(".a..$b."), "e.%.a.%.%24b.%"},
 		{"e.{column:topic...}.{column:topic}", nil, "e.%.%"},
+		{"e.{topic:topic...}", []byte("shop.order"), "e.shop.order"},
+		{"e.{topic:topic...}.{topic:topic}", nil, "e.a.b.a%2Eb"},
+		{"e.{topic:topic...}", []byte{}, "e.a.b"},
 		{"{aggregate_type...}.{event_type...}.{aggregate_id}", nil, "a.b.a.b.a%2Eb"},
 	} {
 		ev := mapped(t, c.topic)

@@ -70,7 +70,11 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 		case routingKey:
 			dst = e.appendValue(dst, r.key)
 		case column:
-			dst = e.appendValue(dst, ev.Column(e.text))
+			value := ev.Column(e.text)
+			if e.orType && len(value) == 0 {
+				value = ev.EventType
+			}
+			dst = e.appendValue(dst, value)
 		case keyColumn:
 			dst = AppendToken(dst, e.value)
 		case h3Cells:

@@ -16,6 +16,7 @@ type element struct {
 	token  token
 	text   string // of a literal; of a column its name
 	dots   bool   // the dots of the value separate tokens
+	orType bool   // of a column: the event type replaces NULL and an empty text
 	modulo uint64 // of a partition
 	value  []byte // of a keyColumn, in the current message
 }
@@ -45,6 +46,7 @@ var vocabulary = []struct {
 	{"event_type", eventType, false},
 	{"partition:N", partition, false},
 	{"column:Name", column, false},
+	{"topic:Name", column, false},
 	{"collection", aggregateType, true},
 	{"feature_id", aggregateID, true},
 	{"routing_key", routingKey, true},
@@ -54,6 +56,7 @@ var vocabulary = []struct {
 const (
 	partitionPrefix = "partition:"
 	columnPrefix    = "column:"
+	topicPrefix     = "topic:"
 	dotsSuffix      = "..."
 	maxPartitions   = 1 << 20
 	maxColumnName   = 63
@@ -62,6 +65,7 @@ const (
 // Columns returns the columns that a subject template names, each once. Those of an outbox belong in event.Table.Carried.
 func Columns(template string) []string {
 	var columns []string
+	template = strings.ReplaceAll(template, "{"+topicPrefix, "{"+columnPrefix)
 	for _, rest := range strings.Split(template, "{"+columnPrefix)[1:] {
 		name, _, closed := strings.Cut(rest, "}")
 		if name = strings.TrimSuffix(name, dotsSuffix); closed && name != "" && !slices.Contains(columns, name) {
@@ -86,6 +90,8 @@ func parseSubject(s string, t *event.Table) ([]element, error) {
 		case e.token == literal:
 			first = first && !strings.Contains(e.text, ".")
 		case e.token != column:
+		case e.orType:
+			return nil, errors.New("{topic:Name} is only for an outbox; write {column:Name}")
 		case e.dots:
 			return nil, errors.New("a column of a table is always one token; write {column:Name} without the dots")
 		case first:
@@ -130,11 +136,12 @@ func parseTemplate(s string, kind event.Kind) ([]element, error) {
 }
 
 func parseToken(name string, kind event.Kind) (element, error) {
-	if text, ok := strings.CutPrefix(name, columnPrefix); ok {
+	if orType := strings.HasPrefix(name, topicPrefix); orType || strings.HasPrefix(name, columnPrefix) {
+		_, text, _ := strings.Cut(name, ":")
 		if text == "" || len(text) > maxColumnName || strings.Contains(text, "{") {
 			return element{}, fmt.Errorf("token {%s}: want the name of a column as it is stored, as in {column:topic}", name)
 		}
-		return element{token: column, text: text}, nil
+		return element{token: column, text: text, orType: orType}, nil
 	}
 	if count, ok := strings.CutPrefix(name, partitionPrefix); ok {
 		n, err := strconv.ParseUint(count, 10, 64)

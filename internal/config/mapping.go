@@ -69,6 +69,7 @@ func parseField(raw any) (f event.Field, wrong *valueError) {
 func fieldKeys(f *event.Field) map[string]any {
 	return map[string]any{
 		"column": &f.Column, "columns": &f.Columns, "value": &f.Value, "path": &f.Path, "before": &f.Before, "after": &f.After, "default": f.Default,
+		"decode": &f.Decode,
 	}
 }
 

@@ -135,6 +135,7 @@ func watermill(g *guess) {
 	g.id = g.t.called("uuid")
 	g.Keys["columns.aggregate_type"] = field{Value: strings.TrimPrefix(g.t.bareName(), "watermill_")}
 	g.Keys["columns.event_type"] = field{Column: g.nameOf("metadata"), Path: "name", Default: anyEvent}
+	g.forwarder()
 	if c := g.t.called("transactionid"); c != nil {
 		g.Keys["order_by"] = []string{c.Name, g.nameOf("offset")}
 	}

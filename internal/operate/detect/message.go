@@ -1,6 +1,8 @@
 package detect
 
 import (
+	"cmp"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +14,7 @@ type field struct {
 	Path    string   `json:"path,omitempty" yaml:"path,omitempty"`
 	Before  string   `json:"before,omitempty" yaml:"before,omitempty"`
 	After   string   `json:"after,omitempty" yaml:"after,omitempty"`
+	Decode  string   `json:"decode,omitempty" yaml:"decode,omitempty"`
 	Default string   `json:"default,omitempty" yaml:"default,omitempty"`
 	Value   string   `json:"value,omitempty" yaml:"value,omitempty"`
 	Columns []string `json:"columns,omitempty" yaml:"columns,omitempty"`
@@ -23,6 +26,28 @@ const (
 	anyEvent     = "event"
 )
 
+// Folded names of columns, and folded values of an action.
+const (
+	actionNames = "action operation eventaction actiontype operationtype changetype op verb"
+	entityNames = "entity entityclass entitykind resource resourcename model modelname object objectname tablename sourcetable"
+	bareActions = "create created insert inserted add added update updated edit edited change changed upsert delete deleted remove removed"
+)
+
+var (
+	// bodyName matches the folded names of columns without which a consumer cannot decode the body.
+	bodyName = regexp.MustCompile(`^(payload|body|content|data|message|event|value|avro|proto)?(` +
+		`schema(registry)?(version|id|name|ur[il]|ref|subject|fingerprint|hash)?|` +
+		`(encoding|format|seriali[sz](er|ation)|serde|codec|compression|encryption)(type|format|name|id|version|algorithm|keyid)?|` +
+		`charset|(ser)?manifest|serid|(is)?(compressed|encrypted))$|` +
+		`^(payload|body|content|data|message|event|type|eventtype|spec|contract)(version|revision)$|^(payload|body|data)(type|class)$|^dataschema$`)
+	headerName = regexp.MustCompile(`^[\w.$@-]+$`)
+	ownHeader  = regexp.MustCompile(`(?i)^(nats|tidegate|ce)-`)
+)
+
+func isHeaderName(name string) bool {
+	return headerName.MatchString(name) && !ownHeader.MatchString(name)
+}
+
 // propose sets a key, unless it is set.
 func (g *guess) propose(key string, value any) {
 	if g.Keys[key] == nil {
@@ -32,18 +57,31 @@ func (g *guess) propose(key string, value any) {
 
 // message sets the keys that make a message of a row. It keeps those that a framework has set.
 func (g *guess) message() {
+	g.entity()
 	g.rowHeaders()
 	g.body()
+	g.bodyHeaders()
 	g.epoch()
 	g.columns()
 	g.subject()
 	for name := range strings.FieldsSeq(contextNames) {
-		if c := g.t.named(name, (*column).isKey); c != nil && !strings.Contains(c.Name, " ") {
+		if c := g.t.named(name, (*column).isKey); c != nil && isHeaderName(c.Name) {
 			g.extra[c.Name] = c.Name
 		}
 	}
 	if len(g.extra) > 0 {
 		g.Keys["headers"] = g.extra
+	}
+}
+
+// entity finds the columns of a table that names an action, such as Create, and what it was done to.
+func (g *guess) entity() {
+	if g.Framework != "" {
+		return
+	}
+	g.eventType = cmp.Or(g.eventType, g.t.named(actionNames, (*column).isText))
+	if g.aggregateType == nil && among([]string{g.eventType.name()}, actionNames) != nil {
+		g.aggregateType = g.t.named(entityNames, func(c *column) bool { return c.isText() && c != g.payload })
 	}
 }
 
@@ -59,15 +97,15 @@ func (g *guess) rowHeaders() {
 		return
 	}
 	members := commonMembers(values)
-	if names := among(members, eventTypeNames); g.eventType == nil && names != nil {
-		g.propose("columns.event_type", field{Column: g.headers.Name, Path: names[0], Default: anyEvent})
+	if names := among(members, eventTypeNames+" "+topicMembers); g.eventType == nil && names != nil {
+		g.propose("columns.event_type", g.headers.member(names[0], anyEvent))
 	}
 	if names := among(members, "aggregateid partitionkey partitionid orderingkey"); g.aggregateID == nil && names != nil {
-		g.propose("columns.aggregate_id", field{Column: g.headers.Name, Path: names[0], Default: anyAggregate})
+		g.propose("columns.aggregate_id", g.headers.member(names[0], anyAggregate))
 	}
 }
 
-// body finds the payload's content type, and joins columns for the states before and after a change.
+// body finds the payload's content type, unwraps an envelope, and joins columns for the states before and after a change.
 func (g *guess) body() {
 	before := g.t.named("databefore payloadbefore before olddata", (*column).isDocument)
 	after := g.t.named("dataafter payloadafter after newdata", (*column).isDocument)
@@ -77,7 +115,10 @@ func (g *guess) body() {
 	if c := g.t.named("contenttype datacontenttype mimetype", (*column).isText); c != nil {
 		g.extra["Content-Type"] = c.Name
 	}
-	if g.payload.isJSON() {
+	if g.Keys["columns.payload"] == nil {
+		g.inside()
+	}
+	if chosen, _ := g.Keys["columns.payload"].(field); g.payload.isJSON() || chosen.Path != "" {
 		return
 	}
 	values := g.sample(g.payload, documentRows)
@@ -90,6 +131,22 @@ func (g *guess) body() {
 		g.extra["Content-Type"] = field{Value: "application/json"}
 	default:
 		g.note("The format of " + g.payload.Name + " is unknown. To name it, set headers: {Content-Type: {value: TYPE}}.")
+	}
+}
+
+// bodyHeaders makes headers of the columns that a consumer needs to decode the body.
+func (g *guess) bodyHeaders() {
+	parts := []*column{g.id, g.payload, g.eventType, g.aggregateType, g.aggregateID, g.version}
+	for _, c := range g.t.columns {
+		switch {
+		case c.Generated, !c.isKey() && c.Type != "bool", !bodyName.MatchString(c.folded), slices.Contains(parts, c):
+		case c.folded == "contentencoding":
+			g.extra["Content-Encoding"] = c.Name
+		case isHeaderName(c.Name):
+			g.extra[c.Name] = c.Name
+		case isHeaderName(c.folded):
+			g.extra[c.folded] = c.Name
+		}
 	}
 }
 
@@ -149,25 +206,53 @@ func (g *guess) columns() {
 	part("event_type", g.eventType, anyEvent, false)
 }
 
-// subject routes by the topic, else by the aggregate, else by the event type. The first token is fixed, so that the stream takes
-// topics that no row has yet.
+// subject routes by the topic, else by the aggregate, else by the event type after the aggregate's type. The first token is fixed, so
+// that the stream takes topics that no row has yet.
 func (g *guess) subject() {
 	usable := func(c *column) bool {
 		return c != nil && (c.NotNull || len(g.sample(c, documentRows)) > 0 || len(g.sample(g.id, 1)) == 0)
 	}
+	typ, _ := g.Keys["columns.event_type"].(field)
+	typeIsMember := typ.Path != "" && g.Framework == ""
 	switch {
+	case g.Keys["subject"] != nil:
 	case usable(g.topic):
-		g.propose("subject", dotted(g.topic))
-		g.note("Subjects begin with outbox. so that the stream takes every topic. For the topics alone, remove that from subject and set streams[].subjects.")
-	case g.aggregateType != nil && g.aggregateID != nil && g.eventType.name() != "eventType": // Prisma and TypeORM applications use it as the topic
-	case usable(g.eventType):
-		g.propose("subject", dotted(g.eventType))
+		g.routeByTopic(g.topicToken())
+	case g.aggregateType != nil && g.aggregateID != nil && !g.typeIsTopic():
+	case g.aggregateType != nil && (usable(g.eventType) || typeIsMember) && g.aggregateID == nil:
+		g.Keys["subject"] = "outbox.{aggregate_type...}.{event_type...}"
+	case usable(g.eventType) && g.eventType.NotNull:
+		g.Keys["subject"] = "outbox.{column:" + g.eventType.Name + "...}"
+	case usable(g.eventType), typeIsMember:
+		g.Keys["subject"] = "outbox.{event_type...}" // it has a default
 	default:
-		g.propose("subject", "outbox.{aggregate_type}")
+		g.Keys["subject"] = "outbox.{aggregate_type}"
 	}
 }
 
-func dotted(c *column) string { return "outbox.{column:" + c.Name + "...}" }
+// typeIsTopic reports whether the event type serves as the topic, as in Prisma and TypeORM applications. An action alone cannot.
+func (g *guess) typeIsTopic() bool {
+	if g.eventType.name() != "eventType" {
+		return false
+	}
+	values := g.sample(g.eventType, documentRows)
+	return len(values) == 0 || len(among(values, bareActions)) < len(values)
+}
+
+// topicToken returns the token for the topic's column. If a row can lack the topic, its event type takes the place.
+func (g *guess) topicToken() string {
+	c := g.topic
+	required := c.NotNull || g.headers != nil && g.headers.folded == "headerbag" // Brighter allows NULL, but routes every message by its topic
+	if required && !strings.HasPrefix(c.Default, "''::") && !slices.Contains(g.sample(c, documentRows), "") {
+		return "{column:" + c.Name + "...}"
+	}
+	return "{topic:" + c.Name + "...}"
+}
+
+func (g *guess) routeByTopic(token string) {
+	g.Keys["subject"] = "outbox." + token
+	g.note("Subjects begin with outbox. so that the stream takes every topic. For the topics alone, remove that from subject and set streams[].subjects.")
+}
 
 // wholeRow makes the body of a table without a payload from its columns, except those that a relay changes.
 func (g *guess) wholeRow() {
