@@ -43,8 +43,7 @@ func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 
 	database, nats := testkit.Postgres(t, testkit.Password("secret")).Database(t), testkit.NATS(t)
 	run(t, "tidegate", "migrate", "up", "--url", database)
-	run(t, "tidegate", "init", "--url", database, "--output", etc+"/tidegate.yaml")
-	edit(t, etc+"/tidegate.yaml", "#url: nats://localhost:4222", "url: "+nats.URL())
+	run(t, "tidegate", "init", "--url", database, "--nats-url", nats.URL(), "--output", etc+"/tidegate.yaml")
 	for _, dir := range []string{etc, credentials} { // systemd copies the file for LoadCredential=
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)

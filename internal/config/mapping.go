@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 const fieldForm = "write a column's name, {value: text} or {column: name, path: member.of.json}"
@@ -178,5 +179,5 @@ func (l *loader) setOptional(o *Outbox, path string) {
 func (o Outbox) isSparse() bool {
 	c := o.Columns
 	return len(o.fields)+len(o.Headers)+len(o.Only) > 0 || o.Published.Column != "" || len(o.OrderBy) > 1 ||
-		strings.Contains(o.Subject, "{column:") || o.Kind == "event" && c.ID != "" && (c.AggregateType == "" || c.AggregateID == "" || c.EventType == "")
+		len(router.Columns(o.Subject)) > 0 || o.Kind == "event" && c.ID != "" && (c.AggregateType == "" || c.AggregateID == "" || c.EventType == "")
 }

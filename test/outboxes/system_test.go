@@ -73,12 +73,17 @@ func (s *system) draft(kind string) string {
 	return s.command("init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "--source-kind", kind, "-o", s.file)
 }
 
+func (s *system) grant() {
+	s.Helper()
+	grants := s.file + ".sql"
+	s.command("init", "--sql", "--force", "-o", grants)
+	leastprivilege.RunScript(s, s.url, read(s.T, grants))
+}
+
 // start grants the privileges, asks the doctor, and starts the bridge.
 func (s *system) start() *testkit.Process {
 	s.Helper()
-	grants := s.file + ".sql"
-	s.command("init", "--sql", "-o", grants)
-	leastprivilege.RunScript(s, s.url, read(s.T, grants))
+	s.grant()
 	out := s.command("doctor")
 	for _, unwanted := range []string{"fix: ALTER TABLE", "fix: CREATE INDEX", "would be parked", "could not check its rows"} {
 		if strings.Contains(out, unwanted) {

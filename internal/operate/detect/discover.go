@@ -26,8 +26,6 @@ type Find struct {
 	HasRows  bool
 	Marks    bool // a column marks published rows
 	Deletes  bool // the table shows that its own relay deletes published rows
-	// Unseen is set if no column gives a topic or an event type, and no row could show whether the payload is an envelope.
-	Unseen bool
 	// NotPolled is why the table cannot be polled; "" if it can.
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.

@@ -255,7 +255,7 @@ func (g *guess) forwarder() {
 
 // unseen says so if there is no row that could show an envelope.
 func (g *guess) unseen() {
-	if g.Unseen = len(g.sample(g.id, 1)) == 0; !g.Unseen {
+	if len(g.sample(g.id, 1)) > 0 {
 		return
 	}
 	why, when := "the table is empty", "it has a row"

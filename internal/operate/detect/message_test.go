@@ -12,11 +12,6 @@ func TestMessagesAreProposedWithAndWithoutRows(t *testing.T) {
 	for _, step := range []struct{ name, sql string }{{"empty", tables}, {"rows", rows}} {
 		finds, _ := search(t, conn, step.sql)
 		texts := describe(finds, nil)
-		for _, f := range finds {
-			if f.Unseen {
-				texts[f.Table] += "\nunseen"
-			}
-		}
 		for _, e := range regexp.MustCompile(`(?m)^-- (\w+): (.*)`).FindAllStringSubmatch(tables, -1) {
 			for want := range strings.SplitSeq(e[2], " | ") {
 				part, absent := strings.CutPrefix(want, "!")

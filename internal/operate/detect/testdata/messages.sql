@@ -1,7 +1,7 @@
 -- Outboxes whose message needs more than their columns' names. A line "-- TABLE: A | B" lists parts of what is found for a table.
 -- "!" marks a part that must be absent, "rows" a part that only the rows show, and "empty" one that only the empty table has.
 
--- action_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: entity_type | !unseen
+-- action_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: entity_type | !Run init again
 CREATE TABLE action_outbox (id serial PRIMARY KEY, entity_type text NOT NULL, action text NOT NULL, payload jsonb, published_at timestamptz);
 
 -- op_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: table_name | event_type: op
@@ -10,7 +10,7 @@ CREATE TABLE op_outbox (id serial PRIMARY KEY, table_name text NOT NULL, op text
 -- verb_outbox: empty subject: outbox.{column:eventType...}
 CREATE TABLE verb_outbox (id serial PRIMARY KEY, "aggregateType" text NOT NULL, "aggregateId" text NOT NULL, "eventType" text NOT NULL, payload jsonb);
 
--- null_topic_outbox: subject: outbox.{topic:topic...} | !unseen
+-- null_topic_outbox: subject: outbox.{topic:topic...} | !Run init again
 CREATE TABLE null_topic_outbox (id serial PRIMARY KEY, topic text, event_type text NOT NULL, payload jsonb);
 
 -- blank_topic_outbox: subject: outbox.{topic:topic...}
@@ -19,19 +19,19 @@ CREATE TABLE blank_topic_outbox (id serial PRIMARY KEY, topic text NOT NULL DEFA
 -- null_type_outbox: subject: outbox.{event_type...} | default: event
 CREATE TABLE null_type_outbox (id serial PRIMARY KEY, event_type text, payload jsonb);
 
--- flat_outbox: rows event_type: {column: payload, path: topic | rows subject: outbox.{event_type...} | !columns.payload | empty unseen | empty Run init again when it has a row
+-- flat_outbox: rows event_type: {column: payload, path: topic | rows subject: outbox.{event_type...} | !columns.payload | empty Run init again when it has a row
 CREATE TABLE flat_outbox (id serial PRIMARY KEY, payload jsonb);
 
 -- header_topic_outbox: rows event_type: {column: metadata, path: topic | rows subject: outbox.{event_type...}
 CREATE TABLE header_topic_outbox (id serial PRIMARY KEY, payload bytea, metadata jsonb);
 
--- wrapped_outbox: rows payload: {column: message, path: body} | rows headers: {column: message, path: headers} | rows aggregate_id: {column: message, path: key | rows subject: outbox.{event_type...} | rows id: {column: message, path: id} | rows is published as the body | empty unseen
+-- wrapped_outbox: rows payload: {column: message, path: body} | rows headers: {column: message, path: headers} | rows aggregate_id: {column: message, path: key | rows subject: outbox.{event_type...} | rows id: {column: message, path: id} | rows is published as the body | empty Run init again
 CREATE TABLE wrapped_outbox (id serial PRIMARY KEY, message jsonb);
 
 -- encoded_outbox: rows payload: {column: data, path: Body, decode: base64} | empty application/json
 CREATE TABLE encoded_outbox (id serial PRIMARY KEY, data text);
 
--- typed_outbox: rows payload: {column: payload, path: data} | rows aggregate_type: {column: payload, path: routing_key | rows subject: outbox.{aggregate_type...} | !unseen
+-- typed_outbox: rows payload: {column: payload, path: data} | rows aggregate_type: {column: payload, path: routing_key | rows subject: outbox.{aggregate_type...} | !Run init again
 CREATE TABLE typed_outbox (id serial PRIMARY KEY, event_type text NOT NULL, payload jsonb);
 
 -- mail_outbox: !columns.payload | subject: outbox.{aggregate_type}
@@ -53,10 +53,10 @@ CREATE TABLE mixed_outbox (id serial PRIMARY KEY, payload jsonb);
 CREATE TABLE avro_outbox (id serial PRIMARY KEY, type text NOT NULL, payload bytea, schema_version int, content_encoding text, "payloadFormat" text,
   schema_id uuid, serializer text, lock_version int);
 
--- watermill_forwarder_topic: payload: {column: payload, path: payload, decode: base64} | headers: {column: payload, path: metadata} | Watermill's forwarder | !unseen
+-- watermill_forwarder_topic: payload: {column: payload, path: payload, decode: base64} | headers: {column: payload, path: metadata} | Watermill's forwarder | !Run init again
 CREATE TABLE watermill_forwarder_topic ("offset" bigserial, uuid varchar(36) NOT NULL, payload json, metadata json);
 
--- watermill_events: rows decode: base64 | rows path: destination_topic | empty unseen
+-- watermill_events: rows decode: base64 | rows path: destination_topic | empty Run init again
 CREATE TABLE watermill_events (LIKE watermill_forwarder_topic INCLUDING ALL);
 
 -- watermill_freight_forwarders: empty decode: base64

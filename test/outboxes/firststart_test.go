@@ -1,0 +1,81 @@
+package outboxes_test
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func (s *system) wantText(what, text string, parts ...string) {
+	s.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			s.Errorf("%s does not have %q:\n%s", what, part, text)
+		}
+	}
+}
+
+func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
+	common := []string{
+		"skips 2 rows that status shows as done", "skips 1 row whose status is 1", "skips 1 row that only does not select (dead_at)",
+		"status and processed_at disagree on 1 row", "shard, last_error",
+	}
+	for name, c := range map[string]struct {
+		flags, plan, ids []string
+	}{
+		"by default it polls": {nil, []string{"publishes 2 rows", "holds 1 row", "sets status to 2"}, []string{"3", "4"}},
+		"slot":                {[]string{"--source-kind", "wal"}, []string{"publishes 3 rows", "send_after is in the future in 1 row", "relay"}, []string{"3", "4", "7"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSystem(t, "attempts")
+			out := s.command(append([]string{"init", "--postgres-url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "-o", s.file}, c.flags...)...)
+			s.wantText("init", out, slices.Concat(common, c.plan, []string{"Tidegate-Id: " + c.ids[len(c.ids)-1]})...)
+			if file := read(t, s.file); strings.Count(file, "\n") > 50 {
+				t.Errorf("the file is long:\n%s", file)
+			}
+			s.grant()
+			s.wantText("doctor", s.command("doctor"), append(c.plan, common...)...)
+			bridge := s.start()
+			if got := slices.Sorted(maps.Keys(s.messages(len(c.ids)))); !slices.Equal(got, c.ids) {
+				t.Errorf("published %v, want %v", got, c.ids)
+			}
+			s.stop(bridge)
+			s.messages(len(c.ids))
+			s.command("verify")
+			out = s.command("doctor")
+			if warns := strings.Contains(out, "looks like the time at which a row is due"); strings.Contains(out, "first-start") || warns != (c.flags != nil) {
+				t.Errorf("after the first start, doctor prints:\n%s", out)
+			}
+		})
+	}
+}
+
+func TestPollingWritesNoGuessedNumberBeforeTheUserHasChosen(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "attempts")
+	testkit.Exec(t, s.url, "ALTER TABLE outbox DROP last_error, DROP processed_at")
+	s.wantText("init", s.draft("poll"), "Nothing shows which value of status", "!choose")
+	if code, out := testkit.Binary(t).Run(t, patience, s.call("run")); code != 2 || !strings.Contains(out, "outboxes[0].published") {
+		t.Fatalf("run ended with %d:\n%s", code, out)
+	}
+	const answer = `published: {column: status, pending: ["0"], done: "2"}`
+	chosen := strings.NewReplacer("published: !choose", "", "#"+answer, answer).Replace(read(t, s.file))
+	if err := os.WriteFile(s.file, []byte(chosen), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.start()
+	s.messages(2)
+	testkit.Eventually(t, patience, func() bool { return s.count("outbox", "status = 2") == 4 }, "the rows are marked")
+}
+
+func TestInitWritesAFileForADatabaseOfPostgresURLThatIsAway(t *testing.T) {
+	s := &system{T: t, file: t.TempDir() + "/tidegate.yaml"}
+	out := s.command("init", "--postgres-url", "postgres:///app?host="+t.TempDir(), "-o", s.file)
+	s.wantText("init", out, "was not searched", "--url")
+	s.command("config", "check")
+}
