@@ -43,6 +43,11 @@ func printPolled(w io.Writer, st *status.Polled) error {
 	} else {
 		line("unpublished", "not known: %s", firstLine(st.BacklogUnknown))
 	}
+	if b := st.Backlog; b != nil && b.MoreNotDue {
+		line("not due", "more than %d rows", b.NotDue)
+	} else if b != nil && b.NotDue > 0 {
+		line("not due", "%s", count(b.NotDue, "row", "rows"))
+	}
 	if b := st.Bridge; b != nil {
 		printRole(line, b)
 		line("parked", "%d rows", b.Parked)

@@ -274,7 +274,7 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 	if r.After.Clean() {
 		rows := "every row"
 		unchecked := func(c backfill.Counts) bool {
-			return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.DoneBefore+c.Excluded > 0
+			return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.NotDue+c.DoneBefore+c.Excluded > 0
 		}
 		if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
 			rows += " that was checked"
@@ -311,6 +311,7 @@ func linesOf(c *backfill.Counts) []line {
 	for _, l := range []line{
 		{"parked", c.Parked, "or discarded: tidegate parked list"},
 		{"unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status"},
+		{"not due", c.NotDue, "rows that wait for their time (outboxes[].due)"},
 		{"late", c.Late, "messages marked Tidegate-Late"},
 		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},
 		{"superseded", c.Superseded, "the stream keeps only the newest messages of a subject"},

@@ -120,6 +120,7 @@ type Counts struct {
 
 	Parked      int64 `json:"parked"`       // not stored, but in the bucket of parked rows
 	Unpublished int64 `json:"unpublished"`  // a polling source has not published them yet
+	NotDue      int64 `json:"not_due"`      // the time in outboxes[].due has not come: not judged
 	Late        int64 `json:"late"`         // messages that are marked as late
 	Redelivered int64 `json:"redelivered"`  // messages of deliberate redeliveries
 	Superseded  int64 `json:"superseded"`   // not stored, but a later row of the aggregate is, in a stream that keeps only the newest

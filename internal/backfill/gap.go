@@ -93,8 +93,8 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 			from += " OR " + cmp.Or(known, "true")
 			return
 		}
-		rows := cmp.Or(known, s.t.Created(">=", since.Add(-LookBack)))
-		from, certain = from+" OR "+rows, certain+" OR "+rows+" AND "+s.t.Created(">", since)
+		rows := cmp.Or(known, s.t.Ready(">=", since.Add(-LookBack)))
+		from, certain = from+" OR "+rows, certain+" OR "+rows+" AND "+s.t.Ready(">", since)
 	}
 	if s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31; s.exact {
 		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))

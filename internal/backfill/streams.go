@@ -151,7 +151,7 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 		return err
 	}
 	if !r.NotBefore.IsZero() && !r.Window.Recovery && s.t.CreatedName() != "" {
-		recent := s.t.Created(">=", r.NotBefore)
+		recent := s.t.Ready(">=", r.NotBefore)
 		if s.exact && byOrder { // the stream would have such a row if it had been published, however it is dated
 			recent += " OR " + s.candidate
 		}
@@ -188,5 +188,5 @@ func (r *run) beginning(ctx context.Context, i int, state publish.State) (condit
 	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins
 		return "false", false, nil
 	}
-	return s.t.Created(">=", state.FirstAt), false, nil
+	return s.t.Ready(">=", state.FirstAt), false, nil
 }

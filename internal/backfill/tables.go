@@ -45,10 +45,12 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			ordinal++
 			n = ordinal
 			counts.Rows++
-		case state == pending && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
+		case (state == pending || state == notDue) && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
 			counts.Parked++
 		case state == pending:
 			counts.Unpublished++
+		case state == notDue:
+			counts.NotDue++
 		case state == excluded:
 			counts.Excluded++
 		case state == doneBefore:
@@ -80,6 +82,7 @@ const (
 	doneBefore = "3"
 	excluded   = "4"
 	doubtful   = "5" // outside the window, but a gap may concern it
+	notDue     = "6"
 )
 
 // Why it is not known whether a row without a message was published.
@@ -92,6 +95,9 @@ const (
 // state returns the expression for the state of a row.
 func (s *side) state() string {
 	sql := "CASE WHEN " + table.And(s.terms...) + " THEN " + selected
+	if s.t.Due != "" {
+		sql += " WHEN " + table.And(s.t.Unpublished(), "NOT "+s.t.IsDue()) + " THEN " + notDue
+	}
 	if s.t.Marks {
 		sql += " WHEN " + s.t.Unpublished() + " THEN " + pending
 	}

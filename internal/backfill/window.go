@@ -16,7 +16,7 @@ import (
 
 // Window selects rows of the tables. Its zero value selects the rows that are not older than the stream's first message.
 type Window struct {
-	Since, Until time.Time // by the column mapped as created_at; Until is exclusive
+	Since, Until time.Time // by the column mapped as created_at, or the due time if that is later; Until is exclusive
 	FromID, ToID string    // by the order of the rows that have these ids; both are inclusive
 	Aggregate    string    // type/id
 	All          bool      // also rows older than the stream's first message
@@ -86,9 +86,9 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 // published returns the condition for rows that should have a message.
 func (s *side) published() string {
 	if s.t.Marks {
-		return s.t.Done()
+		return table.And(s.t.Done(), s.t.IsDue())
 	}
-	return s.t.Ours()
+	return table.And(s.t.Ours(), s.t.IsDue())
 }
 
 // Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
@@ -125,10 +125,10 @@ func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
 	}
 	if !w.Since.IsZero() {
-		s.terms = append(s.terms, s.t.Created(">=", w.Since))
+		s.terms = append(s.terms, s.t.Ready(">=", w.Since))
 	}
 	if !w.Until.IsZero() {
-		s.terms = append(s.terms, s.t.Created("<", w.Until))
+		s.terms = append(s.terms, s.t.Ready("<", w.Until))
 	}
 	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
 		if end.id == "" {
@@ -182,7 +182,7 @@ func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) ([]string, err
 // lookUpPlace does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
 // none.
 func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place []string, err error) {
-	keys := s.order.Keys()
+	keys := s.order.Places()
 	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
 	var ev event.Event
 	err = table.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {

@@ -22,6 +22,10 @@ type Backlog struct {
 	More bool   `json:"more"`               // there are more: counting stops at 100,000
 	Age  Number `json:"oldest_age_seconds"` // 0 if Rows is 0
 	Why  string `json:"unknown,omitempty"`  // why Rows and Age are unknown
+
+	// NotDue is the number of polled rows that wait for the time in outboxes[].due. They are no part of Rows.
+	NotDue     int  `json:"not_due,omitempty"`
+	MoreNotDue bool `json:"more_not_due,omitempty"` // there are more: counting stops at 10,000
 }
 
 const (

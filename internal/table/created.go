@@ -35,8 +35,17 @@ func (t *Table) CreatedWithoutZone() bool { return t.typeOf(t.CreatedName()) == 
 // CreatedAt returns when a row was created, as a timestamptz. It is NULL if no column shows that.
 func (t *Table) CreatedAt() string { return t.asTime(Column(t.CreatedName())) }
 
-// Oldest returns the aggregate expression for the earliest CreatedAt. It can use an index.
-func (t *Table) Oldest() string { return t.asTime("min(" + Column(t.CreatedName()) + ")") }
+// Oldest returns the aggregate expression for the earliest ReadyAt. Without a due column, it can use an index.
+func (t *Table) Oldest() string {
+	if t.Due != "" {
+		return "min(" + t.ReadyAt() + ")"
+	}
+	return t.asTime("min(" + Column(t.CreatedName()) + ")")
+}
+
+func timestamptz(at time.Time) string {
+	return Literal(at.UTC().Format(time.RFC3339Nano)) + "::timestamptz"
+}
 
 func (t *Table) asTime(value string) string {
 	switch {
@@ -50,7 +59,7 @@ func (t *Table) asTime(value string) string {
 
 // Created returns the condition that compares CreatedAt with a time. It can use an index.
 func (t *Table) Created(operator string, at time.Time) string {
-	value := Literal(at.UTC().Format(time.RFC3339Nano)) + "::timestamptz"
+	value := timestamptz(at)
 	switch {
 	case t.CreatedInMillis():
 		value = strconv.FormatInt(at.UnixMilli(), 10)

@@ -3,6 +3,7 @@ package table
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -57,6 +58,27 @@ func (t *Table) DueAt() string {
 	return "(" + Column(t.Due) + "::timestamp" + inServerZone + ")"
 }
 
+// notBefore returns the time for which a row waits, as text in the form of RFC 3339, or NULL.
+func (t *Table) notBefore() string {
+	return "CASE WHEN NOT " + t.IsDue() + " THEN coalesce(to_char(" + t.DueAt() + ` AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'infinity') END`
+}
+
+// ReadyAt returns since when a row could be published: the later of CreatedAt and DueAt.
+func (t *Table) ReadyAt() string {
+	if t.Due == "" {
+		return t.CreatedAt()
+	}
+	return "greatest(" + t.DueAt() + ", " + t.CreatedAt() + ")"
+}
+
+// Ready is Created for ReadyAt. With a due column, it uses no index.
+func (t *Table) Ready(operator string, at time.Time) string {
+	if t.Due == "" {
+		return t.Created(operator, at)
+	}
+	return t.ReadyAt() + " " + operator + " " + timestamptz(at)
+}
+
 // lasting returns those of some columns that stay as they are when a row is postponed.
 func (t *Table) lasting(columns []string) []string {
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return name == t.Due })
@@ -83,12 +105,17 @@ func (p *Polling) firsts(value, within, limit string) string {
 	return " FROM " + parts + "(SELECT " + value + " AS value" + And(from, within) + " ORDER BY " + p.by + " LIMIT " + limit + ") AS s"
 }
 
-// countDue is Count for a table with a due column. A row that is written with a time in the past has waited only since then.
+// countDue is Count for a table with a due column.
 func (p *Polling) countDue() string {
 	rows := p.t.eachDueRange(func(within string) string { return "SELECT 1" + p.firsts("1", within, "$1") })
 	heads := p.t.eachDueRange(func(within string) string {
-		return "SELECT s.value" + p.firsts("greatest("+p.t.DueAt()+", "+p.t.CreatedAt()+")", within, "1")
+		return "SELECT s.value" + p.firsts(p.t.ReadyAt(), within, "1")
 	})
 	return "SELECT (SELECT count(*) FROM (SELECT FROM (" + rows + ") AS r LIMIT $1) AS s), " +
 		"(SELECT extract(epoch FROM statement_timestamp() - min(h.value))::float8 FROM (" + heads + ") AS h WHERE isfinite(h.value))"
+}
+
+// CountNotDue returns the number of unpublished rows that wait for their time, up to $1. The table must have a due column.
+func (p *Polling) CountNotDue() string {
+	return "SELECT count(*) FROM (SELECT" + p.firsts("1", "NOT ("+p.t.reached()+")", "$1") + " LIMIT $1) AS r"
 }

@@ -74,9 +74,15 @@ func (t *Table) Counters() []string {
 func (t *Table) Growing() []string {
 	names := append(t.Counters(), t.CreatedName())
 	if !t.order.guessed {
-		names = slices.Insert(names, 0, t.order.Columns[0])
+		names = slices.Insert(names, 0, t.leading()...)
 	}
 	return names
+}
+
+// leading returns the first order column other than the due column, if there is one.
+func (t *Table) leading() []string {
+	own := t.lasting(t.order.Columns)
+	return own[:min(1, len(own))]
 }
 
 func (o *Order) readConstraints(ctx context.Context, q Querier) error {
@@ -156,9 +162,19 @@ func (o Order) Ties() (sql string) {
 	return sql + ", " + written(created)
 }
 
-// Compare returns the condition that compares a row's place with the values that another has in the first of the columns.
+// Places returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
+// has not gone before older rows.
+func (o Order) Places() []string {
+	keys := o.Keys()
+	if o.table.Due != "" {
+		keys[0] = o.table.ReadyAt()
+	}
+	return keys
+}
+
+// Compare returns the condition that compares a row's place with the values that another has in the first of the Places.
 func (o Order) Compare(operator string, values []string) string {
-	return "(" + strings.Join(o.Keys()[:len(values)], ", ") + ") " + operator + " (" + list(values, Literal) + ")"
+	return "(" + strings.Join(o.Places()[:len(values)], ", ") + ") " + operator + " (" + list(values, Literal) + ")"
 }
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as

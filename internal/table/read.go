@@ -46,6 +46,7 @@ type Row struct {
 	Binding                 *event.Binding
 	Values                  decoder.Tuple // nil: there is no such row
 	Ours, Unpublished, Done bool          // the conditions of these names
+	NotBefore               string        // the time for which it waits (see Spec.Due), as in RFC 3339 or "infinity"; "": it is due
 }
 
 // One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which
@@ -84,13 +85,13 @@ func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, wh
 		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
 		r.Binding = t.Binding
 		var found event.Event
-		sql := "SELECT " + t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.All() + t.From() + where(t)
+		sql := "SELECT " + t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.notBefore() + ", " + t.All() + t.From() + where(t)
 		return Rows(ctx, tx, sql, args, func(row decoder.Tuple) error {
 			if r.Values != nil && (key == "" || string(found.Key) == key) {
 				return nil
 			}
-			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2])}
-			for _, v := range row[3:] {
+			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data)}
+			for _, v := range row[4:] {
 				v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
 				r.Values = append(r.Values, v)
 			}

@@ -14,7 +14,7 @@ import (
 // holds values of these rows and not the time, because created_at may come from another clock or time zone. It is stored as JSON.
 type Takeover struct {
 	Rows bool `json:"rows"` // there were such rows
-	// UpTo holds their highest created_at, and their highest value in the first order column, by column.
+	// UpTo holds their highest created_at, and their highest value in the due column and the first other order column, by column.
 	UpTo map[string]string `json:"up_to,omitempty"`
 	// Pending holds the ids of up to 500 pending rows between them.
 	Pending []string `json:"pending,omitempty"`
@@ -28,7 +28,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
 	k := Takeover{UpTo: map[string]string{}}
 	columns := []string{t.CreatedName()}
 	if !t.order.guessed {
-		columns = append(columns, t.order.Columns[0])
+		columns = append(append(columns, t.Due), t.leading()...)
 	}
 	from := t.From() + " WHERE " + t.settled()
 	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {

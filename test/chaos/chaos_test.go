@@ -47,6 +47,7 @@ type variant struct {
 	hosted     bool
 	mapped     bool
 	shared     bool
+	due        bool
 	tables     bool
 	migrations bool
 	seed       uint64
@@ -60,6 +61,8 @@ func (v variant) name() string {
 		profile = "mapped"
 	} else if v.shared {
 		profile = "shared"
+	} else if v.due {
+		profile = "due"
 	} else if v.tables {
 		profile = "tables"
 	} else if v.migrations {
@@ -90,6 +93,7 @@ func TestOverlappingFaultsLoseNothing(t *testing.T) {
 			{kind: "poll", hosted: true},
 			{kind: "poll", mapped: true},
 			{kind: "poll", shared: true},
+			{kind: "poll", due: true},
 		} {
 			v.seed = setting(t, "SEED") + n
 			t.Run(v.name(), func(t *testing.T) {
@@ -104,6 +108,9 @@ func run(t *testing.T, v variant) {
 	s := newSystem(t, v)
 	writer, endPoison := load.Write(t, s.URL, 30, v.seed), s.writePoison()
 	operator := s.operate()
+	if v.due {
+		s.bringForward()
+	}
 	faults := s.storm(rand.New(rand.NewPCG(v.seed, 0)))
 	if v.shared {
 		s.loseInstance()
@@ -113,6 +120,9 @@ func run(t *testing.T, v variant) {
 	s.settle()
 	if v.shared {
 		s.checkSharing()
+	}
+	if v.due {
+		s.checkDue()
 	}
 	if v.mapped {
 		s.checkMapping()
@@ -139,7 +149,11 @@ func run(t *testing.T, v variant) {
 // settle waits until the consumer has every row, and the outbox is empty: maintain or polling deletes what is published or
 // discarded. If that does not happen, the comparison still has to show what is missing.
 func (s *system) settle() {
-	const query = `SELECT (SELECT count(*) FROM outbox) || ' rows in the outbox, ' ||
+	rows := "outbox"
+	if s.due {
+		rows = dueLeft
+	}
+	query := `SELECT (SELECT count(*) FROM ` + rows + `) || ' rows in the outbox, ' ||
 		(SELECT count(*) FROM ledger) - (SELECT count(DISTINCT id) FROM applied) || ' not applied'`
 	for end := time.Now().Add(patience); ; s.pass(500 * time.Millisecond) {
 		switch left := testkit.Value[string](s.t, s.URL, query); {

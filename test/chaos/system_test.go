@@ -92,6 +92,9 @@ func newSystem(t *testing.T, v variant) *system {
 	if v.mapped {
 		o = v.mappedOptions()
 	}
+	if v.due {
+		o.Config, o.Setup = fmt.Sprintf(config, v.kind, v.replicas(), "{table: public.outbox, due: due_at}"), dueSetup
+	}
 	o.Table.From = "public.ledger"
 	o.Postgres, o.NATS = shortTimeouts(), syncs()
 	if v.kind == "poll" {

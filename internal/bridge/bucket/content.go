@@ -189,6 +189,8 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
 	case !binding.Selects(values): // it may have been updated, so an operator decides
 		return nil, nil, &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
+	case row.NotBefore != "":
+		return nil, nil, &UnpublishableError{"the row is not due until " + row.NotBefore}
 	case size > int(b.Config.Publish.MaxRow):
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Config.Publish.MaxRow)}
 	}

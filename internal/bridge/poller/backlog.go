@@ -38,7 +38,29 @@ func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backl
 	if err := p.openTables(ctx); err != nil {
 		return all, err
 	}
-	return p.backlog(ctx)
+	if all, err = p.backlog(ctx); err != nil {
+		return all, err
+	}
+	err = p.countNotDue(ctx, &all)
+	return all, err
+}
+
+// countNotDue adds the rows that wait for their time. A running bridge does not count them: there may be very many, for months.
+func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) error {
+	const most = 10_000
+	for _, t := range p.tables {
+		if t.described.Due == "" {
+			continue
+		}
+		var rows int
+		if err := p.sql.QueryRow(ctx, t.sql.CountNotDue(), most+1).Scan(&rows); err != nil {
+			return err
+		}
+		if all.NotDue += rows; all.NotDue > most {
+			all.NotDue, all.MoreNotDue = most, true
+		}
+	}
+	return nil
 }
 
 func (p *Poller) backlog(ctx context.Context) (all slotmonitor.Backlog, err error) {

@@ -130,6 +130,19 @@ func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (
 	})
 }
 
+// postponedTo returns the time for which the row of a parked entry waits, or "".
+func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
+	t := p.tableOf(entry)
+	if t == nil || t.described.Due == "" || entry.Key == "" {
+		return "", nil
+	}
+	row, err := sqltable.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
+	if sqltable.NotOfType(err) { // the id's column has changed
+		return "", nil
+	}
+	return row.NotBefore, err
+}
+
 // holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same place.
 func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
 	if err := p.begin(ctx); err != nil {

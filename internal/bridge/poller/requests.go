@@ -126,7 +126,13 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			}
 			changed = true
 		case entry.State == parking.Waiting:
-			answer.Done = false
+			due, err := p.postponedTo(ctx, entry)
+			if err != nil {
+				return changed, false, err
+			}
+			if answer.Done = answer.Done && due != ""; due != "" {
+				answer.Refused[i] = "it is not due until " + due + ", and will be tried again then"
+			}
 		case r.Action == parking.Retry:
 			answer.Refused[i] = entry.Reason
 		default:

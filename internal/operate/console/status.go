@@ -81,6 +81,9 @@ type backlogJSON struct {
 	Rows   slotmonitor.Number `json:"rows"`
 	More   bool               `json:"more"`
 	Oldest slotmonitor.Number `json:"oldest_s"`
+
+	NotDue     int  `json:"not_due,omitempty"`
+	MoreNotDue bool `json:"more_not_due,omitempty"`
 }
 
 // facts is what was found out about all parts. The verdict follows from it.
@@ -113,7 +116,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
 	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f)
 	if b := f.backlog; b != nil {
-		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age}
+		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, b.NotDue, b.MoreNotDue}
 	}
 	if r := f.slot; r != nil && r.Exists {
 		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA}

@@ -68,6 +68,7 @@ type explaining struct {
 	marked   bool              // the row is marked as published
 	pending  bool              // by its mark. With a status such as FAILED, a row is neither.
 	excluded bool              // by outboxes[].only
+	dueAt    string            // the time for which it waits, or ""
 	seen     map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
 }
 
@@ -163,6 +164,7 @@ func (x *explaining) read(ctx context.Context) error {
 func (x *explaining) build(ctx context.Context, row table.Row) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values})
 	x.marked, x.pending, x.excluded = row.Done, row.Unpublished, !row.Ours
+	x.dueAt = row.NotBefore
 	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true
 	x.event, x.out.InTable, x.out.ID = r.Event, true, string(r.Event.ID)
 	x.out.MsgID = string(event.AppendMsgID(nil, x.Config.Source.Name, x.out.Table, x.event.Key, ""))

@@ -21,6 +21,7 @@ import (
 // few seconds for a running bridge that may be about to publish it.
 func (x *explaining) locate(ctx context.Context) error {
 	if x.Polls() {
+		defer x.noteDue()
 		return x.locatePolled(ctx)
 	}
 	var visible string // an LSN after the row's commit

@@ -145,7 +145,7 @@ const lockedFor = 2 * time.Second
 func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
 	m.showProgress("dropping partitions of "+t.Table, len(t.Dropped))
 	if m.DryRun {
-		published, err := allPublished(ctx, m.look, t, names, p)
+		published, err := m.allPublished(ctx, m.look, t, names, p)
 		t.Dropped = append(t.Dropped, published...)
 		return err
 	}
@@ -162,7 +162,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		if err != nil {
 			return err
 		}
-		if dropped, err = allPublished(ctx, tx, t, names, p); err != nil {
+		if dropped, err = m.allPublished(ctx, tx, t, names, p); err != nil {
 			return err
 		}
 		for _, name := range dropped {
@@ -185,13 +185,13 @@ type querier interface {
 }
 
 // allPublished returns the partitions without a row that is parked, has no id, is not ours, or is not published.
-func allPublished(ctx context.Context, sql querier, t *outbox, names []string, p *proof) (published []string, err error) {
+func (m *Maintainer) allPublished(ctx context.Context, sql querier, t *outbox, names []string, p *proof) (published []string, err error) {
 	const query = `SELECT EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[2]s IS NULL) OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[3]s)
 		OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[4]s)
 		OR cardinality($1::text[]) > 0 AND EXISTS (SELECT FROM ONLY %[1]s AS t WHERE format('%%s', %[2]s) = ANY ($1::text[]))`
 	for _, name := range names {
 		var stays bool
-		err := sql.QueryRow(ctx, fmt.Sprintf(query, name, t.sql.ID(), p.missing, t.sql.Stays()), append([]string{}, p.parked[t.Table]...)).Scan(&stays)
+		err := sql.QueryRow(ctx, fmt.Sprintf(query, name, t.sql.ID(), p.missing, m.stays(t)), append([]string{}, p.parked[t.Table]...)).Scan(&stays)
 		if err != nil {
 			return nil, err
 		}

@@ -36,7 +36,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	if m.DryRun {
 		gone = "SELECT FROM page WHERE old AND published"
 	}
-	published := table.And(p.published, "NOT ("+t.sql.Stays()+")")
+	published := table.And(p.published, "NOT ("+m.stays(t)+")")
 	parked := append([]string{}, p.parked[t.Table]...)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
 	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", quote(order), typ)
@@ -61,6 +61,15 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 			return err
 		}
 	}
+}
+
+// stays returns the condition for rows that are kept although they were created long enough ago. A row that had to wait for its time is
+// kept as long after that as others are after they were created.
+func (m *Maintainer) stays(t *outbox) string {
+	if t.sql.Due == "" {
+		return t.sql.Stays()
+	}
+	return "(" + t.sql.Stays() + " OR (" + t.sql.Ready(">=", m.cutoff()) + ") IS TRUE)"
 }
 
 // orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else

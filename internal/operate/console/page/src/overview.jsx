@@ -221,6 +221,11 @@ function Retained({ wal }) {
   );
 }
 
+function notDueText(backlog) {
+  if (!backlog?.not_due) return null;
+  return `and ${backlogText({ rows: backlog.not_due, more: backlog.more_not_due })} not due yet`;
+}
+
 // Backlog takes the place of retained WAL with source.kind: poll, which has no slot.
 function Backlog({ backlog }) {
   const { history } = useLive();
@@ -231,7 +236,7 @@ function Backlog({ backlog }) {
       <header>
         <h2>Waiting rows</h2>
         <b>{backlogText(backlog)}</b>
-        <span class="muted">polling: there is no slot, and no WAL is retained</span>
+        <span class="muted">{notDueText(backlog) ?? "polling: there is no slot, and no WAL is retained"}</span>
       </header>
       <Chart
         label={`Rows that wait to be published: ${backlogText(backlog)}`}
