@@ -30,7 +30,7 @@ func TestScripts(t *testing.T) {
 				env.Setenv("DATABASE", postgres().Database(t))
 				env.Setenv("PLAIN", postgres().PlainDatabase(t))
 			}
-			if name := filepath.Base(env.WorkDir); strings.HasPrefix(name, "script-postgres_parked") || name == "script-postgres_snapshot" {
+			if name := filepath.Base(env.WorkDir); strings.HasPrefix(name, "script-postgres_parked") || name == "script-postgres_snapshot" || name == "script-postgres_due" {
 				env.Setenv("TIDEGATE_POSTGRES_URL", env.Getenv("DATABASE"))
 				env.Setenv("TIDEGATE_NATS_URL", testkit.NATS(t).URL())
 			}

@@ -113,3 +113,20 @@ func TestLostColumnIsNotUnmapped(t *testing.T) {
 		}
 	}
 }
+
+func TestDueNeedsPollingAndComesFirstInTheOrder(t *testing.T) {
+	const polled = "source: {kind: poll}\n" + outboxHead
+	for text, want := range map[string]string{
+		outboxHead + "due: at":                      "needs polling",
+		polled + "due: at\n    order_by: [seq, at]": "does not begin with the column of outboxes[0].due",
+		polled + "due: at\n    published: at":       "is also the mark",
+		polled + "due: published_at":                "is also the mark",
+	} {
+		if _, _, err := load(t, text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	if cfg, _ := mustLoad(t, polled+"due: at\n    order_by: [at, seq]"); cfg.Outboxes[0].Due != "at" {
+		t.Errorf("due is %q", cfg.Outboxes[0].Due)
+	}
+}

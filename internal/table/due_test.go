@@ -58,7 +58,8 @@ func TestDueTimeWithoutZoneIsInTheServersZone(t *testing.T) {
 	for typ, step := range map[string]string{"timestamptz": "1 min", "timestamp": "1 min", "date": "1 day"} {
 		url := testkit.SharedPostgres(t).PlainDatabase(t)
 		testkit.Exec(t, url, fmt.Sprintf(delayed, typ)+`DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = ''Etc/GMT+12''', current_database()); END $$`)
-		testkit.Exec(t, url, `INSERT INTO outbox (due) VALUES (now()), (now() + '`+step+`'), (NULL), ('infinity'), ('-infinity')`)
+		testkit.Exec(t, url, `SET LOCAL timezone = 'Etc/GMT+12';
+			INSERT INTO outbox (due) VALUES (now()), (now() + '`+step+`'), (NULL), ('infinity'), ('-infinity')`)
 		conn := testkit.Connect(t, url)
 		if _, err := conn.Exec(t.Context(), "SET timezone = 'Etc/GMT-14'"); err != nil {
 			t.Fatal(err)
@@ -82,6 +83,23 @@ func TestDueTimeWithoutZoneIsInTheServersZone(t *testing.T) {
 		if ids != "135" || due != 3 || waiting != 2 || age < 0 || age > 60 {
 			t.Errorf("%s: rows %s are due, %d are counted, for %f s, and %d wait", typ, ids, due, age, waiting)
 		}
+	}
+}
+
+// More rows wait than a Takeover can list, between two that another relay has published.
+func TestTakeoverLeavesOutRowsThatAreNotDue(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, fmt.Sprintf(delayed, "timestamptz")+`INSERT INTO outbox (due, published_at)
+		SELECT now() + CASE WHEN n IN (1, 1000) THEN interval '0' ELSE '1 day' END, CASE WHEN n IN (1, 1000) THEN now() END FROM generate_series(1, 1000) n`)
+	conn := testkit.Connect(t, url)
+	opened := openDelayed(t, conn, delayedSpec("due"))
+	var k table.Takeover
+	if err := table.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) { k, err = opened.ReadTakeover(t.Context(), tx); return err }); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Exec(t, url, "INSERT INTO outbox (created_at) VALUES ('2020-01-01'); UPDATE outbox SET published_at = now()")
+	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 1000" {
+		t.Errorf("rows %s count as done before", ids)
 	}
 }
 

@@ -81,3 +81,17 @@ func TestRowsOfOthersAndFailedRowsStay(t *testing.T) {
 		}
 	}
 }
+
+// More rows than a page holds come first, and are not due, or have not been for long.
+func TestRetentionCountsFromTheDueTime(t *testing.T) {
+	url := newOutbox(t, migrations.Options{Partition: migrations.Daily})
+	testkit.Exec(t, url, `ALTER TABLE outbox ADD due timestamptz; CREATE INDEX ON outbox (due);
+		CREATE TABLE outbox_old PARTITION OF outbox FOR VALUES FROM ('2020-01-01') TO ('2020-01-02');
+		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at, due, published_at)
+			SELECT 'a', g, 'made', now() - '3 days'::interval, CASE WHEN g <= 20 THEN 'infinity' WHEN g <= 40 THEN now() WHEN g <= 45 THEN '2021-01-01' END,
+				CASE WHEN g > 20 THEN now() END FROM generate_series(1, 50) g;
+		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at, due, published_at) VALUES ('a', '1', 'made', '2020-01-01 12:00', now(), now())`)
+	if r := run(t, newMaintainer(t, pollingConfig+"outboxes: [{table: public.outbox, due: due}]\n", url)); r.Deleted != 10 || len(r.Dropped) > 0 {
+		t.Errorf("deleted %d rows of 10, and dropped %v", r.Deleted, r.Dropped)
+	}
+}
