@@ -24,6 +24,7 @@ const (
 	ColCtid      // unique only within that
 	ColXmin      // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
 	ColPlace     // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
+	ColTie       // with Due, the same for the next order column, which orders the rows of one place; else 0
 	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns without Due
 	ColAggregate // a hash; with Paged, that of a row whose aggregate is unknown
 	ColID        // a hash
@@ -39,8 +40,8 @@ type Polling struct {
 	Paged bool // SQL cannot tell the aggregate, so the poller has to pass blocked rows itself. Implies ByID and Whole.
 	Whole bool // all partitions are read in one scan, because there is only one, or no index separates them
 
-	t                                 *Table
-	by, part, place, stamp, aggregate string
+	t                                      *Table
+	by, part, place, tie, stamp, aggregate string
 }
 
 // Polling returns the statements for the table. indexed is Access.Indexed.
@@ -48,19 +49,11 @@ func (t *Table) Polling(indexed bool) *Polling {
 	_, known := t.AggregateHash("")
 	p := &Polling{
 		ByID: !t.order.Integer || !known, Paged: !known, Whole: !indexed || !known || !t.Partitioned(),
-		t: t, by: t.order.Keys()[0], part: t.Partition(),
+		t: t, by: t.order.Keys()[0], part: t.Partition(), place: t.placeBy(t.order.Columns[0]), tie: "0",
 	}
-	switch oid := t.typeOf(t.order.Columns[0]); {
-	case isInteger(oid):
-		p.place = p.by
-	case isTime(oid): // microseconds; the limits are for infinity
-		p.place = "least(greatest(date_part('epoch', " + p.by + ") * 1e6, -9e18), 9e18)::bigint"
-	case oid == pgtype.XID8OID:
-		p.place = "least(" + p.by + "::text::numeric, 9e18)::bigint"
-	default:
-		p.place = "0"
+	if t.Due != "" && len(t.order.Columns) > 1 {
+		p.tie = t.placeBy(t.order.Columns[1])
 	}
-	p.place = "CASE WHEN " + p.by + " IS NULL THEN " + lowest + " ELSE " + p.place + " END"
 	own := p.place
 	if p.stamp = p.place; p.ByID {
 		columns := t.lasting(t.order.Columns)
@@ -74,6 +67,20 @@ func (t *Table) Polling(indexed bool) *Polling {
 		p.aggregate, p.part = own, "0"
 	}
 	return p
+}
+
+// placeBy returns an order column as an integer, or 0 if its type has none.
+func (t *Table) placeBy(column string) string {
+	by, place := "t."+t.sortKey(column), "0"
+	switch oid := t.typeOf(column); {
+	case isInteger(oid):
+		place = by
+	case isTime(oid): // microseconds; the limits are for infinity
+		place = "least(greatest(date_part('epoch', " + by + ") * 1e6, -9e18), 9e18)::bigint"
+	case oid == pgtype.XID8OID:
+		place = "least(" + by + "::text::numeric, 9e18)::bigint"
+	}
+	return "CASE WHEN " + by + " IS NULL THEN " + lowest + " ELSE " + place + " END"
 }
 
 func hashOf(values string) string { return "hashtextextended(ROW(" + values + ")::text, 0)" }
@@ -130,8 +137,8 @@ func (p *Polling) due(part, within string) string {
 }
 
 func (p *Polling) selectRows(version, rank string) string {
-	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.place + " AS row_place, " + p.stamp + ", " +
-		p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
+	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.place + " AS row_place, " + p.tie + ", " +
+		p.stamp + ", " + p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
 }
 
 func everyPartition() string {

@@ -59,6 +59,7 @@ type row struct {
 	xmin      int64
 	part      int32
 	place     int64        // never decreases in the order of the table: the value of an integer order column
+	tie       int64        // see table.ColTie
 	stamp     int64        // tells it from a later row with its id: the place, or a hash of the order columns without the due column
 	aggregate int64        // a hash of it, as the table's statements compute it
 	id        int64        // a hash of it too

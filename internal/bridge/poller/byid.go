@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -32,7 +33,7 @@ func (p *Poller) writeNotesByID(ctx context.Context, b *batch, end uint64) (afte
 			return 0, errorpolicy.FromNATS(errNoteGone)
 		case n.After > end:
 			return 0, errorpolicy.FromNATS(lostAfter(n.Stream, end, n.After))
-		case rows.full && (len(n.Open) > 0 || rows.places[len(rows.places)-1] <= n.Last):
+		case rows.full && (len(n.Open) > 0 || !rows.endsAfter(&n.note)):
 			beyond = append(beyond, unpack(slices.Concat(n.Rows, n.Open))...)
 		}
 	}
@@ -66,7 +67,8 @@ func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh boo
 	}
 	before := n.note
 	open := stillDue(n.Rows, &before.span)
-	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && rows.earliest(n.revision) < n.First
+	earliest := rows.earliest(n.revision)
+	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && (earliest < n.First || earliest == n.First && rows.ties[0] < n.TopTie)
 	if n.Interrupted != nil {
 		earlier := *n.Interrupted
 		open, before.Interrupted = append(open, stillDue(n.Open, &earlier)...), &earlier
@@ -80,7 +82,21 @@ func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh boo
 	next, after = before.follow(rows, end, interrupted, time.Now())
 	slices.Sort(open)
 	next.Rows, next.Open = pack(rows.ids), pack(slices.Compact(open))
+	if next.TopTie = max(n.TopTie, slices.Max(rows.ties)); interrupted {
+		next.InterruptedTie = n.TopTie
+	}
+	if after != noneSent && next.areNew(rows) {
+		after = noneSent
+	}
 	return next, after
+}
+
+// areNew reports whether the ties show that no batch up to the interrupted ones has had any of the rows.
+func (n *note) areNew(rows *unpublished) bool {
+	open := unpack(n.Open)
+	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
+	listed := n.Interrupted.Last != math.MaxInt64 // see putNote
+	return listed && slices.Min(rows.ties) > n.InterruptedTie && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
 func pack(ids []int64) (list []byte) {

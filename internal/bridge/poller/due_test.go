@@ -77,6 +77,33 @@ func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
 	})
 }
 
+// New rows with NULL come before those of the last batch, as do rows whose marks were lost.
+func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
+	t.Parallel()
+	e, config := newParkingEnv(t), mappedConfig("due: due, columns: {aggregate_id: key, created_at: at}, "+byState, "batch: 2")
+	testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")
+	e.grant(config)
+	for i, sql := range []string{
+		mappedRows("a", 1, 4, 1) + dueIn("0", "3, 4"),
+		mappedRows("a", 5, 10, 1) + dueIn("0", "9, 10"),
+		"UPDATE outbox SET state = 'new', sent_at = NULL WHERE event_type IN ('7', '8')",
+		mappedRows("a", 11, 14, 1),
+		"UPDATE outbox SET state = 'new', sent_at = NULL WHERE event_type IN ('11', '12')",
+	} {
+		testkit.Exec(t, e.url, sql)
+		e.waitForDuplicateWindow()
+		b := e.start(config)
+		e.wantPending(0)
+		if err := b.stop(); err != nil {
+			t.Error(err)
+		}
+		if got := b.log.has("read stored messages"); got != strings.HasPrefix(sql, "UPDATE") {
+			t.Errorf("start %d has read the stream: %t", i, got)
+		}
+	}
+	e.wantSeries("a", 14)
+}
+
 func TestParkedRowsThatArePostponed(t *testing.T) {
 	eachDue(t, func(t *testing.T, e *parkingEnv, config string) {
 		testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1)+mappedRows("b", 3, 3, 2000)+mappedRows("b", 4, 4, 1))

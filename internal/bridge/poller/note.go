@@ -1,6 +1,7 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -24,6 +25,12 @@ type note struct {
 	span
 	// FirstID is a hash of the first row's id, because other rows may have its place; 0: unknown.
 	FirstID int64 `json:"first_id,omitempty"`
+	// LastTie is the tie of the last row. Very many rows may have one due time, or none.
+	LastTie int64 `json:"last_tie,omitempty"`
+	// TopTie is the highest tie of all batches so far, and InterruptedTie what that was at the last interruption. A row with a higher one was
+	// not sent before, however low its place is: new rows without a due time come before all others.
+	TopTie         int64 `json:"top_tie,omitempty"`
+	InterruptedTie int64 `json:"interrupted_tie,omitempty"`
 	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
 	Whole bool `json:"whole,omitempty"`
 	// IDs holds four bytes of the hash of each row's id, unless they do not fit into a message. A batch that fails marks some of its
@@ -103,7 +110,7 @@ func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.
 // cover makes the note describe a batch with these rows, whose messages are stored after a stream sequence.
 func (n *note) cover(after uint64, rows *unpublished) {
 	n.span = span{after, rows.places[0], rows.places[len(rows.places)-1]}
-	n.FirstID, n.Whole, n.IDs = rows.ids[0], !rows.full, nil
+	n.FirstID, n.LastTie, n.Whole, n.IDs = rows.ids[0], rows.ties[len(rows.ties)-1], !rows.full, nil
 	for _, id := range rows.ids {
 		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
 	}
@@ -205,6 +212,7 @@ func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
 		saved := p.notes[key]
 		if was := saved.replaced; len(stored.ids) == 0 {
 			saved.span, saved.FirstID, saved.IDs, saved.Rows, saved.Whole = was.span, was.FirstID, was.IDs, was.Rows, false
+			saved.LastTie = was.LastTie
 		} else if saved.cover(saved.After, stored); b.sql.ByID {
 			saved.Rows = pack(stored.ids)
 		}
@@ -273,11 +281,18 @@ type unpublished struct {
 	places   []int64
 	ids      []int64  // hashes
 	released []uint64 // see row.releasedAt
+	ties     []int64
 	full     bool
 }
 
 func (u *unpublished) add(r *row) {
 	u.places, u.ids, u.released = append(u.places, r.place), append(u.ids, r.id), append(u.released, r.releasedAt)
+	u.ties = append(u.ties, r.tie)
+}
+
+// endsAfter reports whether the last row comes after all rows of a note's batch.
+func (u *unpublished) endsAfter(n *note) bool {
+	return cmp.Or(cmp.Compare(u.places[len(u.places)-1], n.Last), cmp.Compare(u.ties[len(u.ties)-1], n.LastTie)) > 0
 }
 
 // earliest returns the lowest place at which a row may have lost its mark with a commit. Rows that were released after the revision

@@ -78,7 +78,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
 			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
 			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
-			xmin: number(sqltable.ColXmin),
+			xmin: number(sqltable.ColXmin), tie: number(sqltable.ColTie),
 		}
 		if r.Owner = r; r.Event.ID == nil {
 			r.Unnamed = ";" + string(raw[sqltable.ColStamp]) // no key begins like this
