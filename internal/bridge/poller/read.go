@@ -78,7 +78,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
 			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
 			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
-			xmin: number(sqltable.ColXmin),
+			xmin: number(sqltable.ColXmin), tie: number(sqltable.ColTie),
 		}
 		if r.Owner = r; r.Event.ID == nil {
 			r.Unnamed = ";" + string(raw[sqltable.ColStamp]) // no key begins like this
@@ -128,6 +128,19 @@ func (p *Poller) locate(ctx context.Context, t *table, entries []*parking.Row) (
 		r.Row = nil
 		return true
 	})
+}
+
+// postponedTo returns the time for which the row of a parked entry waits, or "".
+func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
+	t := p.tableOf(entry)
+	if t == nil || t.described.Due == "" || entry.Key == "" {
+		return "", nil
+	}
+	row, err := sqltable.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
+	if sqltable.NotOfType(err) { // the id's column has changed
+		return "", nil
+	}
+	return row.NotBefore, err
 }
 
 // holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same place.
