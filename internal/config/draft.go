@@ -177,7 +177,8 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		given = given || isNested
 		file := item.Values[k.Path+fileSuffix]
 		asked := slices.ContainsFunc(item.Questions, func(q Question) bool { return strings.HasPrefix(path+".", q.Key+".") })
-		if asked || !given && !all && file == "" {
+		shown := given || all || k.Path == "nats.url" // few can keep its default
+		if asked || !shown && file == "" {
 			continue
 		}
 		p.begin()
@@ -205,7 +206,7 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		if template, isText := nested.(string); isText && path == "subject" {
 			value = fmt.Sprintf("%q", template) // if the user removes its prefix, YAML must not read the brace as a map
 		}
-		if given || all {
+		if shown {
 			fmt.Fprintf(p, "%s%s: %s\n", at, last(k.Path), value)
 		}
 		if k.Secret && file != "" {

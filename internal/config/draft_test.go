@@ -79,7 +79,7 @@ func TestShortDraftHasOnlyItsValuesAndTheSameMeaning(t *testing.T) {
 	short := draft(t, d)
 	d.Annotated = true
 	a, b := loadText(t, short), loadText(t, draft(t, d))
-	if lines := strings.Count(short, "\n"); lines > 10 || !reflect.DeepEqual(a.Outboxes, b.Outboxes) || !reflect.DeepEqual(a.Postgres, b.Postgres) {
+	if lines := strings.Count(short, "\n"); lines > 12 || !reflect.DeepEqual(a.Outboxes, b.Outboxes) || !reflect.DeepEqual(a.Postgres, b.Postgres) {
 		t.Errorf("it has %d lines, or another meaning than the annotated one:\n%s", lines, short)
 	}
 }

@@ -106,9 +106,16 @@ func publishShape(s *system, sh shape, kind string) {
 	}
 	s.checkPage(sh)
 	bridge := s.start()
-	s.messages(sh.published())
+	await := func(n int) {
+		if kind == "poll" && sh.release != "" {
+			s.messages(n - 1)
+			testkit.Exec(s, s.url, sh.release)
+		}
+		s.messages(n)
+	}
+	await(sh.published())
 	testkit.Exec(s, s.url, later.Replace(s.insert))
-	s.messages(all)
+	await(all)
 	finished := 0
 	if kind == "poll" {
 		finished = all

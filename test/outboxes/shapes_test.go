@@ -12,6 +12,8 @@ type shape struct {
 	bodies              string
 	// finished is the condition of a row that polling has published; deleted if it deletes the row; "" if the table is not polled.
 	finished string
+	// release makes the one row due that polling has to hold; "" if there is none.
+	release string
 	// told is a part of what init prints.
 	told string
 	// quick is the source kind that make test runs, if any.
@@ -136,6 +138,7 @@ var shapes = []shape{
 		ids: "1|2", keys: "outbox", subjects: "outbox.outbox",
 		headers: map[string]string{eventType: `App\Message\OrderPlaced|App\Message\OrderPaid`, contentType: isJSON},
 		bodies:  order4711, finished: deleted, told: "available_at",
+		release: "UPDATE messenger_messages SET available_at = created_at WHERE available_at > now()",
 	},
 	{
 		file: "tobox", name: "tobox", table: "outbox", quick: "wal",
