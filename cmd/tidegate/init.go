@@ -131,10 +131,9 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	f.namesSlot = given.Values["slot.name"] != ""
 	r := &initReport{File: cmp.Or(f.output, config.DefaultFile), Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
-	if err := f.refuseExisting(r.File); err != nil { // before any question is asked
-		return err
-	}
-	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON)
+	_, missing := os.Lstat(r.File)
+	refused := missing == nil && r.File != "-" && !f.force // no answer is asked for a file that will not be written
+	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON || refused)
 	d, err := f.draft(cmd.Context(), ask, r)
 	if err != nil && f.mayBeAway && cmd.Context().Err() == nil {
 		given.Notes = append(given.Notes, "The database of --postgres-url was not searched for outboxes: "+oneLine(err).Error()+
@@ -229,21 +228,6 @@ func (f *initFlags) write(cmd *cobra.Command, name, text string) error {
 	return writeNew(name, text, 0o644, f.force)
 }
 
-// refuseExisting returns the error that write would return for a file that exists.
-func (f *initFlags) refuseExisting(name string) error {
-	if _, err := os.Lstat(name); err == nil && name != "-" && !f.force {
-		return fileExists(name)
-	}
-	return nil
-}
-
-func fileExists(name string) error {
-	return &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),
-		Hint: "--force overwrites it, -o FILE writes another file, -o - prints to standard output",
-	}
-}
-
 // writeNew writes a file. It overwrites an existing one only if force is set.
 func writeNew(name, text string, perm fs.FileMode, force bool) error {
 	mode := os.O_WRONLY | os.O_CREATE | os.O_EXCL
@@ -252,7 +236,10 @@ func writeNew(name, text string, perm fs.FileMode, force bool) error {
 	}
 	file, err := os.OpenFile(name, mode, perm)
 	if errors.Is(err, fs.ErrExist) {
-		return fileExists(name)
+		return &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("write %s: the file exists", name),
+			Hint: "--force overwrites it, -o FILE writes another file, -o - prints to standard output",
+		}
 	}
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("write %s: %w", name, err)}

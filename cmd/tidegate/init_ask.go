@@ -19,9 +19,9 @@ type prompter struct {
 	out io.Writer
 }
 
-// newPrompter returns a prompter that asks only on a terminal, and not for a program that wants JSON.
-func newPrompter(in io.Reader, out io.Writer, asJSON bool) *prompter {
-	if f, ok := in.(*os.File); ok && !asJSON && terminal(f) != nil && terminal(out) != nil { // the null device passes too, and answers nothing
+// newPrompter returns a prompter that asks only on a terminal, and never if quiet is set.
+func newPrompter(in io.Reader, out io.Writer, quiet bool) *prompter {
+	if f, ok := in.(*os.File); ok && !quiet && terminal(f) != nil && terminal(out) != nil { // the null device passes too, and answers nothing
 		return &prompter{bufio.NewReader(in), out}
 	}
 	return &prompter{out: out}
