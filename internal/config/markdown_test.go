@@ -28,7 +28,7 @@ const docsHead = `<!-- Generated from internal/config/keys.go by "go generate ./
 
 # Configuration
 
-` + "`tidegate init`" + ` writes a short configuration file. With `+"`--annotated`"+` it explains every key. You need only the keys whose defaults do not fit:
+` + "`tidegate init`" + ` writes a short configuration file. With ` + "`--annotated`" + ` it explains every key. You need only the keys whose defaults do not fit:
 
 ` + "```yaml" + `
 postgres:

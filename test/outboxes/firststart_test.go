@@ -21,7 +21,7 @@ func (s *system) wantText(what, text string, parts ...string) {
 
 func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 	common := []string{
-		"skips 2 rows that status shows as done", "skips 1 row whose status is 1", "skips 1 row that only does not select (dead_at)",
+		"skips 2 rows that status shows as done", "skips 1 row whose status is 1", `skips 1 row that the key "only" leaves out (dead_at)`,
 		"status and processed_at disagree on 1 row", "shard, last_error",
 	}
 	for name, c := range map[string]struct {

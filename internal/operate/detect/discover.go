@@ -52,7 +52,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	for _, t := range tables {
 		g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
-		g.tally, g.only = t.tally(ctx, conn), filter{}
+		g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
 		switch {
 		case g.recognize(all, len(named) > 0):
 			finds = append(finds, g.Find)

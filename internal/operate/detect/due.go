@@ -4,6 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
@@ -14,10 +17,18 @@ func IsDelay(column string) bool { return dueName.MatchString(fold(column)) }
 // IsMark reports whether a column's name is that of a time or a flag that shows a row as published.
 func IsMark(column string) bool { return markName.MatchString(fold(column)) }
 
-// IsBookkeeping reports whether a column's name shows that only a relay needs it, for locks, retries or expiry.
-func IsBookkeeping(column string) bool {
+// MayDelay reports whether a time could hold a row back. That of a lock or of an expiry cannot.
+func MayDelay(column string) bool {
 	name := fold(column)
-	return notMarkName.MatchString(name) || attemptName.MatchString(name) || lockName.MatchString(name) || deadName.MatchString(name)
+	return dueName.MatchString(name) || retryName.MatchString(name) || !notMarkName.MatchString(name) && !lockName.MatchString(name) && !deadName.MatchString(name)
+}
+
+// IsFarAhead returns the condition that a time is further in the future than a short lease, or the difference of two time zones, explains.
+func IsFarAhead(c event.Column) string {
+	if c.TypeOID == pgtype.TimestamptzOID {
+		return table.Column(c.Name) + " > now() + interval '10 minutes'"
+	}
+	return table.Column(c.Name) + " > now() + interval '1 day'"
 }
 
 // findDue returns the column that holds a row until its time, or nil. The time of the next attempt is one only if the application sets it:
@@ -27,8 +38,8 @@ func (g *guess) findDue() *column {
 		return c
 	}
 	return g.t.find(func(c *column) bool {
-		const waits = " > now() + interval '1 day'" // more than any difference of time zones
-		return c.isTime() && retryName.MatchString(c.folded) && g.count(table.And(table.Column(c.Name)+waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
+		waits := IsFarAhead(event.Column{Name: c.Name, TypeOID: c.TypeOID})
+		return c.isTime() && retryName.MatchString(c.folded) && g.count(table.And(waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
 	})
 }
 

@@ -18,13 +18,15 @@ type guess struct {
 
 	id, payload, eventType, aggregateType, aggregateID, topic, headers, created, version *column
 
-	due    *column
-	status *status // nil: the table has none
-	mark   mark
-	only   filter
-	extra  map[string]any // the value of the key headers
-	native bool           // the names need no configuration: they are tidegate's or Debezium's
-	reject string         // why the table is taken only on request
+	due      *column
+	status   *status // nil: the table has none
+	mark     mark
+	only     filter
+	doubtful filter         // more conditions, which the user has to confirm
+	doubts   []string       // describe the rows that they leave out
+	extra    map[string]any // the value of the key headers
+	native   bool           // the names need no configuration: they are tidegate's or Debezium's
+	reject   string         // why the table is taken only on request
 }
 
 // assign gives the columns their parts, by names and types alone.

@@ -36,43 +36,46 @@ func (f filter) value() map[string]any {
 // leaveOut sets the key only, for pending rows that the old relay does not send. It asks about those that it may have given up.
 func (g *guess) leaveOut() {
 	g.followIndex()
-	doubtful := filter{}
-	var why []string
-	doubt := func(c *column, values []string, text string) {
-		doubtful[c.Name] = values
-		why = append(why, text+" ("+rowsHave(g.count(table.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")))+" that)")
-	}
 	for _, c := range g.t.columns {
 		switch {
-		case c.Generated || g.hasPart(c) || c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil:
+		case c.Generated || g.hasPart(c) || c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil || g.doubtful[c.Name] != nil:
 		case g.status != nil && c == g.status.column:
 			if s := g.status; s.hasNoDone() {
 				g.restrict(c, s.pending, "its other values show failures or work in progress")
 			} else if s.pending != nil && slices.ContainsFunc(s.known, isOtherState) {
-				doubt(c, slices.DeleteFunc(slices.Clone(s.known), isOtherState), c.Name+" shows a failure")
+				g.doubt(c, slices.DeleteFunc(slices.Clone(s.known), isOtherState), c.Name+" shows a failure")
 			}
 		case !c.isUnsetTime() && c.Type != "bool" || strings.HasPrefix(c.folded, "last"):
 		case deadName.MatchString(c.folded) && domainName.MatchString(c.folded):
-			doubt(c, unset(c), c.Name+" is set")
+			g.doubt(c, unset(c), c.Name+" is set")
 		case deadName.MatchString(c.folded):
 			g.restrict(c, unset(c), "the old relay appears to give rows up with it")
 		case failedName.MatchString(c.folded) && g.mark.Pending == nil && !g.hasRelayIndex() && g.count(table.And(g.done(), isSet(c))) == 0:
-			doubt(c, unset(c), c.Name+" is set")
+			g.doubt(c, unset(c), c.Name+" is set")
 		}
 	}
-	if c, attempts := g.exhausted(); c != nil && len(g.only)+len(doubtful) == 0 {
-		doubt(c, distinct(below(attempts), nullOf(c)), c.Name+" has reached "+strconv.Itoa(attempts))
+	if len(g.doubts) == 0 {
+		g.doubtExhausted()
 	}
 	if len(g.only) > 0 {
 		g.Keys["only"] = g.only.value()
 	}
-	if len(doubtful) > 0 && !slices.ContainsFunc(g.forSlot, func(q config.Question) bool { return q.Key == "only" }) {
-		maps.Copy(doubtful, g.only)
-		g.ask(config.Question{Key: "only", Text: "Has the old relay given up a pending row if " + strings.Join(why, ", or ") + "?", Answers: []config.Answer{
-			{Value: doubtful.value(), Meaning: "yes, such rows are never published"},
-			{Value: g.only.value(), Meaning: "no, it tries them again, so they are published"},
-		}})
+	if len(g.doubts) == 0 || slices.ContainsFunc(g.forSlot, func(q config.Question) bool { return q.Key == "only" }) {
+		return
 	}
+	q := config.Question{Key: "only", Text: "Is a pending row to be published if " + strings.Join(g.doubts, ", or ") + "? The old relay may leave it out."}
+	if len(g.doubtful) > 0 {
+		maps.Copy(g.doubtful, g.only)
+		q.Answers = []config.Answer{{Value: g.doubtful.value(), Meaning: "no, such rows are never published"}}
+	}
+	q.Answers = append(q.Answers, config.Answer{Value: g.only.value(), Meaning: "yes, such rows are published too"})
+	g.ask(q)
+}
+
+// doubt records that perhaps only the rows are to be published in which a column has one of some values. others describes the rest.
+func (g *guess) doubt(c *column, values []string, others string) {
+	g.doubtful[c.Name] = values
+	g.doubts = append(g.doubts, others+" ("+rowsHave(g.count(table.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")))+" that)")
 }
 
 // restrict publishes only the rows in which a column has one of some values.
@@ -113,34 +116,61 @@ func (g *guess) followIndex() {
 		givesUp := t.isUnset() && (deadName.MatchString(c.folded) || errorName.MatchString(c.folded)) || c.isInteger() && attemptName.MatchString(c.folded)
 		own := c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil
 		passes := lockName.MatchString(c.folded) || c == g.due || retryName.MatchString(c.folded)
-		if common && !t.excludes && !own && !passes && !g.hasPart(c) && (givesUp || g.mark.Column != "" && (c.isKey() || c.Type == "bool" || t.isUnset())) {
+		switch initial := literals(c.Default); {
+		case !common || t.excludes || own || passes || g.hasPart(c):
+		case initial != nil && !slices.Contains(t.values, initial[0]): // it is no index of new rows
+		case givesUp, g.mark.Column != "" && t.isUnset():
 			g.restrict(c, t.values, "the index of the old relay has that condition")
+		case g.mark.Column != "" && (c.isKey() || c.Type == "bool"):
+			g.doubt(c, t.values, c.Name+" is not "+list(t.values)+", as an index requires")
 		}
 	}
 }
 
-// exhausted returns the column that counts attempts, and its highest value in a pending row, if the old relay may have stopped there.
-// A table with a status would show that.
-func (g *guess) exhausted() (c *column, attempts int) {
+// exhausted returns the column that counts attempts, and the condition for rows at which the old relay may have stopped. Without a column
+// for the limit, that is a guess, and a status would show such rows.
+func (g *guess) exhausted() (c *column, condition string) {
+	counts := func(is func(*column) bool) *column {
+		return g.t.find(func(c *column) bool { return c.isInteger() && attemptName.MatchString(c.folded) && is(c) })
+	}
 	isLimit := func(c *column) bool { return limitName.MatchString(c.folded) }
-	counts := func(c *column) bool { return c.isInteger() && attemptName.MatchString(c.folded) }
-	c = g.t.find(func(c *column) bool { return counts(c) && !isLimit(c) })
-	if c == nil || g.status != nil || g.Framework != "" {
-		return nil, 0
+	c, limit := counts(func(c *column) bool { return !isLimit(c) }), counts(isLimit)
+	switch {
+	case g.Framework != "":
+	case limit != nil && leftName.MatchString(limit.folded):
+		return limit, table.Column(limit.Name) + " <= 0"
+	case c != nil && limit != nil:
+		return c, table.Column(c.Name) + " >= greatest(" + table.Column(limit.Name) + ", 1) AND " + table.Column(limit.Name) + " IS NOT NULL"
+	case c != nil && g.status == nil && len(g.only) == 0:
+		at := 3
+		for _, r := range g.tally(table.Column(c.Name), g.pending(), nil) {
+			n, _ := strconv.Atoi(r.value)
+			at = max(at, n)
+		}
+		return c, table.Column(c.Name) + " >= " + strconv.Itoa(at)
 	}
-	const usualLimit = "3"
-	limit := usualLimit
-	if l := g.t.find(func(c *column) bool { return counts(c) && isLimit(c) }); l != nil {
-		limit = "greatest(coalesce(" + table.Column(l.Name) + ", " + usualLimit + "), 1)"
+	return nil, ""
+}
+
+// doubtExhausted adds a doubt about pending rows that have used up their attempts.
+func (g *guess) doubtExhausted() {
+	c, condition := g.exhausted()
+	if c == nil || g.only[c.Name] != nil {
+		return
 	}
-	for _, r := range g.tally(table.Column(c.Name), table.And(g.pending(), table.Column(c.Name)+" >= "+limit), nil) {
+	lowest, rows := mostListed, 0
+	for _, r := range g.tally(table.Column(c.Name), table.And(g.pending(), condition), nil) {
 		n, _ := strconv.Atoi(r.value)
-		attempts = max(attempts, min(n, mostListed))
+		lowest, rows = min(lowest, n), rows+r.rows
 	}
-	if attempts == 0 {
-		return nil, 0
+	values := distinct(below(lowest), nullOf(c))
+	switch {
+	case rows == 0:
+	case lowest > 0 && g.count(table.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")) == rows:
+		g.doubt(c, values, c.Name+" has reached "+strconv.Itoa(lowest))
+	default: // no list of values tells them from the others
+		g.doubts = append(g.doubts, "it has used up its attempts, by "+c.Name+" ("+rowsHave(rows)+" that; to keep such rows back, delete or mark them first)")
 	}
-	return c, attempts
 }
 
 // unset returns the values of a time or a flag that is not set.

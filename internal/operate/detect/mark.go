@@ -34,7 +34,8 @@ func (g *guess) findMark() mark {
 		g.status = g.readStatus(c, at)
 	}
 	switch s := g.status; {
-	case s != nil && s.pending != nil && s.done != "" && !s.isUnused():
+	case s != nil && len(s.terms) == 0 && g.isIndexed(at) && (s.isContradicted() || s.initial == nil && s.group(s.done).clean == 0):
+	case s != nil && s.pending != nil && s.done != "" && !s.isUnused() && !s.isContradicted():
 		return s.mark()
 	case flag.Column != "":
 		flag.At = at.name()
@@ -49,6 +50,11 @@ func (g *guess) findMark() mark {
 		at = g.epochMark()
 	}
 	return mark{Column: at.name()}
+}
+
+// isIndexed reports whether a partial index selects the rows in which a column is not set.
+func (g *guess) isIndexed(c *column) bool {
+	return c != nil && slices.ContainsFunc(g.t.terms(c), term.isUnset)
 }
 
 func (g *guess) timeMark() *column {
@@ -81,7 +87,7 @@ func (g *guess) checkUnit(c *column) {
 func (g *guess) markColumn(fits func(*column) bool) *column {
 	named := func(c *column) bool { return fits(c) && markName.MatchString(c.folded) }
 	outward := func(c *column) bool { return named(c) && outwardName.MatchString(c.folded) }
-	indexed := func(c *column) bool { return fits(c) && slices.ContainsFunc(g.t.terms(c), term.isUnset) }
+	indexed := func(c *column) bool { return fits(c) && g.isIndexed(c) }
 	return cmp.Or(
 		g.t.find(func(c *column) bool { return outward(c) && indexed(c) }),
 		g.t.find(func(c *column) bool { return named(c) && indexed(c) }),
@@ -138,7 +144,10 @@ func (g *guess) finish(all []*relation) {
 		return
 	}
 	position := g.positionTable(all)
-	unknown := slices.DeleteFunc(slices.Clone(g.t.columns), func(c *column) bool { return !g.mayMark(c) })
+	var unknown []*column
+	if g.mark.Column == "" {
+		unknown = slices.DeleteFunc(slices.Clone(g.t.columns), func(c *column) bool { return !g.mayMark(c) })
+	}
 	switch {
 	case g.mark.open != nil:
 		g.askStatus(g.mark.open)
@@ -146,9 +155,9 @@ func (g *guess) finish(all []*relation) {
 		g.setMark(g.mark)
 		g.askRival()
 	case g.Deletes:
-	case position != "":
+	case position != "" && (len(unknown) == 0 || g.NotPolled != ""):
 		g.NotPolled = cmp.Or(g.NotPolled, "its relay appears to keep its position in "+position+", so its rows must not be marked or deleted")
-		g.note("Table " + position + " appears to hold the offsets of its relay, which tidegate does not read: rows that the relay has sent are " +
+		g.note("Table " + position + " appears to hold the offsets or deliveries of its relay, which tidegate does not read: rows that the relay has sent are " +
 			"published again. To avoid that, let the relay catch up, and set slot.snapshot to skip (docs/your-outbox.md#take-over).")
 	case g.NotPolled != "":
 	case len(unknown) > 0:
@@ -171,7 +180,9 @@ func (g *guess) positionTable(all []*relation) string {
 	for _, t := range all {
 		name := words(t.bareName())
 		related := outboxTable.MatchString(name) || strings.Contains(name, "relay") || len(own) > 0 && every(own, func(w string) bool { return strings.Contains(name, w) })
-		if t != g.t && strings.HasPrefix(t.Name, schema+".") && related && positionTable.MatchString(name) {
+		refers := t.find(func(c *column) bool { return c.RefersTo == g.Table }) != nil
+		cursor := related && positionTable.MatchString(name) || t.find(func(c *column) bool { return cursorName.MatchString(c.folded) }) != nil
+		if t != g.t && (refers || cursor && strings.HasPrefix(t.Name, schema+".")) {
 			return t.Name
 		}
 	}
@@ -196,7 +207,15 @@ func (g *guess) mayMark(c *column) bool {
 	case written || notMarkName.MatchString(name) || deadName.MatchString(name) || strings.Contains(name, "modif"):
 		return false
 	}
-	return c.Type == "bool" || c.isUnsetTime() || c.isKey() && strings.HasSuffix(name, "status")
+	switch {
+	case c.Type == "bool", c.isUnsetTime(), c.isKey() && (strings.HasSuffix(name, "status") || strings.HasSuffix(name, "state")):
+		return true
+	case !c.isKey() || c.Unique || g.Kind != "event" || noStatusName.MatchString(name) || attemptName.MatchString(name) || lockName.MatchString(name):
+		return false
+	}
+	const fewest, most = 2, 5 // values of a status
+	n := len(g.values(c))
+	return len(g.t.terms(c)) > 0 || literals(c.Default) != nil && !c.Counted || n >= fewest && n <= most
 }
 
 // mayBeMark reports whether a column that is named like a delay, such as send_at, can also be the time at which a row was sent.
@@ -209,13 +228,13 @@ func (g *guess) setMark(m mark) {
 	if m.Pending == nil && c.isInteger() {
 		g.checkUnit(c)
 	}
-	if len(m.others) > 0 {
-		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(m.others) + ". To publish them, add the value to published.pending.")
+	if others := without(m.others, among(m.others, doneLabels)...); len(others) > 0 && (m.Done != "" || g.Deletes) {
+		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(others) + ". To publish them, add the value to published.pending.")
 	}
 	if m.Pending != nil && !c.NotNull && c.Default == "" {
 		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL.")
 	}
-	if s := g.status; s != nil && s.Name == m.Column && s.isInteger() && s.initial == nil && s.terms == nil {
+	if s := g.status; s != nil && s.Name == m.Column && s.isInteger() && s.initial == nil && len(s.terms) == 0 {
 		g.note(m.Column + " has no default. " + list(m.Pending) + " was taken for pending, because it is the first state or its rows were not sent.")
 	}
 }

@@ -60,9 +60,14 @@ var (
 	attemptName = regexp.MustCompile(`attempt|retr(y|ies)|tries`)
 	limitName   = regexp.MustCompile(`max|limit|left|remain`)
 	lockName    = regexp.MustCompile(`(^|[^b])lock|lease|claim|reserv|owner|worker|instance|processing|flight|progress`)
-	busyName    = regexp.MustCompile(`^(processing|sending|publishing|dispatching|delivering|running|in(progress|flight|process))$`)
-	notMarkName = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
-	outwardName = regexp.MustCompile(`publish|dispatch|relay|forward|emit|produc`)
+	troubleName = regexp.MustCompile(`fail|error|lock|lease|claim|dead|abandon|discard|cancel|expir|archiv|retry|delet|duplicat`) // of a status
+	leftName    = regexp.MustCompile(`left|remain`)
+	// noStatusName matches columns that have few values, and are no status.
+	noStatusName = regexp.MustCompile(`(id|version|rev|revision|name|type|key|by|no|number|format|codec|encoding|source|service)$|priorit|partition|shard|bucket|tenant|region|schema`)
+	cursorName   = regexp.MustCompile(`^last(processed|published|sent|dispatched|relayed|acked)(position|id|offset|seq|sequence|eventid|messageid)$`)
+	busyName     = regexp.MustCompile(`^(processing|sending|publishing|dispatching|delivering|running|in(progress|flight|process))$`)
+	notMarkName  = regexp.MustCompile(`delet|lock|lease|claim|fail|error|dead|abandon|discard|cancel|expir|archiv|retry|attempt|block|start|updat`)
+	outwardName  = regexp.MustCompile(`publish|dispatch|relay|forward|emit|produc`)
 )
 
 // Patterns for the words of a table's name.

@@ -55,7 +55,7 @@ func (g *guess) askStatus(s *status) {
 	reads, writes := config.Question{Key: "published"}, config.Question{Key: "published"}
 	for _, pending := range pendings {
 		m := mark{Column: s.Name, Pending: pending, Done: s.done, At: s.at.name()}
-		means := fmt.Sprintf("%s means pending (%s it)", list(pending), rowsHave(g.count(isOneOf(s.column, pending))))
+		means := fmt.Sprintf("a row waits if %s is %s (%s that)", s.Name, list(pending), rowsHave(g.count(isOneOf(s.column, pending))))
 		reads.Answers = append(reads.Answers, config.Answer{Value: m, Meaning: means})
 		for _, m.Done = range s.likelyDone(pending, len(pendings) > 1) {
 			writes.Answers = append(writes.Answers, config.Answer{
@@ -76,6 +76,8 @@ func (g *guess) askStatus(s *status) {
 	switch {
 	case s.pending == nil:
 		reads.Text = "Which value of " + s.Name + " means that a row waits to be published? No default, index or row shows it."
+	case s.isContradicted():
+		reads.Text = "Which column shows that a row is published? " + s.Name + " and " + s.at.Name + " contradict each other."
 	case s.isUnused():
 		reads.Text = "Which column shows that a row is published? There are rows with " + s.at.Name + ", but " + s.Name + " shows none as published."
 	default:
@@ -131,7 +133,7 @@ func (s *status) styled(word string) string {
 
 // askColumn asks which of some columns is the mark, if any.
 func (g *guess) askColumn(columns []*column) {
-	q := config.Question{Key: "published", Text: "Which column shows that a row is published? No name or index shows it."}
+	q := config.Question{Key: "published", Text: "Which column shows that a row is published? tidegate does not understand the columns that could."}
 	for _, c := range columns[:min(len(columns), mostAnswers)] {
 		q.Answers = append(q.Answers, g.answerColumn(c))
 	}
@@ -141,21 +143,32 @@ func (g *guess) askColumn(columns []*column) {
 
 // answerColumn returns the answer that a column is the mark.
 func (g *guess) answerColumn(c *column) config.Answer {
-	if c.Type == "bool" || c.isTime() {
+	initial := literals(c.Default)
+	if c.Type == "bool" || (c.isTime() || c.Type == "date" || c.Type == "int8") && !c.NotNull && c.Default == "" && !slices.Contains(g.sample(c, labelRows), "0") {
 		return config.Answer{Value: mark{Column: c.Name}, Meaning: fmt.Sprintf("%s is set when a row is published (%s it set)", c.Name, rowsHave(g.count(isSet(c))))}
 	}
-	m := mark{Column: c.Name, Pending: []string{"PENDING"}, Done: "SENT"}
-	if c.isInteger() {
-		m.Pending, m.Done = []string{"0"}, "1"
+	values := g.values(c)
+	m := mark{Column: c.Name, Pending: []string{"PENDING"}}
+	switch {
+	case initial != nil:
+		m.Pending = initial[:1]
+	case c.isInteger():
+		m.Pending = []string{"0"}
+	case values != nil: // the most frequent one is first, and most rows are published
+		m.Pending = values[len(values)-1:]
 	}
-	return config.Answer{Value: m, Meaning: fmt.Sprintf("%s goes from %s to %s; correct these values in the file (its rows have: %s)",
-		c.Name, m.Pending[0], m.Done, list(g.sample(c, labelRows)))}
+	means := "a row waits if " + c.Name + " is " + m.Pending[0]
+	if rest := without(values, m.Pending[0]); len(rest) == 1 && len(rest[0]) < len("1000000000") {
+		m.Done = rest[0]
+		return config.Answer{Value: m, Meaning: means + ", and is published if it is " + m.Done}
+	}
+	return config.Answer{Value: m, Meaning: means + "; for polling, add the value of published rows as done in the file"}
 }
 
 // askRival asks which of two times or flags is the mark, if rows have the other one without it, and no index decides.
 func (g *guess) askRival() {
 	m := g.t.column(g.mark.Column)
-	if g.mark.Pending != nil || g.Framework != "" || slices.ContainsFunc(g.t.terms(m), term.isUnset) || outwardName.MatchString(m.folded) {
+	if g.mark.Pending != nil || g.Framework != "" || g.isIndexed(m) || outwardName.MatchString(m.folded) {
 		return
 	}
 	rival := g.t.find(func(c *column) bool {

@@ -24,19 +24,30 @@ type status struct {
 	done    string   // "": nothing shows it
 }
 
-// statusColumn returns the column that holds the state of a row, or nil. One with an unusual name shows itself by its default.
+// statusColumn returns the column that holds the state of a row, or nil. One with an unusual name shows itself by its default or, if the
+// table has no other mark, by its values.
 func (g *guess) statusColumn() *column {
 	if c := g.t.named(statusNames, (*column).isKey); c != nil {
 		return c
 	}
 	return g.t.find(func(c *column) bool {
 		initial := literals(c.Default)
-		if !c.isKey() || len(initial) != 1 || g.hasPart(c) || notMarkName.MatchString(c.folded) || attemptName.MatchString(c.folded) {
+		switch {
+		case !c.isKey() || c.Unique || g.hasPart(c) || notMarkName.MatchString(c.folded) || attemptName.MatchString(c.folded):
+			return false
+		case among(initial, pendingLabels) != nil:
+			return true
+		case markName.MatchString(c.folded) || g.timeMark() != nil || g.flag().Column != "":
 			return false
 		}
-		indexed := slices.ContainsFunc(g.t.terms(c), func(t term) bool { return !t.excludes && slices.Contains(t.values, initial[0]) })
-		return among(initial, pendingLabels) != nil || indexed && !markName.MatchString(c.folded) && g.timeMark() == nil && g.flag().Column == ""
+		indexed := slices.ContainsFunc(g.t.terms(c), func(t term) bool { return !t.excludes && initial != nil && slices.Contains(t.values, initial[0]) })
+		return indexed || c.isText() && among(g.values(c), pendingLabels+" "+doneLabels) != nil
 	})
+}
+
+// values returns the values of a column that the catalog or a row has.
+func (g *guess) values(c *column) []string {
+	return distinct(literals(c.Default), c.Labels, literals(c.Checks), g.sample(c, documentRows))
 }
 
 // readStatus finds out what the values of a status mean, from its default, its allowed values, partial indexes and rows.
@@ -66,8 +77,10 @@ func (s *status) group(value string) group {
 }
 
 func (s *status) findPending(delays bool) []string {
-	initial := without(s.initial, among(s.initial, doneLabels+" "+heldLabels)...)
-	pending := distinct(initial, among(s.known, pendingLabels))
+	pending := without(distinct(s.initial, among(s.known, pendingLabels)), among(s.initial, doneLabels)...)
+	if s.holdsNew() {
+		pending = without(pending, s.initial...)
+	}
 	if len(pending) == 0 {
 		pending = among(s.known, queuedLabels)
 	} else if delays {
@@ -86,6 +99,8 @@ func (s *status) findPending(delays bool) []string {
 	switch lowest := s.lowest(); {
 	case len(pending) > 0:
 		return distinct(pending, among(s.known, retryLabels))
+	case len(other) == 1 && lowest == "0" && !slices.Contains(other[0], lowest): // it may as well be an index of failed rows
+		return nil
 	case len(other) == 1:
 		return other[0]
 	case lowest != "" && s.mayBePending(lowest):
@@ -150,8 +165,21 @@ func (s *status) isUnused() bool {
 		!slices.ContainsFunc(s.rows, func(r group) bool { return !slices.Contains(s.pending, r.value) && !isOtherState(r.value) })
 }
 
-// holdsNew reports whether a new row begins in a state in which it must not be published yet.
-func (s *status) holdsNew() bool { return among(s.initial, heldLabels) != nil }
+// isContradicted reports whether the time of publication has nothing to do with the status, which may then be that of an order or the like.
+func (s *status) isContradicted() bool {
+	done := s.group(s.done)
+	return done.timed < done.rows && slices.ContainsFunc(s.rows, func(r group) bool { return r.value != s.done && r.clean > 0 })
+}
+
+// holdsNew reports whether a new row begins in a state in which it must not be published yet. Its name shows that, or the old relay's index
+// selects only a later state.
+func (s *status) holdsNew() bool {
+	selects := func(is func([]string) bool) bool {
+		return slices.ContainsFunc(s.terms, func(t term) bool { return !t.excludes && is(t.values) })
+	}
+	return among(s.initial, heldLabels) != nil || s.initial != nil && selects(func(values []string) bool { return among(values, pendingLabels) != nil }) &&
+		!selects(func(values []string) bool { return slices.Contains(values, s.initial[0]) })
+}
 
 func (s *status) mark() mark {
 	return mark{Column: s.Name, Pending: s.pending, Done: s.done, At: s.at.name(), others: without(s.known, append(slices.Clone(s.pending), s.done)...)}
@@ -160,7 +188,7 @@ func (s *status) mark() mark {
 // isOtherState reports whether a value's name shows a failure, or work in progress.
 func isOtherState(value string) bool {
 	name := fold(value)
-	return notMarkName.MatchString(name) || isGivenUp(value) || busyName.MatchString(name) || among([]string{value}, heldLabels) != nil
+	return troubleName.MatchString(name) || isGivenUp(value) || busyName.MatchString(name) || among([]string{value}, heldLabels) != nil
 }
 
 func isGivenUp(value string) bool { return deadName.MatchString(fold(value)) }

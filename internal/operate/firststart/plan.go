@@ -34,6 +34,8 @@ type Plan struct {
 	Skipped int64 `json:"skipped"`
 	// Disagree holds, for each other column that looks like a mark, the rows to be published in which it is set.
 	Disagree []Count `json:"disagree"`
+	// Untimed are the rows that count as done, although published.at is not set.
+	Untimed int64 `json:"untimed"`
 	// Early holds, for each column that may delay a row and is not outboxes[].due, the rows to be published whose time has not come.
 	Early []Count `json:"early"`
 	// Unused are the columns that neither become a part of the message nor decide anything.
@@ -43,9 +45,9 @@ type Plan struct {
 	// Sample is the percentage of the table's pages that was read, if the counts are estimates; else 0.
 	Sample float64 `json:"sample_percent,omitempty"`
 
-	mark  string
-	only  []string
-	exact bool // Publish and NotDue were counted, although there is a Sample
+	mark, at string
+	only     []string
+	exact    bool // Publish and NotDue were counted, although there is a Sample
 }
 
 // Count is a number of rows that have a column, or one of its values.
@@ -69,7 +71,7 @@ func Read(ctx context.Context, conn *pgx.Conn, t *table.Table, skips bool) (*Pla
 	own := *t
 	own.Marks = t.Marks && t.Has(t.MarkColumn()) // the rows can be counted before the column is added
 	t = &own
-	p := &Plan{Others: []Count{}, Unused: unused(t), Writes: writes(t), mark: t.MarkColumn()}
+	p := &Plan{Others: []Count{}, Unused: unused(t), Writes: writes(t), mark: t.MarkColumn(), at: t.Published.At}
 	for column := range t.Only {
 		p.only = append(p.only, column)
 	}
@@ -119,6 +121,9 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 	publish := table.And(t.Unpublished(), t.IsDue())
 	conditions := []string{publish, table.And(t.Unpublished(), "NOT "+t.IsDue()), t.Done(), "(" + t.Ours() + ") IS NOT TRUE"}
 	counts := []*int64{&p.Publish, &p.NotDue, &p.Done, &p.LeftOut}
+	if p.at != "" {
+		conditions, counts = append(conditions, table.And(t.Done(), table.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
+	}
 	rivals, delays := suspects(t)
 	p.Disagree, p.Early = make([]Count, len(rivals)), make([]Count, len(delays))
 	for i, c := range rivals {
@@ -131,7 +136,7 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 	}
 	for i, c := range delays {
 		p.Early[i].Column = c.Name
-		conditions, counts = append(conditions, table.And(publish, later(t, c.Name))), append(counts, &p.Early[i].Rows)
+		conditions, counts = append(conditions, table.And(publish, later(t, c))), append(counts, &p.Early[i].Rows)
 	}
 	targets := make([]any, len(counts))
 	for i, n := range counts {
@@ -191,7 +196,7 @@ func suspects(t *table.Table) (marks, delays []event.Column) {
 		case c.Name == t.MarkColumn() || c.Name == t.Due || c.Name == t.CreatedName():
 		case (isTime || c.TypeOID == pgtype.BoolOID) && (c.Name == t.Published.At || detect.IsMark(c.Name)):
 			marks = append(marks, c)
-		case isTime && (detect.IsDelay(c.Name) || !detect.IsBookkeeping(c.Name)):
+		case isTime && detect.MayDelay(c.Name):
 			delays = append(delays, c)
 		}
 	}
@@ -209,13 +214,13 @@ func Delays(t *table.Table) (names []string) {
 	return names
 }
 
-// later returns the condition that a column's time has not come. A name that does not show a delay must be ahead by more than time zones differ.
-func later(t *table.Table, column string) string {
-	if !detect.IsDelay(column) {
-		return table.Column(column) + " > now() + interval '1 day'"
+// later returns the condition that a column's time has not come.
+func later(t *table.Table, c event.Column) string {
+	if !detect.IsDelay(c.Name) {
+		return detect.IsFarAhead(c)
 	}
 	delayed := *t
-	delayed.Due = column
+	delayed.Due = c.Name
 	return "NOT " + delayed.IsDue()
 }
 

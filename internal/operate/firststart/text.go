@@ -19,7 +19,7 @@ func (p *Plan) Rows() []string {
 	for _, c := range p.Others {
 		add(c.Rows, false, "skips", "whose "+c.Column+" is "+c.Value)
 	}
-	add(p.LeftOut, false, "skips", "that only does not select ("+strings.Join(p.only, ", ")+")")
+	add(p.LeftOut, false, "skips", "that the key \"only\" leaves out ("+strings.Join(p.only, ", ")+")")
 	if p.Sample > 0 {
 		lines = append(lines, fmt.Sprintf("estimates come from a sample of %.2g %% of this large table", p.Sample))
 	}
@@ -34,6 +34,9 @@ func (p *Plan) Doubts() (lines []string) {
 		} else {
 			lines = append(lines, fmt.Sprintf("%s and %s disagree on %s that will be published: %[1]s says pending, but %[2]s is set", p.mark, c.Column, p.rows(c.Rows, false)))
 		}
+	}
+	if p.Untimed > 0 {
+		lines = append(lines, fmt.Sprintf("%s and %s disagree on %s that will be skipped: %[1]s says done, but %[2]s is not set", p.mark, p.at, p.rows(p.Untimed, false)))
 	}
 	for _, c := range p.Early {
 		lines = append(lines, c.Column+" is in the future in "+p.rows(c.Rows, false)+" that will be published at once")

@@ -139,7 +139,45 @@ CREATE TABLE twice_outbox (id serial PRIMARY KEY, payload json, processed_at tim
 -- backoff_outbox: rows due: next_attempt_at
 CREATE TABLE backoff_outbox (id serial PRIMARY KEY, payload json, attempts int NOT NULL DEFAULT 0, next_attempt_at timestamptz, sent_at timestamptz);
 
+-- unusual_outbox: rows published.pending: [PENDING] | rows published.done: SENT
+CREATE TABLE unusual_outbox (id serial PRIMARY KEY, payload json, stage text NOT NULL);
+
+-- foreign_outbox: rows asks | rows {column: situacao, pending: [PENDENTE], done: ENVIADO}
+CREATE TABLE foreign_outbox (id serial PRIMARY KEY, payload json, situacao text NOT NULL);
+
+-- kafka_outbox: asks | {column: kafka_offset}
+CREATE TABLE kafka_outbox (id serial PRIMARY KEY, payload json, kafka_offset bigint);
+CREATE INDEX ON kafka_outbox (id) WHERE kafka_offset IS NULL;
+
+-- business_outbox: published.column: published_at | !asks
+CREATE TABLE business_outbox (id serial PRIMARY KEY, payload json, status text NOT NULL, published_at timestamptz);
+CREATE INDEX ON business_outbox (id) WHERE published_at IS NULL;
+
+-- inverse_outbox: only: {dead_lettered: ["false"]}
+CREATE TABLE inverse_outbox (id serial PRIMARY KEY, payload json, published_at timestamptz, dead_lettered boolean NOT NULL DEFAULT false);
+CREATE INDEX ON inverse_outbox (id) WHERE published_at IS NULL AND dead_lettered;
+
+-- reaper_outbox: rows Which value of status means
+CREATE TABLE reaper_outbox (id serial PRIMARY KEY, payload json, status smallint NOT NULL);
+CREATE INDEX ON reaper_outbox (id) WHERE status = 2;
+
+-- logged_outbox: not polled: its relay appears to keep its position in public.handed_over
+CREATE TABLE logged_outbox (id serial PRIMARY KEY, payload json);
+CREATE TABLE handed_over (row_id int REFERENCES logged_outbox ON DELETE CASCADE);
+
+-- ready_outbox: published.pending: [READY]
+CREATE TABLE ready_outbox (id serial PRIMARY KEY, payload json, status text NOT NULL DEFAULT 'NEW' CHECK (status IN ('NEW', 'READY', 'SENT')));
+CREATE INDEX ON ready_outbox (id) WHERE status = 'READY';
+
+-- spent_outbox: rows used up its attempts | !never published
+CREATE TABLE spent_outbox (id serial PRIMARY KEY, payload json, sent_at timestamptz, attempts int, max_attempts int);
+
 -- Rows
+INSERT INTO unusual_outbox (stage) VALUES ('SENT'), ('PENDING');
+INSERT INTO foreign_outbox (situacao) VALUES ('ENVIADO'), ('PENDENTE');
+INSERT INTO business_outbox (status, published_at) VALUES ('CREATED', now()), ('COMPLETED', now()), ('CREATED', NULL), ('COMPLETED', NULL);
+INSERT INTO reaper_outbox (status) VALUES (0), (1), (2);
+INSERT INTO spent_outbox (attempts, max_attempts) VALUES (4, 10), (2, 2);
 INSERT INTO twice_outbox (processed_at) VALUES (now());
 INSERT INTO backoff_outbox (next_attempt_at) VALUES (now() + interval '7 days');
 INSERT INTO from_one_outbox (status) VALUES (2), (2);
