@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
@@ -45,16 +46,18 @@ type Stream struct {
 	conn   net.Conn       // from Start
 	closed sync.Once
 
-	frames *wire.Reader
-	sieve  *sieve // of the oversized change that is arriving, or nil
-	dec    *decoder.Decoder
-	msg    decoder.Message
-	tables map[uint32]*decoder.Relation
-	pos    *Position
-	begin  decoder.Begin
-	open   bool // a transaction is open in the stream
-	fresh  bool // messages were handed over since the last Flush
-	out    []byte
+	frames  *wire.Reader
+	sieve   *sieve // of the oversized change that is arriving, or nil
+	dec     *decoder.Decoder
+	msg     decoder.Message
+	charset *charset.Charset // nil: the server converts text
+	text    []byte           // the converted values of msg
+	tables  map[uint32]*decoder.Relation
+	pos     *Position
+	begin   decoder.Begin
+	open    bool // a transaction is open in the stream
+	fresh   bool // messages were handed over since the last Flush
+	out     []byte
 
 	clock  timers
 	gather gather
@@ -163,6 +166,9 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 			_ = s.Close()
 		}
 	}()
+	if err := s.readUnconverted(ctx); err != nil {
+		return 0, fmt.Errorf("start slot: %w", classify(err, s.cfg))
+	}
 	if err := s.hijack(ctx); err != nil {
 		return 0, fmt.Errorf("start slot: %w", err)
 	}
@@ -209,7 +215,14 @@ func (s *Stream) hijack(ctx context.Context) error {
 
 // startReplication starts streaming at the slot's confirmed_flush_lsn.
 func (s *Stream) startReplication() error {
-	query, err := (&pgproto3.Query{String: startCommand(s.cfg, s.version)}).Encode(nil)
+	command := []byte(startCommand(s.cfg, s.version))
+	if s.charset != nil {
+		var err error
+		if command, err = s.charset.Encode(command); err != nil {
+			return err
+		}
+	}
+	query, err := (&pgproto3.Query{String: string(command)}).Encode(nil)
 	if err != nil {
 		return err
 	}

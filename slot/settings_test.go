@@ -61,14 +61,15 @@ func TestRoleSettingsDoNotAffectConnections(t *testing.T) {
 	}
 }
 
-// PostgreSQL cannot convert this character to UTF-8, and cannot skip the row.
+// PostgreSQL cannot convert this character to UTF-8, and cannot skip the row. Only encodings with one byte for each character are
+// converted without it.
 func TestCharacterWithoutUTF8EquivalentIsRefusedWithAHint(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	c := newConfigIn(t, pg.EncodedDatabase(t, "WIN1252"))
+	c := newConfigIn(t, pg.EncodedDatabase(t, "EUC_JP"))
 	if _, err := CreateSlot(t.Context(), c, false); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Exec(t, c.URL, `INSERT INTO outbox (payload) VALUES (E'\x81')`)
+	testkit.Exec(t, c.URL, `INSERT INTO outbox (payload) VALUES (E'\xa9\xa1')`)
 	s := connect(t, c)
 	_, err := s.Start(t.Context())
 	if err == nil {

@@ -64,7 +64,7 @@ func (s *Stream) sift() (done bool, err error) {
 	if v.value > 0 || len(v.head) > 0 {
 		return false, fmt.Errorf("%w: the row at %s ends within a value", wire.ErrMalformed, v.row.LSN)
 	}
-	if err := s.dec.Decode(v.out, &s.msg); err != nil {
+	if err := s.decode(v.out); err != nil {
 		return false, fmt.Errorf("decode message at %s: %w", v.row.LSN, err)
 	}
 	return true, v.to.HandlePart(&s.msg, v.row, !v.incomplete)

@@ -18,6 +18,9 @@ import (
 )
 
 // Handler receives the messages of a stream. The goroutine of Run calls its methods, so they must not block.
+//
+// Text is in UTF-8, unless the database's encoding is SQL_ASCII. A byte without a Unicode equivalent, such as 0x81 in WIN1252, arrives as NUL
+// and two hexadecimal digits.
 type Handler interface {
 	// Handle receives one message. The message, and everything it refers to except Relations, is valid only during the
 	// call. walStart is the LSN in XLogData, which is 0 for Relation, Type and Origin. An error ends Run, which returns it.
@@ -121,7 +124,7 @@ func (s *Stream) change(h Handler, body []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := s.dec.Decode(data, &s.msg); err != nil {
+	if err := s.decode(data); err != nil {
 		return fmt.Errorf("decode message at %s: %w", walStart, err)
 	}
 	s.pos.Received(walStart)
@@ -181,6 +184,7 @@ func (s *Stream) oversize(h Handler, m wire.Message) error {
 func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size int) error {
 	kind := decoder.Kind(data[0])
 	oid, row := insertPrefix(data)
+	s.convert(new([]byte), row)
 	if s.tables[oid] == nil {
 		return fmt.Errorf("%w: row of unknown relation %d", wire.ErrMalformed, oid)
 	}
@@ -220,11 +224,18 @@ func (s *Stream) control(m wire.Message) error {
 		if err := e.Decode(m.Body); err != nil {
 			return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
 		}
-		return fmt.Errorf("read replication stream: %w", classify(pgconn.ErrorResponseToPgError(&e), s.cfg))
+		refusal := pgconn.ErrorResponseToPgError(&e)
+		if s.charset != nil {
+			s.charset.DecodeError(refusal)
+		}
+		return fmt.Errorf("read replication stream: %w", classify(refusal, s.cfg))
 	case 'N':
 		var n pgproto3.NoticeResponse
 		if err := n.Decode(m.Body); err != nil {
 			return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
+		}
+		if s.charset != nil {
+			n.Message = s.charset.String(n.Message)
 		}
 		return s.notice(&n)
 	case 'S', 'A':

@@ -1,11 +1,13 @@
 package changes
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 )
 
 // MaxPlace is the most bytes of a geometry's text that a change keeps if it is too large. A row with a longer one counts as having been
@@ -35,10 +37,16 @@ type Limits struct{ MaxRow, MaxPayload int }
 // JSON returns the most bytes that the values of a change may have as JSON. No message can hold more, and the memory may not.
 func (l Limits) JSON() int { return max(l.MaxRow, l.MaxPayload) }
 
-// EncodeWithin is Encode with bounded memory. The previous properties are null if no message can hold them. If the others exceed
-// Limits.JSON, or c is TooLarge, the row has only the key and small geometries, and the error says why.
+// EncodeWithin is Encode with bounded memory. The previous properties are null if no message can hold them, or if one has a byte without a
+// Unicode equivalent. If the same holds for the others, or c is TooLarge, the row has only the key and small geometries, and the error says why.
 func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) (decoder.Tuple, error) {
 	withoutPrevious := false
+	if c.TooLarge == nil && !c.Action.IsMarker() {
+		c.TooLarge = cmp.Or(s.gapIn(c.New, s.Key), s.gapIn(c.Old, s.Key), s.gapIn(c.New, s.Published))
+		if c.full && s.gapIn(c.Old, s.Published) != nil {
+			c.full, withoutPrevious = false, true
+		}
+	}
 	if c.TooLarge == nil && l.MaxPayload > 0 {
 		if size := s.sizeAbove(&c, c.New, l.JSON()); size > 0 {
 			c.TooLarge = &TooLargeError{Size: size, Max: l.JSON(), AsJSON: true}
@@ -54,6 +62,16 @@ func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) 
 		row[slices.Index(recordColumns[:], PreviousColumn)] = decoder.Value{Kind: decoder.ValueText, Data: []byte("null")}
 	}
 	return row, c.TooLarge
+}
+
+// gapIn returns a *charset.GapError if one of some columns has a byte without a Unicode equivalent.
+func (s *Shape) gapIn(row decoder.Tuple, columns []int) error {
+	for _, i := range columns {
+		if row != nil && charset.HasGap(row[i].Data) {
+			return charset.Check(s.Columns[i].Name, row[i].Data)
+		}
+	}
+	return nil
 }
 
 // sizeAbove returns the bytes of JSON of the published values in a row of c, if they exceed most, and otherwise 0.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 )
 
 // Table is a features table whose changes come with the replication stream.
@@ -55,14 +56,15 @@ func (t *Table) Columns(rel *decoder.Relation) (Columns, bool) {
 	return c, c.versionAt >= 0 && c.geometryAt >= 0 && !slices.Contains(c.idAt, -1)
 }
 
-// valuesOf returns a feature's properties in the form of lookup.Row.Values. It returns false if PostgreSQL did not send one.
+// valuesOf returns a feature's properties in the form of lookup.Row.Values. It returns false if PostgreSQL did not send one, or if
+// one has a gap.
 func (c Columns) valuesOf(row decoder.Tuple) ([]byte, bool) {
 	if c.propertiesAt == nil {
 		return nil, true
 	}
 	values := append(slices.Clip(c.types), '(')
 	for _, at := range c.propertiesAt {
-		if row[at].Kind == decoder.ValueUnchanged {
+		if row[at].Kind == decoder.ValueUnchanged || charset.HasGap(row[at].Data) {
 			return nil, false
 		}
 		if row[at].Kind != decoder.ValueNull {

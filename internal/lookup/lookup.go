@@ -57,6 +57,8 @@ type Row struct {
 	// Values holds the columns Table.Properties: the OIDs of their types, and the text of a record, as in `23 25 (7,"a b")`. It is
 	// given or read with the geometry. Batch writes it to Properties as a JSON object, unless that is too large.
 	Values, Properties []byte
+	// Unreadable is set if PostgreSQL cannot convert a property to UTF-8. The row must not be published without it.
+	Unreadable error
 }
 
 // question is what rows must have in common to be answered by one statement.

@@ -173,6 +173,10 @@ func (s *session) answerUnjudged(ctx context.Context, rows []*Row) error {
 // answerRefused fills a row that the server refuses. A value that is not a key of the table finds no feature. Of a geometry that
 // PostGIS cannot process, version and SRID are kept.
 func (s *session) answerRefused(ctx context.Context, r *Row, cause error) error {
+	const untranslatable = "22P05"
+	if sqlState(cause) == untranslatable && len(r.Table.Properties) > 0 {
+		r.Unreadable = fmt.Errorf("read the properties of the feature in %s: %s: correct the value there, and retry the row", r.Table.Table, message(cause))
+	}
 	err := s.askOnce(ctx, []*Row{r}, r.Table.plainSQL(s.catalogs[r.question()]))
 	if err == nil {
 		giveUp(r.Feature, cause)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 )
 
 func (t *Table) names() []string {
@@ -139,15 +140,23 @@ func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
 // IsTrue reports whether a condition that was selected is true.
 func IsTrue(v decoder.Value) bool { return string(v.Data) == "t" }
 
-// Rows calls each with the rows of a query as text. A row is valid only during the call.
+// Rows calls each with the rows of a query as text. A row is valid only during the call. Values may have gaps: see package charset.
 func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(decoder.Tuple) error) error {
+	var tuple decoder.Tuple
+	if conn := connOf(tx); conn != nil {
+		if c := charset.Of(conn.PgConn()); c != nil {
+			return c.Query(ctx, conn, sql, args, func(values [][]byte) error {
+				tuple = Tuple(tuple[:0], values)
+				return each(tuple)
+			})
+		}
+	}
 	modes := []any{pgx.QueryExecModeExec, pgx.QueryResultFormats{pgx.TextFormatCode}}
 	rows, err := tx.Query(ctx, sql, append(modes, args...)...)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
-	var tuple decoder.Tuple
 	for rows.Next() {
 		tuple = Tuple(tuple[:0], rows.RawValues())
 		if err := each(tuple); err != nil {
@@ -155,6 +164,15 @@ func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(dec
 		}
 	}
 	return rows.Err()
+}
+
+// connOf returns the connection of a Querier, or nil if it has none of its own.
+func connOf(q Querier) *pgx.Conn {
+	if tx, ok := q.(pgx.Tx); ok {
+		return tx.Conn()
+	}
+	conn, _ := q.(*pgx.Conn)
+	return conn
 }
 
 // Tuple appends a result row to tuple, without copying values.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -102,11 +101,8 @@ func (t *Table) checkMillis(ctx context.Context, q Querier) error {
 
 // equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema.
 func (t *Table) equal(ctx context.Context, q Querier, key, column, value string, others []string) (bool, error) {
-	conn, ok := q.(*pgx.Conn)
-	if tx, isTx := q.(pgx.Tx); isTx {
-		conn, ok = tx.Conn(), true
-	}
-	if !ok {
+	conn := connOf(q)
+	if conn == nil {
 		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
 	}
 	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+list(others, Literal), ", ") + ")"

@@ -51,8 +51,11 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
 		}
 	}
 	id := t.ID() + "::text"
-	sql := "SELECT ARRAY(SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(maxPending) + ")"
-	err := tx.QueryRow(ctx, sql).Scan(&k.Pending)
+	sql := "SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(maxPending)
+	err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		k.Pending = append(k.Pending, string(row[0].Data))
+		return nil
+	})
 	return k, err
 }
 

@@ -37,7 +37,12 @@ func featureSystem(t *testing.T) *system {
 
 func featureSystemOn(t *testing.T, pg *testkit.PG) *system {
 	t.Helper()
-	s := &system{pg: pg, url: pg.Database(t), nats: testkit.NATS(t, leastprivilege.NATS(t, featureConfig)), bin: testkit.Binary(t)}
+	return featureSystemIn(t, pg, pg.Database(t))
+}
+
+func featureSystemIn(t *testing.T, pg *testkit.PG, url string) *system {
+	t.Helper()
+	s := &system{pg: pg, url: url, nats: testkit.NATS(t, leastprivilege.NATS(t, featureConfig)), bin: testkit.Binary(t)}
 	s.js = s.nats.JetStream(t)
 	if code, output := s.bin.Run(t, 20*time.Second, testkit.Call{Args: []string{"migrate", "up", "--url", s.url}}); code != 0 {
 		t.Fatalf("migrate up ended with %d: %s", code, output)

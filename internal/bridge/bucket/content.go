@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -111,8 +112,8 @@ func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 	return p.Aggregate != r.Outbox.UnreadableKey && p.Aggregate != parking.AggregateOf(own)
 }
 
-// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
-// column is mapped now that was not parked.
+// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, if a
+// column is mapped now that was not parked, or if a value has to be corrected there.
 func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
@@ -122,6 +123,8 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 			return nil, nil, ErrExcluded
 		case !selected:
 			why = "was parked with a value that outboxes[].only may exclude"
+		case o.Changes == nil && hasGap(binding, p.Content.Values):
+			why = "was parked with a byte that cannot be converted to UTF-8"
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
 		default:
@@ -137,6 +140,11 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 		return nil, nil, err
 	}
 	return b.fromTable(ctx, conn, o, p, why)
+}
+
+func hasGap(b *event.Binding, values decoder.Tuple) bool {
+	_, err := inflight.CheckGaps(b, values)
+	return err != nil
 }
 
 // looksTyped matches the values that compare differently as text than in their own types: boolean, char(n), numeric and uuid.
@@ -197,12 +205,12 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	return binding, values, nil
 }
 
-// restore replaces values with the parked ones of the same columns. It reports whether there are any, and all were equal.
+// restore replaces values with the parked ones of the same columns, except those with a gap. It reports whether there are any, and all were equal.
 func restore(columns []event.Column, values decoder.Tuple, parked *parking.Content) (unchanged bool) {
 	common, equal := 0, 0
 	for i, v := range values {
 		at := slices.Index(parked.Columns, columns[i])
-		if at < 0 {
+		if at < 0 || charset.HasGap(parked.Values[at].Data) {
 			continue
 		}
 		values[i] = parked.Values[at]

@@ -42,6 +42,9 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 		}
 	}
 	for _, r := range rows {
+		if r.Unpublishable == nil && r.needsGeo() {
+			r.Unpublishable = r.geo.lookup.Unreadable
+		}
 		if r.Unpublishable == nil {
 			b.renewLimit(ctx, r)
 			r.Unpublishable = r.route()

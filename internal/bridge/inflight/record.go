@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -53,9 +54,8 @@ func (p *Pool) Row(rec Record) *Row {
 	ev, from := &r.Event, &rec.Origin
 	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
 	ev.Position, ev.CommittedAt = from.Position, from.CommittedAt // Fill needs them for the key of a change
-	if r.Unpublishable = rec.Binding.Fill(ev, rec.Values); rec.Unreadable != nil {
-		r.Unpublishable = rec.Unreadable
-	}
+	readable, gap := CheckGaps(rec.Binding, rec.Values)
+	r.Unpublishable = cmp.Or(rec.Unreadable, gap, rec.Binding.Fill(ev, readable))
 	if r.Unpublishable != nil {
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}

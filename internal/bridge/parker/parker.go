@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -259,7 +260,8 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
 	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
-		if p.Content.Columns, p.Content.Values = r.Content(); large {
+		_, hasGap := errors.AsType[*charset.GapError](r.Unpublishable)
+		if p.Content.Columns, p.Content.Values = r.Content(); large || hasGap && r.Outbox.Changes != nil {
 			p.Content.MarkIncomplete(r.Unpublishable.Error())
 		}
 	}

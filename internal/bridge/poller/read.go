@@ -56,41 +56,37 @@ func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err erro
 
 // query runs a statement of t.sql that returns rows, and calls each until that returns false.
 func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
-	rows, err := p.sql.Query(ctx, query, append([]any{pgx.QueryExecModeExec, pgx.QueryResultFormats{pgx.TextFormatCode}}, args...)...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	var values decoder.Tuple
-	for more := true; more && rows.Next(); {
-		raw := rows.RawValues()
+	more := true
+	return sqltable.Rows(ctx, p.sql, query, args, func(all decoder.Tuple) error {
+		if !more {
+			return nil
+		}
 		number := func(i int) int64 {
-			if i >= len(raw) || raw[i] == nil {
+			if i >= len(all) || all[i].Data == nil {
 				return 0
 			}
-			n, _ := strconv.ParseInt(string(raw[i]), 10, 64)
+			n, _ := strconv.ParseInt(string(all[i].Data), 10, 64)
 			return n
 		}
 		end := sqltable.ColValues + len(t.described.Binding.Columns())
-		values = sqltable.Tuple(values[:0], raw[sqltable.ColValues:end])
+		values := all[sqltable.ColValues:end]
 		r := &row{
 			Row:  p.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
-			ctid: string(raw[sqltable.ColCtid]), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
+			ctid: string(all[sqltable.ColCtid].Data), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
 			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
 			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
 			xmin: number(sqltable.ColXmin), tie: number(sqltable.ColTie),
 		}
 		if r.Owner = r; r.Event.ID == nil {
-			r.Unnamed = ";" + string(raw[sqltable.ColStamp]) // no key begins like this
+			r.Unnamed = ";" + string(all[sqltable.ColStamp].Data) // no key begins like this
 		}
 		if t.sql.Paged && r.hasAggregate() {
 			sum := sha256.Sum256([]byte(string(r.Event.AggregateType) + "\x00" + string(r.Event.AggregateID)))
 			r.aggregate = int64(binary.BigEndian.Uint64(sum[:]))
 		}
 		more = each(r)
-	}
-	rows.Close()
-	return rows.Err()
+		return nil
+	})
 }
 
 // readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole. It is a

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -28,14 +31,19 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		if t.unread != nil {
 			return nil
 		}
-		value := pgx.Identifier{c.Name}.Sanitize()
+		value := table.Column(c.Name)
 		if c.Type != "bytea" {
-			value = "convert_to(" + value + "::text, 'UTF8')"
+			value += `::text COLLATE "C"`
 		}
-		sql := fmt.Sprintf(`SELECT v::bytea FROM (SELECT %s AS v FROM %s LIMIT %d) s WHERE length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
+		sql := fmt.Sprintf(`SELECT v FROM (SELECT %s AS v FROM %s AS t LIMIT %d) s WHERE octet_length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
 			value, table.Quote(t.Name), limit, maxValue, documentRows)
-		var v []byte
-		t.unread = readRows(ctx, conn, sql, []any{&v}, func() { values = append(values, string(v)) })
+		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+			v := charset.WithoutGaps(row[0].Data)
+			if c.Type == "bytea" {
+				v, _ = hex.AppendDecode(nil, v[len(`\x`):]) // as PostgreSQL has written it
+			}
+			values = append(values, string(v))
+		})
 		return values
 	}
 }

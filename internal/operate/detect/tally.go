@@ -3,10 +3,12 @@ package detect
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
@@ -37,13 +39,13 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 		sql := fmt.Sprintf(`SELECT v, count(*), count(*) FILTER (WHERE timed), count(*) FILTER (WHERE failed), count(*) FILTER (WHERE timed AND NOT failed)
  FROM (SELECT left((%s)::text, 200) AS v, %s IS NOT NULL AS timed, (%s) IS TRUE AS failed FROM (%s LIMIT %d) AS t WHERE %s) AS s
  GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, table.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
-		var (
-			g     group
-			value *string
-		)
-		t.unread = readRows(ctx, conn, sql, []any{&value, &g.rows, &g.timed, &g.failed, &g.clean}, func() {
-			if g.value = event.Null; value != nil {
-				g.value = *value
+		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+			g := group{value: event.Null}
+			if row[0].Data != nil {
+				g.value = string(row[0].Data)
+			}
+			for i, n := range []*int{&g.rows, &g.timed, &g.failed, &g.clean} {
+				*n, _ = strconv.Atoi(string(row[i+1].Data)) // a count
 			}
 			groups = append(groups, g)
 		})
@@ -77,20 +79,15 @@ func (g *guess) count(where string) int {
 }
 
 // readRows runs a query with a time limit, in a transaction that cannot write.
-func readRows(ctx context.Context, conn *pgx.Conn, sql string, targets []any, each func()) error {
+func readRows(ctx context.Context, conn *pgx.Conn, sql string, each func(decoder.Tuple)) error {
 	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'`); err != nil {
+		if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'; SET LOCAL bytea_output = hex`); err != nil {
 			return err
 		}
-		rows, err := tx.Query(ctx, sql)
-		if err != nil {
-			return err
-		}
-		_, err = pgx.ForEachRow(rows, targets, func() error {
-			each()
+		return table.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			each(row)
 			return nil
 		})
-		return err
 	})
 }
 

@@ -1,0 +1,57 @@
+package charset
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// Query calls each with the rows of a query as text, which is converted here and not by PostgreSQL. A row is valid only during the call.
+// The connection changes its encoding only for this statement, in the same round trip. After an error, the rollback restores it.
+func (c *Charset) Query(ctx context.Context, conn *pgx.Conn, sql string, args []any, each func(values [][]byte) error) error {
+	var params pgx.ExtendedQueryBuilder
+	if err := params.Build(conn.TypeMap(), nil, args); err != nil {
+		return err
+	}
+	statement, err := c.Encode([]byte(sql))
+	for i, value := range params.ParamValues {
+		if value != nil && err == nil {
+			params.ParamValues[i], err = c.Encode(value)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	const use = "SELECT pg_catalog.set_config('client_encoding', $1, true)"
+	var batch pgconn.Batch
+	batch.ExecParams(use, [][]byte{[]byte(c.Name)}, nil, nil, nil)
+	batch.ExecParams(string(statement), params.ParamValues, nil, nil, nil)
+	batch.ExecParams(use, [][]byte{[]byte(conn.PgConn().ParameterStatus("client_encoding"))}, nil, nil, nil)
+	results := conn.PgConn().ExecBatch(ctx, &batch)
+	var (
+		buffer []byte
+		values [][]byte
+	)
+	n := 0
+	for ; results.NextResult(); n++ {
+		rows := results.ResultReader()
+		for n == 1 && err == nil && rows.NextRow() {
+			buffer, values = buffer[:0], values[:0]
+			for _, raw := range rows.Values() {
+				values = append(values, c.Decode(&buffer, raw))
+			}
+			err = each(values)
+		}
+		_, _ = rows.Close() // results has its error too
+	}
+	failed := results.Close()
+	if refusal := (*pgconn.PgError)(nil); errors.As(failed, &refusal) && n > 0 {
+		c.DecodeError(refusal)
+	}
+	if err != nil {
+		return err
+	}
+	return failed
+}

@@ -1,0 +1,60 @@
+package slot
+
+import (
+	"context"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+)
+
+// keptText is the size in bytes above which the buffer for converted values is not reused.
+const keptText = 1 << 20
+
+// readUnconverted has the server send its own encoding, if it could fail to convert a value. The slot could never pass that row.
+func (s *Stream) readUnconverted(ctx context.Context) error {
+	if s.charset = charset.Of(s.pg); s.charset == nil {
+		return nil
+	}
+	return pgsession.Set(ctx, s.pg, pgsession.Setting{Name: "client_encoding", Value: s.charset.Name})
+}
+
+// decode decodes a message into s.msg, with its texts in UTF-8.
+func (s *Stream) decode(data []byte) error {
+	m := &s.msg
+	if err := s.dec.Decode(data, m); err != nil || s.charset == nil {
+		return err
+	}
+	if s.text = s.text[:0]; cap(s.text) > keptText {
+		s.text = nil
+	}
+	switch m.Kind {
+	case decoder.KindInsert, decoder.KindUpdate, decoder.KindDelete:
+		s.convert(&s.text, m.New)
+		if m.OldKind != decoder.OldNone {
+			s.convert(&s.text, m.Old)
+		}
+	case decoder.KindRelation:
+		if r := m.Relation; r != s.tables[r.OID] { // the decoder returns a known description again
+			r.Namespace, r.Name = s.charset.String(r.Namespace), s.charset.String(r.Name)
+			for i := range r.Columns {
+				r.Columns[i].Name = s.charset.String(r.Columns[i].Name)
+			}
+		}
+	case decoder.KindType:
+		m.Type.Namespace, m.Type.Name = s.charset.Decode(&s.text, m.Type.Namespace), s.charset.Decode(&s.text, m.Type.Name)
+	case decoder.KindOrigin:
+		m.Origin.Name = s.charset.Decode(&s.text, m.Origin.Name)
+	case decoder.KindLogical:
+		m.Logical.Prefix = s.charset.Decode(&s.text, m.Logical.Prefix)
+	}
+	return nil
+}
+
+func (s *Stream) convert(buffer *[]byte, row decoder.Tuple) {
+	for i, v := range row {
+		if v.Kind == decoder.ValueText && s.charset != nil {
+			row[i].Data = s.charset.Decode(buffer, v.Data)
+		}
+	}
+}
