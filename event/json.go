@@ -6,8 +6,11 @@ import (
 	"strings"
 )
 
-// maxDepth is the nesting limit of encoding/json.
-const maxDepth = 10000
+// IsJSON reports whether text is valid JSON. Unlike json.Valid, it has no limit of nesting: PostgreSQL stores deeper values.
+func IsJSON(text []byte) bool {
+	_, ok := (*pathTree)(nil).find(text, nil)
+	return ok
+}
 
 // pathTree holds all paths into one column.
 type pathTree struct {
@@ -54,7 +57,7 @@ func (t *pathTree) child(name []byte, index int) *pathTree {
 // jsonb. If doc is not JSON, at is the offset of the error.
 func (t *pathTree) find(doc []byte, found [][]byte) (at int, ok bool) {
 	s := jsonScanner{doc: doc, found: found}
-	ok = s.value(t, 0)
+	ok = s.value(t)
 	s.space()
 	return s.at, ok && s.at == len(doc)
 }
@@ -101,64 +104,108 @@ func (s *jsonScanner) space() {
 	}
 }
 
-// value reads any value. t is nil if no path leads to it.
-func (s *jsonScanner) value(t *pathTree, depth int) (ok bool) {
-	if t != nil {
-		for _, n := range t.passes {
-			s.found[n] = nil
-		}
+// value reads any value. t is nil if no path leads to it. It recurses only as deep as the paths go.
+func (s *jsonScanner) value(t *pathTree) (ok bool) {
+	if t == nil {
+		return s.skip()
+	}
+	for _, n := range t.passes {
+		s.found[n] = nil
 	}
 	s.space()
 	start := s.at
-	switch s.peek() {
-	case '{':
-		ok = s.items('}', t, depth+1)
-	case '[':
-		ok = s.items(']', t, depth+1)
-	case '"':
-		ok = s.text()
-	case 't', 'f', 'n':
-		ok = s.word("true") || s.word("false") || s.word("null")
-	default:
-		ok = s.number()
+	if end := s.begin(); end != 0 {
+		ok = s.items(end, t)
+	} else {
+		ok = s.scalar()
 	}
-	if t != nil {
-		for _, n := range t.ends {
-			s.found[n] = s.doc[start:s.at:s.at]
-		}
+	for _, n := range t.ends {
+		s.found[n] = s.doc[start:s.at:s.at]
 	}
 	return ok
 }
 
-// items reads an object or an array.
-func (s *jsonScanner) items(end byte, t *pathTree, depth int) bool {
-	if depth > maxDepth {
-		return false
+// begin reads the opening bracket of an object or array, and returns the closing one; 0 if there is none.
+func (s *jsonScanner) begin() (end byte) {
+	switch {
+	case s.char('{'):
+		return '}'
+	case s.char('['):
+		return ']'
 	}
-	s.at++
+	return 0
+}
+
+// items reads the rest of an object or an array.
+func (s *jsonScanner) items(end byte, t *pathTree) bool {
 	if s.space(); s.char(end) {
 		return true
 	}
 	for i := 0; ; i++ {
-		var name []byte
-		if end == '}' {
-			s.space()
-			start := s.at
-			if !s.text() {
-				return false
-			}
-			name = s.doc[start:s.at]
-			if s.space(); !s.char(':') {
-				return false
-			}
-		}
-		if !s.value(t.child(name, i), depth) {
+		name, ok := s.name(end)
+		if !ok || !s.value(t.child(name, i)) {
 			return false
 		}
 		if s.space(); !s.char(',') {
 			return s.char(end)
 		}
 	}
+}
+
+// name reads what precedes the value of an item: in an object the quoted name and a colon, in an array nothing.
+func (s *jsonScanner) name(end byte) (quoted []byte, ok bool) {
+	if end != '}' {
+		return nil, true
+	}
+	s.space()
+	start := s.at
+	if !s.text() {
+		return nil, false
+	}
+	quoted = s.doc[start:s.at]
+	s.space()
+	return quoted, s.char(':')
+}
+
+// skip reads a value of any depth, without recursion.
+func (s *jsonScanner) skip() bool {
+	ends := make([]byte, 0, 32) // of the open objects and arrays
+	for {
+		s.space()
+		end, complete := s.begin(), true
+		if end != 0 {
+			if s.space(); !s.char(end) {
+				ends, complete = append(ends, end), false
+			}
+		} else if !s.scalar() {
+			return false
+		}
+		for complete {
+			if len(ends) == 0 {
+				return true
+			}
+			if s.space(); s.char(',') {
+				break
+			}
+			if !s.char(ends[len(ends)-1]) {
+				return false
+			}
+			ends = ends[:len(ends)-1]
+		}
+		if _, ok := s.name(ends[len(ends)-1]); !ok {
+			return false
+		}
+	}
+}
+
+func (s *jsonScanner) scalar() bool {
+	switch s.peek() {
+	case '"':
+		return s.text()
+	case 't', 'f', 'n':
+		return s.word("true") || s.word("false") || s.word("null")
+	}
+	return s.number()
 }
 
 func (s *jsonScanner) text() bool {

@@ -43,7 +43,7 @@ func FuzzPaths(f *testing.F) {
 		}
 		found := make([][]byte, len(paths))
 		_, ok := tree.find(doc, found)
-		if ok != json.Valid(doc) {
+		if ok != IsJSON(doc) || len(doc) <= 10_000 && ok != json.Valid(doc) { // which refuses deeper nesting
 			t.Fatalf("%q: valid is %t", doc, ok)
 		}
 		for i, path := range paths {

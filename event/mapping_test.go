@@ -65,7 +65,8 @@ func TestFieldGivesAValueOrAReason(t *testing.T) {
 		{Field{Path: "a"}, `{"a":null}`, "", "path a: must not be null"},
 		{Field{Path: "a"}, `{"a":[]}`, "", "path a: an object or array"},
 		{Field{Path: "a"}, ``, "", "path a: the member is missing"},
-		{Field{Path: "a"}, strings.Repeat("[", 2*maxDepth), "", "path a: invalid JSON at byte 10001"},
+		{Field{Path: "a"}, strings.Repeat("[", 20_000), "", "path a: invalid JSON at byte 20001"},
+		{Field{Path: "a"}, `{"x":` + deepJSON + `,"a":1}`, "1", ""},
 		{Field{Path: "a", Default: new("d")}, `{"a":1,`, "", "path a: invalid JSON at byte 8"},
 		{Field{Path: "a", Default: new("d")}, `{}`, "d", ""},
 		{Field{Default: new("")}, sqlNull, "", ""},
@@ -90,6 +91,9 @@ func TestFieldGivesAValueOrAReason(t *testing.T) {
 	}
 }
 
+// deepJSON is nested deeper than encoding/json reads.
+var deepJSON = strings.Repeat(`[{"k":`, 5001) + "0" + strings.Repeat("}]", 5001)
+
 func TestPayloadFromAMemberOrSeveralColumns(t *testing.T) {
 	member, both := Field{Column: "c", Path: "v"}, Field{Columns: []string{"id", "c"}}
 	for _, c := range []struct {
@@ -97,6 +101,7 @@ func TestPayloadFromAMemberOrSeveralColumns(t *testing.T) {
 		oid                    uint32
 		doc, want, contentType string
 	}{
+		{member, oidText, `{"v":"` + strings.ReplaceAll(deepJSON, `"`, `\"`) + `"}`, deepJSON, jsonType},
 		{member, oidText, `{"v": { "b":1.0, "a":"\u00e4" } }`, `{ "b":1.0, "a":"\u00e4" }`, jsonType},
 		{member, oidJSON, `{"v":"{\"a\":1}"}`, `{"a":1}`, jsonType},
 		{member, oidJSONB, `{"v":"{hi"}`, `{hi`, textType},

@@ -183,7 +183,7 @@ func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 func isContainer(doc []byte) bool { return len(doc) > 0 && (doc[0] == '{' || doc[0] == '[') }
 
 // isDocument reports whether text is a JSON object or array.
-func isDocument(text []byte) bool { return isContainer(bytes.TrimSpace(text)) && json.Valid(text) }
+func isDocument(text []byte) bool { return isContainer(bytes.TrimSpace(text)) && IsJSON(text) }
 
 // cut applies Before or After, and then Decode.
 func (r *reader) cut(ev *Event, text []byte) (value []byte, why string) {

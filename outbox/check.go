@@ -107,6 +107,14 @@ func isUUID(s string) bool {
 	return len(s) == 36
 }
 
+// notJSON returns why encoding/json refuses a payload.
+func notJSON(text []byte) error {
+	if err := json.Unmarshal(text, new(json.RawMessage)); err != nil && strings.Contains(err.Error(), "exceeded max depth") {
+		return errors.New("the payload is nested deeper than the limit of 10000 levels: flatten it, or pass it as a string")
+	}
+	return errors.New("the payload is not JSON: pass a value that encoding/json can convert, or valid JSON as json.RawMessage")
+}
+
 // checkPayload returns the length of a payload as PostgreSQL prints it from jsonb, which is how it is published, or why jsonb cannot
 // store it.
 func checkPayload(text []byte) (size int, err error) {
@@ -114,7 +122,7 @@ func checkPayload(text []byte) (size int, err error) {
 	case text == nil:
 		return 0, nil
 	case !json.Valid(text):
-		return 0, errors.New("the payload is not JSON: pass a value that encoding/json can convert, or valid JSON as json.RawMessage")
+		return 0, notJSON(text)
 	case !utf8.Valid(text):
 		return 0, errors.New("the payload is not valid UTF-8")
 	}

@@ -46,6 +46,7 @@ func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 		{orderPaid(func(e *outbox.Event) { e.ID = "4711" }), `the id "4711" is not a uuid`},
 		{orderPaid(func(e *outbox.Event) { e.ID = strings.Repeat("a", 36) }), "is not a uuid"},
 		{withPayload(json.RawMessage(`{"a":}`)), "the payload is not JSON"},
+		{withPayload([]byte(strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001))), "nested deeper than the limit of 10000 levels"},
 		{withPayload([]byte{}), "the payload is empty"},
 		{withPayload(math.NaN()), "convert the payload to JSON: json: unsupported value: NaN"},
 		{withPayload(json.RawMessage("\"\xff\"")), "the payload is not valid UTF-8"},
@@ -69,7 +70,7 @@ func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 			t.Errorf("%s: the transaction is unusable: %v", c.want, err)
 		}
 	}
-	if n := testkit.Value[int](t, url, "SELECT count(*)::int FROM outbox"); n != 19 {
+	if n := testkit.Value[int](t, url, "SELECT count(*)::int FROM outbox"); n != 20 {
 		t.Errorf("%d rows", n)
 	}
 }

@@ -79,6 +79,7 @@ func TestReservedOrInvalidHeadersArePoison(t *testing.T) {
 		{`{"ä":"x"}`, `"ä" is not a valid header name`},
 		{`{"a\r\nNats-Rollup":"x"}`, `"a\r\nNats-Rollup" is not a valid header name`},
 		{`{"Nats-TTL":1}`, `"Nats-TTL" is not allowed`},
+		{`{"Nats-TTL":` + strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001) + `}`, `"Nats-TTL" is not allowed`}, // it is read at any depth
 		{`[]x`, "not a JSON object"},
 		{`{"a":"1","b":"2","a":"3"}`, `"a" occurs twice`},
 		{`["a"]`, "not a JSON object"},

@@ -27,10 +27,10 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	if len(rest) > maxRowHeaders {
 		return r.badHeaders(ev, "longer than %d bytes", maxRowHeaders)
 	}
-	if rest[0] == '[' && json.Valid(rest) && space(rest[1:])[0] == ']' { // PHP's empty object
+	if rest[0] == '[' && event.IsJSON(rest) && space(rest[1:])[0] == ']' { // PHP's empty object
 		return nil
 	}
-	if rest[0] != '{' || !json.Valid(rest) {
+	if rest[0] != '{' || !event.IsJSON(rest) {
 		return r.badHeaders(ev, "not a JSON object")
 	}
 	own := len(r.fields)

@@ -152,3 +152,12 @@ func FuzzAppendWritesJSON(f *testing.F) {
 		}
 	})
 }
+
+func TestDeepJSONStaysJSON(t *testing.T) {
+	nest := func(open string) string {
+		return strings.Repeat(open, 10_001) + `"\" \\"` + strings.Repeat("}", 10_001)
+	}
+	if got := (pgjson.Type{Kind: pgjson.JSON}).Append(nil, []byte(nest("{\"a b\":\n "))); string(got) != nest(`{"a b":`) {
+		t.Errorf("got %.60s", got)
+	}
+}

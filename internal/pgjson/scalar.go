@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // Append appends the JSON for text, which is the output of a value of the type in a session with the settings table.AsReplicated.
@@ -57,15 +59,32 @@ func (t Type) appendTyped(dst, text []byte) ([]byte, bool) {
 	case Timestamp:
 		return appendTimestamp(dst, text)
 	case JSON:
-		out := bytes.NewBuffer(dst)
-		err := json.Compact(out, validUTF8(text))
-		return out.Bytes(), err == nil
+		if text = validUTF8(text); !event.IsJSON(text) {
+			return nil, false
+		}
+		return appendCompact(dst, text), true
 	case Hstore, Array, Composite:
 		s := scanner{rest: text}
 		return s.appendNested(dst, t)
 	default:
 		return nil, false
 	}
+}
+
+// appendCompact appends valid JSON without the white space between its tokens. json.Compact would refuse deep nesting.
+func appendCompact(dst, doc []byte) []byte {
+	from, quoted := 0, false
+	for i := 0; i < len(doc); i++ {
+		switch c := doc[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c <= ' ' && !quoted:
+			dst, from = append(dst, doc[from:i]...), i+1
+		}
+	}
+	return append(dst, doc[from:]...)
 }
 
 // appendTimestamp writes "0044-03-15 12:00:00+00 BC" as "0044-03-15T12:00:00+00:00 BC". Zone and era are optional.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -49,7 +50,7 @@ func most(values []string, is func(string) bool) bool {
 	return 4*len(slices.DeleteFunc(slices.Clone(values), is)) <= len(values)
 }
 
-func isJSON(text string) bool { return json.Valid([]byte(text)) }
+func isJSON(text string) bool { return event.IsJSON([]byte(text)) }
 
 // isHeaders reports whether text is a JSON object, or stands for an empty one.
 func isHeaders(text string) bool {
