@@ -68,6 +68,7 @@ func Load(o Options) (*Config, *Origins, error) {
 		return nil, nil, l.sorted()
 	}
 	l.warnOfVariables()
+	l.warnOfPunctuation()
 	return cfg, &Origins{l.values, warnings, l.warnings}, nil
 }
 

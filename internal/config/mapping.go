@@ -104,6 +104,10 @@ func (l *loader) setEntries(path string, field reflect.Value) {
 			}
 		case map[string][]string:
 			var values []string
+			if items, isList := raw.([]any); isList && len(items) == 0 {
+				l.values[child] = value{origin: l.values[child].origin, source: l.values[child].source}
+				l.problem(child, "has no value", "a list needs brackets, like {queue: [orders, billing]}; write null for NULL")
+			}
 			l.require(parseItems(reflect.ValueOf(&values).Elem(), asText(withNulls(raw))) && len(values) > 0, child,
 				"is neither a value nor a list of values", "write it like v1, like [v1, v2], or null for NULL")
 			l.checkColumnName(child, name)

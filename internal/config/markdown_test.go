@@ -60,7 +60,10 @@ and ` + "`tidegate config check`" + ` lists all problems.
   the end of the file are ignored. Secrets are never printed.
 - **Forms.** Durations: ` + "`500ms`, `10s`, `12h`, `7d`, `1 day`" + `. Sizes: ` + "`512KiB`, `64Mi`, `1.5GiB`" + `. Percent: ` + "`50%`" + `. Numbers: ` + "`[12, 14]`" + `.
 - **Pasted values.** URLs of JDBC, SQLAlchemy and Prisma are converted, without their pool and schema settings. ` + "`Host=…;Password=…`" + ` is
-  refused. ` + "`${NAME}`" + ` is not expanded, and ` + "`0100`" + ` is 100; both get a warning.
+  refused. ` + "`${NAME}`" + ` is not expanded, and ` + "`0100`" + ` is 100; both get a warning. So do curly quotes in a value, and a comma in a list
+  without brackets: ` + "`queue: orders, billing` is one value, and `queue: [orders, billing]`" + ` is two. Every command that reads the configuration
+  shows these warnings.
+- **Encoding.** The file is UTF-8, or UTF-16 with a byte order mark. In a list of names, numbers and dates are taken as they are written.
 - **Limits.** A configuration, secret, key or certificate file: 1 MiB. YAML: 100,000 keys and values, 10,000 items in a list, 100 keys in a
   group, 32 levels.
 - **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes` and `tables`" + ` there is one

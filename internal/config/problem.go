@@ -63,6 +63,9 @@ func (l *loader) addProblem(path, reason, hint string) {
 	l.failed[path] = true
 	v := l.values[path]
 	p := Problem{Key: path, Origin: v.origin, Reason: reason + l.variableNote(path), Hint: hint}
+	for _, slip := range l.punctuation(path) {
+		p.Reason, p.Hint = p.Reason+"; it "+slip.Reason, slip.Hint+"; otherwise "+p.Hint
+	}
 	if v.raw != nil {
 		p.Value = shorten(maskSecret(l.keys[general(path)], fmt.Sprint(v.raw)))
 		if _, isKey := l.keys[general(path)]; !isKey && l.hasSecrets(path) {

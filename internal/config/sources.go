@@ -49,6 +49,10 @@ func (l *loader) addFile(named, text string) bool {
 		l.sourceProblem(MaskMisplaced(name), reason(err), "name a readable file with --config")
 		return true
 	}
+	if wrong, hint := checkEncoding(data); wrong != "" {
+		l.sourceProblem(name, wrong, hint)
+		return true
+	}
 	o := outline{lines: map[string]int{}}
 	values, err := parseFile(data, &o)
 	if err != nil {
@@ -163,7 +167,11 @@ func (l *loader) addGroup(path string, group map[string]any, origin func(path st
 			if group[name] == nil && l.hasSecrets(path) || MaskMisplaced(name) == mask { // as in {password:a} and {password: a,b}
 				child = join(path, mask)
 			}
+			before := len(l.problems)
 			l.unknown(child, at, known)
+			if group[name] == nil && strings.Contains(path, "[") && len(l.problems) > before { // as b in {order_by: a, b}
+				l.problems[before].Hint += "; " + afterComma
+			}
 			continue
 		}
 		l.add(child, group[name], origin)

@@ -47,9 +47,13 @@ func (l *loader) checkReach(c *Config, path string, o Outbox) {
 		return
 	}
 	filter, named := route.Subjects(), c.NamedSubjects(o.Stream)
-	l.require(len(named) > 0 || !route.Open() || !strings.ContainsAny(filter[:1], "*>"), path,
-		"has a placeholder in its first token, so the subjects of stream "+o.Stream+" are unknown",
-		"list them in streams[].subjects, such as [shop.>], or begin the template with a prefix, such as events.")
+	if len(named) == 0 && strings.ContainsAny(filter[:1], "*>") {
+		reason := "has a placeholder in its first token, so the subjects of stream " + o.Stream + " are unknown"
+		const hint = "list them in streams[].subjects, such as [shop.>], or begin the template with a prefix, such as events."
+		l.require(!route.Open(), path, reason, hint)
+		// Older servers accept a stream whose subject begins with a wildcard, so a bridge may be running with this template.
+		l.warnings = append(l.warnings, Problem{Key: path, Origin: l.values[path].origin, Reason: reason + ", and nats-server may refuse " + filter, Hint: hint})
+	}
 	l.require(len(c.SubjectsWithin(o.Stream, filter)) > 0, path,
 		"produces no subject of stream "+o.Stream+" ("+strings.Join(named, ", ")+")", "change the template or streams[].subjects")
 }

@@ -32,7 +32,7 @@ func parseTableColumns(raw any) (columns []string, names map[string]string, err 
 		column, isText := item.(string)
 		switch {
 		case !isText:
-			return nil, nil, &valueError{"has an item that is neither a column nor a name with its column", hint + "; put a number in quotes"}
+			return nil, nil, &valueError{"has an item that is neither a column nor a name with its column", hint + "; put a number, a date, true, false or null in quotes"}
 		case isPair && (name == "" || len(name) > 63):
 			return nil, nil, &valueError{"has a published name that is empty or longer than 63 bytes", hint}
 		case isPair && name != column:

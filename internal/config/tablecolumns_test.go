@@ -27,7 +27,7 @@ func TestPublishedNamesAreChecked(t *testing.T) {
 		"columns: [{}]":                           "exactly one name",
 		"columns: [{a}]":                          "neither a column nor a name with its column",
 		"columns: [{a: [b]}]":                     "neither a column nor a name with its column",
-		"columns: [{1: b}]":                       "neither a column nor a name with its column",
+		"columns: [{1: b}]":                       "",
 		"columns: [{'': b}]":                      "published name that is empty",
 		"columns: [{a: ''}]":                      "column name that is empty",
 		"columns: [], key: [{tenant: tenant_id}]": "tables[0].key",

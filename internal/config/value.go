@@ -58,7 +58,7 @@ func parseValue(field reflect.Value, raw any) *valueError {
 		}
 	case *[]string:
 		if !parseItems(field, raw) {
-			return &valueError{"is neither a name nor a list of names", "write it like id, or like [tenant, number]"}
+			return &valueError{"is neither a name nor a list of names", "write it like id, or like [tenant, number]; put a number, a date, true, false or null in quotes"}
 		}
 	}
 	return nil

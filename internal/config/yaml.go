@@ -1,10 +1,13 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -54,8 +57,11 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
 	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):
 		return errors.New("has " + noBreakSpace)
-	case n.Kind == yaml.ScalarNode && n.Tag != "!!null" && literalPath.MatchString(path):
+	case n.Kind == yaml.ScalarNode && n.Tag != "!!null" && (literalPath.MatchString(path) || listItem.MatchString(path)):
 		n.Tag = "!!str"
+		if n.Style == 0 && strings.Contains(n.Value, ",") && listItem.MatchString(path) {
+			o.doubts = append(o.doubts, Problem{Key: path, Reason: oneValue, Hint: "write each value after a dash of its own; put one value with a comma in quotes"})
+		}
 	case n.Tag == "!!int" && leadingZeros.MatchString(n.Value):
 		n.Value = leadingZeros.ReplaceAllString(n.Value, "$1$2")
 		o.doubts = append(o.doubts, Problem{Key: path, Reason: "has a leading zero, and is read as decimal, not as octal", Hint: "remove the zero"})
@@ -73,6 +79,7 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 			}
 			child = join(path, shorten(first.Value))
 			i++
+			o.readKey(child, n, i)
 		}
 		o.lines[child] = first.Line
 		if err := o.read(child, n.Content[i], depth+1); err != nil {
@@ -80,6 +87,38 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		}
 	}
 	return nil
+}
+
+// readKey looks at the key of a group whose value is at i.
+func (o *outline) readKey(path string, group *yaml.Node, i int) {
+	key, value := group.Content[i-1], group.Content[i]
+	if key.Tag != "!!merge" && key.Kind == yaml.ScalarNode && (literalPath.MatchString(path) || listItem.MatchString(path)) {
+		key.Tag = "!!str" // a name that the user chooses
+	}
+	if group.Style == yaml.FlowStyle && i > 1 && value.Tag == "!!null" && value.Value == "" { // as geometry in {columns: name, geometry}
+		o.doubts = append(o.doubts, Problem{Key: path, Reason: "is read as a key without a value, and ignored", Hint: "remove it; " + afterComma})
+	}
+}
+
+// checkEncoding returns why data is not the text of a YAML file, with the line, which the decoder does not name.
+func checkEncoding(data []byte) (reason, hint string) {
+	const save = `save the file as UTF-8: in Notepad with "Save as" and the encoding UTF-8, or with iconv -t UTF-8`
+	line := 1
+	for i := 0; i < len(data); {
+		r, size := utf8.DecodeRune(data[i:])
+		switch {
+		case r == 0:
+			return fmt.Sprintf("line %d: has a zero byte, as a file in UTF-16 or UTF-32 has", line), save
+		case r == utf8.RuneError && size == 1:
+			return fmt.Sprintf("line %d: has the byte 0x%02X, which is not UTF-8", line, data[i]), save
+		case r == '\n', r == '\r' && !bytes.HasPrefix(data[i:], []byte("\r\n")):
+			line++
+		case unicode.IsControl(r) && !unicode.IsSpace(r), r == '\v', r == '\f':
+			return fmt.Sprintf("line %d: has the control character %U, which YAML does not allow", line, r), "remove it, or type the line again"
+		}
+		i += size
+	}
+	return "", ""
 }
 
 // yamlReason explains why data is not YAML. It leaves out what the decoder quotes of a value, which may be a secret.
