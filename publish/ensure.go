@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,13 +39,13 @@ func (c *Conn) EnsureStream(ctx context.Context, s StreamConfig, subjects []stri
 		info, err = c.makeStream(ctx, s, subjects, named)
 	}
 	if err != nil {
-		return nil, streamError(s.Name, err)
+		return nil, withWildcardFix(streamError(s.Name, err), subjects)
 	}
 	if err := usable(&info.config); err != nil {
 		return nil, err
 	}
 	if err := c.widenStream(ctx, s, info, subjects); err != nil {
-		return nil, streamError(s.Name, err)
+		return nil, withWildcardFix(streamError(s.Name, err), subjects)
 	}
 	st := &Stream{Name: s.Name, conn: c, own: subjects, replyLen: len(c.nc.NewInbox()) + replyRest}
 	st.take(&info.config)
@@ -53,6 +54,22 @@ func (c *Conn) EnsureStream(ctx context.Context, s StreamConfig, subjects []stri
 			"stream", st.Name, "retention", st.Retention.String())
 	}
 	return st, nil
+}
+
+// withWildcardFix names the cause if a stream is refused for subjects of which one begins with a wildcard. Such a subject overlaps
+// those of the server itself, so no stream can get it.
+func withWildcardFix(err error, subjects []string) error {
+	const codeInvalidConfig = 10052
+	var (
+		refused *StreamError
+		api     *jetstream.APIError
+	)
+	i := slices.IndexFunc(subjects, func(s string) bool { return strings.HasPrefix(s, "*.") || s == ">" })
+	if i >= 0 && errors.As(err, &refused) && (refused.Err == nil || errors.As(err, &api) && api.ErrorCode == codeInvalidConfig) {
+		refused.Reason += fmt.Sprintf("; subject %s begins with a wildcard, because streams[].subjects is not set", subjects[i])
+		refused.Fix = "list the stream's subjects in streams[].subjects, such as [shop.>], or begin the subject template with a prefix, such as events."
+	}
+	return err
 }
 
 // made returns the configuration with which the stream is created.

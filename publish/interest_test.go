@@ -39,3 +39,13 @@ func TestStreamThatAcknowledgesBeforeItWritesIsRefused(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 }
+
+func TestSubjectThatBeginsWithAWildcardNamesTheMissingKey(t *testing.T) {
+	c, ctx := connect(t, startServer(t, func(*server.Options) {})), testContext(t) // older servers allow such a subject
+	ensure(t, c, StreamConfig{Name: "OLD", Create: true}, "order.>")
+	for _, s := range []StreamConfig{{Name: "NEW", Create: true}, {Name: "NEW"}, {Name: "OLD", Create: true}, {Name: "OLD"}} {
+		if _, err := c.EnsureStream(ctx, s, []string{"*.*"}, false); err == nil || !strings.Contains(err.Error(), "streams[].subjects") {
+			t.Errorf("%+v: %v", s, err)
+		}
+	}
+}
