@@ -17,7 +17,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		Short: "Check PostgreSQL and NATS, and suggest fixes",
 		Long: "Checks PostgreSQL and NATS for the configured bridge. For each problem it prints why it matters,\n" +
 			"and the SQL, command or configuration that fixes it. It changes nothing, continues after a failed check, and reports what it could\n" +
-			"not check. Exit code 3 if a check fails.",
+			"not check. Exit code 3 if a check fails or times out.",
 		Args: noArgs,
 	}
 	s.addFlags(cmd)
@@ -48,7 +48,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		} else if err = doctor.Print(cmd.OutOrStdout(), all, *passed); err == nil {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "next:", afterDoctor(cmd, all))
 		}
-		if err == nil && doctor.Failed(all) > 0 {
+		if err == nil && doctor.Failed(all)+doctor.TimedOut(all) > 0 {
 			return &exitcode.Error{Code: exitcode.Found, Err: errReported}
 		}
 		return err
@@ -61,6 +61,8 @@ func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
 	next := "tidegate run"
 	if doctor.Failed(all) > 0 {
 		next = "fix what failed, then tidegate doctor"
+	} else if doctor.TimedOut(all) > 0 {
+		next = "find out why checks timed out, then tidegate doctor"
 	}
 	if file := cmd.Flag("config"); file.Changed {
 		next += " --config " + shellWord(file.Value.String())

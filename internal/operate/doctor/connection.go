@@ -24,6 +24,9 @@ func checkConnection(_ context.Context, f *Facts) []Finding {
 	if f.serverErr != nil {
 		return one(found(Fail, cause(f.serverErr), step(Do, "%s", slot.Explain(f.serverErr))))
 	}
+	if f.sqlLate != nil {
+		return one(unseen("the settings and tables", f.sqlLate))
+	}
 	c := f.sql.Config()
 	return one(ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User))
 }

@@ -38,7 +38,11 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 | ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
 | ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
 
-The exit code is 0 if no check fails, 3 if one does, and 2 if the configuration is invalid. ` + "`--json`" + ` prints
+The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer,
+or if a table is locked. Its level is ` + "`unknown`" + `, the last line counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
+finding leaves the exit code at 0. That includes a count or sample of rows that is given up because the table is large.
+
+` + "`--json`" + ` prints
 ` + "`{\"findings\": [{\"check\", \"object\", \"level\", \"seen\", \"why\", \"fix\": [{\"kind\", \"text\"}]}]}`" + `. Except for kind ` + "`do`" + ` and placeholders in angle brackets,
 the text of a fix can be used as it is. A slot counts as the source's own only if the source's checkpoint names it in this database. Where a fix
 could harm another slot, its reader or another session, the doctor proposes another name, or says what to find out first.

@@ -52,6 +52,8 @@ type Finding struct {
 	Seen   string `json:"seen"`
 	Why    string `json:"why,omitempty"`
 	Fix    []Step `json:"fix,omitempty"`
+	// TimedOut is set if the level is unknown because a server did not answer in time.
+	TimedOut bool `json:"timed_out,omitempty"`
 }
 
 // check is one check of the doctor, with its documentation.
@@ -122,6 +124,9 @@ func (c check) made(ctx context.Context, f *Facts) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	found := c.run(ctx, f)
+	if isTimeout(ctx.Err()) && TimedOut(found)+Failed(found) == 0 { // the check has passed over the error
+		found = append(found, unseen("all of it", ctx.Err()))
+	}
 	for i := range found {
 		found[i].Check = c.name
 		if found[i].Why == "" && found[i].Level != OK {
@@ -153,6 +158,9 @@ func ok(format string, args ...any) Finding { return found(OK, fmt.Sprintf(forma
 func unseen(what string, err error, right ...Step) Finding {
 	if err != nil {
 		what += " (" + oneLine(err) + ")"
+	}
+	if isTimeout(err) {
+		return timedOut(what)
 	}
 	return found(Unknown, "could not check "+what, right...)
 }

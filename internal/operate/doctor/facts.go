@@ -29,6 +29,7 @@ type Facts struct {
 
 	sql         *pgx.Conn // nil if sqlErr is set
 	sqlErr      error
+	sqlLate     error // the time ended while the facts were read
 	server      *slot.Server
 	serverErr   error
 	database    database

@@ -73,6 +73,7 @@ func (f *Facts) gatherPostgres(ctx context.Context) {
 	f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication)
 	f.tablesErr = f.readTables(ctx)
 	f.readClock(ctx)
+	f.sqlLate = ctx.Err()
 }
 
 func (f *Facts) readDatabase(ctx context.Context) error {

@@ -18,7 +18,7 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 	}
 	for i, o := range f.bridge.Outboxes {
 		if p, err := f.plan(ctx, o.Table.Name); err != nil {
-			all = append(all, unseen("what the first start does with its rows", err).of(o.Table.Name))
+			all = append(all, uncounted("what the first start does with its rows", err).of(o.Table.Name))
 		} else if p != nil {
 			all = append(all, f.planFinding(p, i).of(o.Table.Name))
 		}

@@ -32,6 +32,9 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}
 	_, _, problems, err := poller.Examine(ctx, f.sql, o)
+	if isTimeout(err) {
+		return one(unseen("whether it can be polled", err))
+	}
 	if err != nil {
 		return one(found(Unknown, "not checked: "+oneLine(err)))
 	}

@@ -49,7 +49,11 @@ func Print(w io.Writer, all []Finding, passed bool) error {
 	if len(shown) > 0 {
 		fmt.Fprintln(w)
 	}
-	_, err := fmt.Fprintf(w, "%d ok, %d warn, %d fail, %d unknown\n", count[OK], count[Warn], count[Fail], count[Unknown])
+	late := ""
+	if n := TimedOut(all); n > 0 {
+		late = fmt.Sprintf(", of which %d timed out", n)
+	}
+	_, err := fmt.Fprintf(w, "%d ok, %d warn, %d fail, %d unknown%s\n", count[OK], count[Warn], count[Fail], count[Unknown], late)
 	return err
 }
 

@@ -3,13 +3,11 @@ package doctor
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
@@ -21,6 +19,8 @@ import (
 const (
 	sampleRows    = 100
 	sampleTimeout = 2 * time.Second // of one statement
+	// sampleLimits ends the wait for a lock first, so that a locked table is told from a large one.
+	sampleLimits = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"
 )
 
 // sample is what some rows of an outbox would become.
@@ -39,12 +39,11 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 			continue // other checks report these
 		}
 		s, err := f.sample(ctx, o, t.outbox, true)
-		const canceled = "57014"
-		if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == canceled { // no index has the order
+		if hasState(err, canceled) { // no index has the order
 			s, err = f.sample(ctx, o, t.outbox, false)
 		}
 		if err != nil {
-			all = append(all, unseen("its rows", err).of(o.Table.Name))
+			all = append(all, uncounted("its rows", err).of(o.Table.Name))
 			continue
 		}
 		all = append(all, s.finding(i).of(o.Table.Name))
@@ -72,11 +71,11 @@ func (s sample) finding(outbox int) Finding {
 }
 
 func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *table.Table, newest bool) (s sample, err error) {
-	if end, _ := ctx.Deadline(); time.Until(end) < sampleTimeout+time.Second { // its end would close the connection of later checks
+	if !hasTime(ctx) {
 		return s, context.DeadlineExceeded
 	}
 	err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", sampleTimeout.Milliseconds())); err != nil {
+		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
 			return err
 		}
 		err := t.Sample(ctx, tx, table.Sample{Rows: sampleRows, Newest: newest, MaxRow: f.config.Publish.MaxRow}, func(r table.Row, large bool) error {

@@ -40,6 +40,8 @@ func (f *Facts) start(ctx context.Context) []Finding {
 	}
 	var missing *slot.MissingSlotError
 	switch {
+	case isTimeout(err):
+		return one(unseen("how tidegate run would start", err))
 	case slices.ContainsFunc(f.bridge.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
 		return one(found(Unknown, "not checked: a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:

@@ -46,6 +46,9 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	switch {
 	case errors.As(r.Refused, &lost):
 		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.recover()...)...)
+	case f.lacksSubjects(s):
+		return found(Fail, "a subject template begins with a placeholder, and streams[].subjects is not set: the stream cannot get "+strings.Join(s.subjects, ", "),
+			step(Do, "list its subjects in streams[%d].subjects, such as [shop.>], or begin the template with a prefix, such as events.", f.streamAt(s.name)))
 	case r.Refused != nil && !r.Exists:
 		return found(Fail, "it does not exist, and streams[].create is false", step(NATS, "%s", f.addStreamCommand(s)))
 	case r.Refused != nil && s.covers():
@@ -70,6 +73,13 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 		return ok("tidegate run will extend its subjects to %s", strings.Join(r.Subjects, ", "))
 	}
 	return ok("it covers %s, messages in it: %d (%s)", strings.Join(s.subjects, ", "), s.info.State.Msgs, slotmonitor.Size(slotmonitor.Number(s.info.State.Bytes)))
+}
+
+// lacksSubjects reports whether the stream would need a new subject that begins with a wildcard. That overlaps the server's own
+// subjects, which only older servers allow.
+func (f *Facts) lacksSubjects(s *stream) bool {
+	wild := slices.ContainsFunc(s.subjects, func(subject string) bool { return strings.HasPrefix(subject, "*.") })
+	return wild && (!s.review.Exists || !s.covers()) && !f.nats.OlderThan(2, 11, 0)
 }
 
 // covers reports whether the stream's present subjects cover everything that is published to it.

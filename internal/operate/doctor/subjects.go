@@ -46,7 +46,7 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 		if t.rowSecurity {
 			fix = append(fix, seeEverything(f.database.role))
 		}
-		return unseen("how many subjects its rows produce", err, fix...)
+		return uncounted("how many subjects its rows produce", err, fix...)
 	}
 	count *= math.Max(known, 1)
 	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, slotmonitor.Size(slotmonitor.Number(count*bytesPerSubject)))
@@ -97,6 +97,9 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	if err != nil || planned > 0 {
 		return planned, err
 	}
+	if !hasTime(ctx) {
+		return 0, context.DeadlineExceeded
+	}
 	quoted := make([]string, len(columns))
 	for i, c := range columns {
 		quoted[i] = ident(c) + "::text" // json has no equality
@@ -106,7 +109,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 		return 0, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
-	if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '2s'; SET LOCAL row_security = off"); err != nil {
+	if _, err := tx.Exec(ctx, sampleLimits+"; SET LOCAL row_security = off"); err != nil {
 		return 0, err
 	}
 	var n float64

@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go"
+)
+
+// SQLSTATEs of statement_timeout and lock_timeout.
+const (
+	canceled = "57014"
+	locked   = "55P03"
+)
+
+// TimedOut counts the findings that are unknown because a server did not answer in time.
+func TimedOut(all []Finding) (n int) {
+	for _, f := range all {
+		if f.TimedOut {
+			n++
+		}
+	}
+	return n
+}
+
+func timedOut(what string) Finding {
+	f := found(Unknown, "timed out: could not check "+what,
+		step(Do, "find out why the server does not answer, such as a lock on the table (pg_locks) or a stream without a leader, and run tidegate doctor again"))
+	f.TimedOut = true
+	return f
+}
+
+func isTimeout(err error) bool {
+	var late interface{ Timeout() bool } // also context.DeadlineExceeded
+	return errors.As(err, &late) && late.Timeout() || errors.Is(err, nats.ErrTimeout) || hasState(err, canceled) || hasState(err, locked)
+}
+
+func hasState(err error, code string) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && refusal.Code == code
+}
+
+// uncounted is unseen for reading that gives up on purpose when a table is large. That is no timeout, unless the table is locked. If
+// the server does not answer at all, the check's own time ends.
+func uncounted(what string, err error, right ...Step) Finding {
+	if isTimeout(err) && !hasState(err, locked) {
+		return unseen(what+" in the time allowed for it", nil)
+	}
+	return unseen(what, err, right...)
+}
+
+// hasTime reports whether a statement can reach sampleTimeout before the check ends, which would close the connection of later checks.
+func hasTime(ctx context.Context) bool {
+	end, _ := ctx.Deadline()
+	return time.Until(end) >= sampleTimeout+time.Second
+}
