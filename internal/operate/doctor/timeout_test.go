@@ -36,6 +36,7 @@ func TestCountThatIsGivenUpIsNoTimeout(t *testing.T) {
 		CREATE CAST (state AS text) WITH FUNCTION slowly(state);
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('a', '1', 'e')`)
 	s.set("outboxes[0].subject", "slow.{column:queue}")
+	s.set("slot.snapshot", "publish")
 	all := s.runDoctor()
 	givenUp := slices.ContainsFunc(all, func(f doctor.Finding) bool { return strings.Contains(f.Seen, "in the time allowed") })
 	if !givenUp || doctor.TimedOut(all)+doctor.Failed(all) > 0 {
