@@ -215,6 +215,7 @@ func TestDeployedConfigurationsLoad(t *testing.T) {
 	}
 	checkLoads("compose/tidegate.yaml", []string{})
 	chart := document[struct{ Config map[string]any }](t, "deploy/helm/values.yaml")
+	chart.Config["outboxes"] = []any{map[string]any{"table": "public.outbox"}} // the template adds it
 	if !reflect.DeepEqual(chart.Config, document[map[string]any](t, "deploy/kubernetes/tidegate.yaml")) {
 		t.Error("the chart's default configuration differs from kubernetes/tidegate.yaml")
 	}

@@ -12,17 +12,16 @@ replicas: 2
 # An existing secret. Its key postgres-url is postgres.url. Every key is a file in /etc/tidegate-secrets.
 secret: tidegate
 
-# The whole tidegate.yaml: docs/configuration.md. A change starts new pods. null: an existing ConfigMap, named like the release.
+# tidegate.yaml: docs/configuration.md. A change starts new pods. null: an existing ConfigMap, named like the release.
+# Helm adds the keys below to yours. Set one to null to remove it. Without outboxes and tables, the outbox is public.outbox.
 config:
   source:
     name: app
     kind: wal # poll: no slot is needed, and no monitor runs
   streams:
     - {name: OUTBOX, replicas: 1} # a single NATS server; 3 needs a cluster of three
-  outboxes:
-    - table: public.outbox
   nats:
-    url: nats://nats:4222
+    url: nats://nats:4222 # left out if you set url_file or context
     # creds_file: /etc/tidegate-secrets/nats.creds
 
 # Reports the WAL that slots retain, also while no bridge runs.

@@ -2,7 +2,7 @@
 source: {name: app, kind: wal}
 streams:
   - {name: OUTBOX, replicas: 1} # a single NATS server; 3 needs a cluster of three
-outboxes:
+outboxes: # remove it if you publish only tables
   - table: public.outbox
 nats:
   url: nats://nats:4222

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -136,5 +137,39 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 				t.Errorf("the manifests do not contain %q", c.contains)
 			}
 		})
+	}
+}
+
+func TestChartAddsNoDefaultThatExcludesAGivenKey(t *testing.T) {
+	const (
+		outbox = `outboxes: [{table: public.outbox}]`
+		tables = `tables: [{table: public.piers, columns: []}]`
+		only   = `outboxes: [{table: a.b, only: {dead_at: null, queue: [a, null]}}]`
+		nats   = `nats: {url: "nats://nats:4222"}`
+	)
+	for given, want := range map[string]string{
+		"http: {listen: a}":                  outbox + ", http: {listen: a}, " + nats,
+		tables:                               tables + ", " + nats,
+		tables + ", " + outbox:               tables + ", " + outbox + ", " + nats,
+		tables + ", outboxes: null":          tables + ", " + nats,
+		tables + ", outboxes: []":            tables + ", outboxes: [], " + nats,
+		only:                                 only + ", " + nats,
+		"nats: {url_file: /a}":               outbox + ", nats: {url_file: /a}",
+		"nats: {context: a}":                 outbox + ", nats: {context: a}",
+		"nats: {context: a, url: null}":      outbox + ", nats: {context: a}",
+		"nats: {context: a, url: given}":     outbox + ", nats: {context: a, url: given}",
+		"nats: null":                         outbox,
+		"nats: null, slot: {failover: on}":   outbox + `, slot: {failover: "on"}`,
+		"nats: null, slot: {failover: auto}": outbox + ", slot: {failover: auto}",
+	} {
+		_, text, _ := strings.Cut(render(t, "config: {"+given+"}")["config.yaml"], "tidegate.yaml: |\n")
+		got, err := common.ReadValues([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wanted, err := common.ReadValues([]byte("{source: {name: app, kind: wal}, streams: [{name: OUTBOX, replicas: 1}], " + want + "}"))
+		if err != nil || !reflect.DeepEqual(got, wanted) {
+			t.Errorf("%s: got %v, want %v (%v)", given, got, wanted, err)
+		}
 	}
 }

@@ -15,7 +15,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: {{ .name }}}
       {{- with .root.Values.config }}
-      annotations: {checksum/config: {{ toYaml . | sha256sum | quote }}}
+      annotations: {checksum/config: {{ include "tidegate.config" . | sha256sum | quote }}}
       {{- end }}
     spec:
       automountServiceAccountToken: false

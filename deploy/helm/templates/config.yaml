@@ -5,5 +5,5 @@ metadata:
   name: {{ $.Release.Name }}
 data:
   tidegate.yaml: |
-    {{- toYaml . | nindent 4 }}
+    {{- include "tidegate.config" . | nindent 4 }}
 {{- end }}

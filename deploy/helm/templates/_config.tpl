@@ -1,0 +1,24 @@
+{{- /*
+tidegate.config renders tidegate.yaml from .Values.config. Helm has merged the chart's defaults into that, so a default that excludes
+other keys is added or removed here.
+*/ -}}
+{{- define "tidegate.config" -}}
+{{- $config := deepCopy . }}
+{{- if not (or (hasKey $config "outboxes") $config.tables) }}
+{{- $_ := set $config "outboxes" (list (dict "table" "public.outbox")) }}
+{{- else if kindIs "invalid" $config.outboxes }}
+{{- $_ := unset $config "outboxes" }}
+{{- end }}
+{{- with $config.nats }}
+{{- if and (or .url_file .context) (eq (toString .url) "nats://nats:4222") }}
+{{- $_ := unset . "url" }}
+{{- end }}
+{{- end }}
+{{- /* Helm reads on and off as booleans. */}}
+{{- with $config.slot }}
+{{- if kindIs "bool" .failover }}
+{{- $_ := set . "failover" (ternary "on" "off" .failover) }}
+{{- end }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
