@@ -29,9 +29,38 @@ outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}]
 http: {listen: "127.0.0.1:%d"}
 `
 
+// eachWALFunction runs statements for each function that a server without logical replication may refuse.
+const eachWALFunction = `DO $do$ DECLARE f record; BEGIN
+	FOR f IN SELECT oid::regprocedure::text AS signature, proname, pg_get_function_arguments(oid) AS arguments, prorettype::regtype AS result FROM pg_proc
+		WHERE proname ~ '^pg_(current_wal_|walfile_name|last_wal_|control_|logical_emit_message)' AND pronamespace = 'pg_catalog'::regnamespace
+	LOOP %s END LOOP; END $do$`
+
 func TestCommandsWorkWithAPollingSource(t *testing.T) {
 	t.Parallel()
-	url, server := testkit.SharedPostgres(t).PlainDatabase(t), testkit.NATS(t)
+	for name, refusal := range map[string]string{
+		"WAL functions fail": `EXECUTE format('ALTER FUNCTION %s RENAME TO was_%s', f.signature, f.proname);
+			EXECUTE format('CREATE FUNCTION pg_catalog.%s(%s) RETURNS %s LANGUAGE plpgsql AS $$BEGIN RAISE object_not_in_prerequisite_state; END$$',
+				f.proname, f.arguments, f.result);`,
+		"WAL functions are revoked": `EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', f.signature);`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			admin := testkit.SharedPostgres(t).PlainDatabase(t)
+			testkit.Exec(t, admin, fmt.Sprintf(eachWALFunction, refusal))
+			owner := testkit.Value[string](t, admin, "SELECT current_database()::text")
+			testkit.Exec(t, admin, fmt.Sprintf("CREATE ROLE %q LOGIN; ALTER DATABASE %[1]q OWNER TO %[1]q", owner))
+			url := regexp.MustCompile(`//[^@]*@`).ReplaceAllLiteralString(admin, "//"+owner+"@")
+			if _, err := testkit.Connect(t, url).Exec(t.Context(), "SELECT pg_current_wal_insert_lsn()"); err == nil {
+				t.Fatal("the server shows its LSN")
+			}
+			testPolledCommands(t, url)
+		})
+	}
+}
+
+func testPolledCommands(t *testing.T, url string) {
+	t.Helper()
+	server := testkit.NATS(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
 		t.Fatal(err)
 	}
@@ -147,4 +176,15 @@ func TestCommandsWorkWithAPollingSource(t *testing.T) {
 	want(exitcode.OK, "status", `^unpublished +0 rows$`)
 	want(exitcode.OK, "verify --repair --all", `^published 3 rows; 0 still missing$`)
 	want(exitcode.Usage, "monitor --once", `^$`)
+	for _, args := range [][]string{
+		{"doctor", "--config", file},
+		{"recover", "--config", file},
+		{"maintain", "--config", file},
+		{"parked", "list", "--config", file},
+		{"init", "--url", url, "--nats-url", server.URL(), "--source-kind", "poll", "--output", file + ".new"},
+	} {
+		if text, code := runCommand(args...); code != exitcode.OK || regexp.MustCompile(`SQLSTATE|for function`).MatchString(text) {
+			t.Errorf("%s: exit code %d:\n%s", args[0], code, text)
+		}
+	}
 }

@@ -56,7 +56,7 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 		return nil, err
 	}
 	defer CloseSQL(ctx, sql)
-	tx, _, err := table.Look(ctx, sql)
+	tx, err := table.Look(ctx, sql)
 	if err != nil {
 		return nil, err
 	}

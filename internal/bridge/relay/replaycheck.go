@@ -36,7 +36,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 			return err
 		}
 	}
-	tx, _, err := table.Look(ctx, sql)
+	tx, err := table.Look(ctx, sql)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"time"
 
@@ -68,11 +69,24 @@ func (f *Facts) gatherPostgres(ctx context.Context) {
 		f.databaseErr, f.serverErr, f.pubErr, f.tablesErr = f.sqlErr, f.sqlErr, f.sqlErr, f.sqlErr
 		return
 	}
-	f.server, f.serverErr = slot.Inspect(ctx, f.sql, f.slot)
+	f.server, f.serverErr = f.readServer(ctx)
 	f.databaseErr = f.readDatabase(ctx)
 	f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication)
 	f.tablesErr = f.readTables(ctx)
 	f.readClock(ctx)
+}
+
+// readServer is slot.Inspect. For polling it leaves out the slot and the WAL, whose functions a server without logical replication may refuse.
+func (f *Facts) readServer(ctx context.Context) (*slot.Server, error) {
+	if !f.polls() {
+		return slot.Inspect(ctx, f.sql, f.slot)
+	}
+	const query = `SELECT datname, oid, current_setting('server_version_num')::int, pg_is_in_recovery() FROM pg_database WHERE datname = current_database()`
+	var s slot.Server
+	if err := f.sql.QueryRow(ctx, query).Scan(&s.Database, &s.DatabaseOID, &s.Version, &s.Standby); err != nil {
+		return nil, fmt.Errorf("inspect server: %w", err)
+	}
+	return &s, nil
 }
 
 func (f *Facts) readDatabase(ctx context.Context) error {

@@ -25,7 +25,7 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx, _, err := table.Look(ctx, x.sql)
+	tx, err := table.Look(ctx, x.sql)
 	if err != nil {
 		return nil, err
 	}

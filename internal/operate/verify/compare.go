@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -100,7 +101,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	tx, upto, err := table.Look(ctx, c.read)
+	tx, upto, err := c.look(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +112,15 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found
 		}
 	}
 	return c.compare(ctx, tx, upto)
+}
+
+// look takes the snapshot. Polling needs no LSN: every message with a position is from before the switch from a slot.
+func (v *verifying) look(ctx context.Context) (pgx.Tx, decoder.LSN, error) {
+	if !v.Polls() {
+		return table.LookUpTo(ctx, v.read)
+	}
+	tx, err := table.Look(ctx, v.read)
+	return tx, math.MaxUint64, err
 }
 
 // How wait polls the slot.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -15,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -161,9 +163,11 @@ func (p *publisher) wait(ctx context.Context, each func()) error {
 func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], r parking.Request, rate float64, onPublished func(Published)) (done Published, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	done.Refused = map[string]string{}
-	var after string
-	if err := p.conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&after); err != nil {
-		return done, err
+	var after decoder.LSN
+	if !p.verifier.Polls() {
+		if after, err = table.InsertLSN(ctx, p.conn); err != nil {
+			return done, err
+		}
 	}
 	most := publishedAtOnce
 	if rate > 0 {
@@ -177,7 +181,7 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 		if err := retry.AtRate(ctx, began, done.Given, rate); err != nil {
 			return err
 		}
-		r.Action, r.Table, r.Keys, r.After, r.More = parking.Publish, table, keys, after, more
+		r.Action, r.Table, r.Keys, r.After, r.More = parking.Publish, table, keys, after.String(), more
 		if err := p.last.Next(ctx, r); err != nil {
 			return busyError(err)
 		}

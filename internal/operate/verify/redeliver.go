@@ -76,7 +76,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	tx, _, err := table.Look(ctx, conn)
+	tx, err := table.Look(ctx, conn)
 	if err != nil {
 		return err
 	}

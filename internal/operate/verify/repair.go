@@ -112,7 +112,7 @@ func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w backfill.Wind
 	if err := v.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
-	tx, _, err := table.Look(ctx, sql)
+	tx, err := table.Look(ctx, sql)
 	if err != nil {
 		return err
 	}
