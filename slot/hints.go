@@ -61,10 +61,21 @@ func hintServer(err error, pe *pgconn.PgError) string {
 			continue
 		}
 		if h.code == pe.Code && strings.Contains(pe.Message, h.text) {
-			return h.fix
+			return h.fix + hintToken(connect, pe)
 		}
 	}
 	return ""
+}
+
+// hintToken returns what to add if a login for replication is refused. By default, RDS takes an IAM token there for a wrong password.
+func hintToken(connect *pgconn.ConnectError, pe *pgconn.PgError) string {
+	if connect == nil || connect.Config == nil || connect.Config.RuntimeParams["replication"] == "" || !strings.HasPrefix(pe.Code, "28") {
+		return ""
+	}
+	if pe.Code != "28P01" && !strings.Contains(pe.Message, "PAM") && !strings.Contains(connect.Config.Password, "X-Amz-Signature=") {
+		return ""
+	}
+	return "; on RDS and Aurora, an IAM token needs the parameter rds.iam_auth_for_replication = 1"
 }
 
 const (

@@ -59,6 +59,7 @@ func allSigns() []sign {
 		{provider: "crunchy", host: ".postgresbridge.com"},
 		{provider: "aiven", role: "avnadmin"},
 		{provider: "aiven", host: ".aivencloud.com"},
+		{provider: "planetscale", role: "pscale_superuser"},
 		{provider: "timescale", role: "tsdbadmin"},
 		{provider: "timescale", host: ".tsdb.cloud.timescale.com"},
 		{provider: "render", host: ".render.com"},

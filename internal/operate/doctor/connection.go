@@ -40,7 +40,19 @@ func checkReplication(_ context.Context, f *Facts) []Finding {
 	if f.isPooler(f.replicationErr) {
 		fix = []Step{step(Config, "postgres.replication_url: <the server's direct address, not the pooler's>")}
 	}
+	if f.refusesToken() {
+		fix = append(f.setting(iamForReplication, "1", false), fix...)
+	}
 	return one(found(Fail, cause(f.replicationErr), fix...))
+}
+
+const iamForReplication = "rds.iam_auth_for_replication"
+
+// refusesToken reports whether RDS has refused a login for replication, and takes no IAM tokens for that.
+func (f *Facts) refusesToken() bool {
+	pg, refused := errors.AsType[*pgconn.PgError](f.replicationErr)
+	value := f.database.settings[iamForReplication]
+	return refused && strings.HasPrefix(pg.Code, "28") && (f.provider == "rds" || f.provider == "aurora") && value != "on" && value != "1"
 }
 
 // isPooler reports whether the refusal of replication may come from a pooler in front of the server.

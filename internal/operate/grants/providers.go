@@ -28,6 +28,8 @@ const (
 	bySupport                    // on request, together with logical decoding
 )
 
+const iamTokens = "A login with an IAM token needs the parameter rds.iam_auth_for_replication = 1."
+
 var providers = []provider{
 	{
 		name: "self", title: "self-managed PostgreSQL",
@@ -46,7 +48,10 @@ var providers = []provider{
 	{
 		name: "rds", title: "Amazon RDS", role: byMembership,
 		prepare: []string{"Set rds.logical_replication = 1 in the parameter group, and reboot."},
-		mind:    []string{"RDS Proxy does not pass replication: use the address of the instance itself in postgres.url or postgres.replication_url."},
+		mind: []string{
+			"RDS Proxy does not pass replication: use the address of the instance itself in postgres.url or postgres.replication_url.",
+			iamTokens,
+		},
 	},
 	{
 		name: "aurora", title: "Amazon Aurora", role: byMembership,
@@ -54,6 +59,7 @@ var providers = []provider{
 		mind: []string{
 			"Use the cluster's writer endpoint: a reader cannot decode.",
 			"RDS Proxy does not pass replication: use the address of the cluster itself in postgres.url or postgres.replication_url.",
+			iamTokens,
 		},
 	},
 	{
@@ -100,6 +106,11 @@ var providers = []provider{
 			"After a failover the service recreates slots, up to 5 s behind: rows are received again, and recognized as duplicates.",
 			"Slots are lost in a major upgrade, and when the service is powered off.",
 		},
+	},
+	{
+		name: "planetscale", title: "PlanetScale",
+		prepare: []string{"Set wal_level = logical in the cluster's parameters. Run this as the default role."},
+		mind:    []string{"Set slot.failover: on and the cluster's failover parameters, or a failover loses the slot."},
 	},
 	{
 		name: "heroku", title: "Heroku Postgres", role: byConsole, noSlots: true,
