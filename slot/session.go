@@ -88,7 +88,7 @@ func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err e
 	if *used == "" {
 		used = &c.URL
 	}
-	err = c.login(ctx, *used, func(url string) error {
+	err = c.login(pgsession.ForReplication(ctx), *used, func(url string) error {
 		*used = url
 		pg, err = dialReplication(ctx, c)
 		return err

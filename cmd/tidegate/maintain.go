@@ -57,7 +57,7 @@ func newMaintainCmd(s *settings) *cobra.Command {
 			if m.DryRun || *asJSON {
 				return usage("maintain: --every runs without --dry-run and --json", "without --every, the command runs once")
 			}
-			return maintainEvery(cmd.Context(), m, *every)
+			return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return maintainEvery(ctx, m, *every) })
 		}
 		prog := newProgress(cmd.ErrOrStderr(), *asJSON)
 		m.Progress = prog.show

@@ -55,7 +55,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 			cfg.AwaitPassword(cmd.Context())
 			return monitorOnce(cmd, o, *asJSON)
 		}
-		return monitor(cmd.Context(), o, *listen)
+		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor(ctx, o, *listen) })
 	}
 	return cmd
 }

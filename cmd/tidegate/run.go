@@ -55,7 +55,7 @@ func runBridge(ctx context.Context, cfg *config.Config, log *slog.Logger) error 
 	if err != nil {
 		return err
 	}
-	return b.Run(ctx)
+	return cfg.Supervise(ctx, b.Run)
 }
 
 // processMemory is the memory that the process needs in addition to the budget for rows, garbage included.

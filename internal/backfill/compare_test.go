@@ -108,7 +108,7 @@ func (s *setup) compare(change func(*backfill.Comparison)) (backfill.Counts, []s
 func (s *setup) tryCompare(change func(*backfill.Comparison)) (found *backfill.Found, findings []string, err error) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	tx, _, err := table.Look(ctx, testkit.Connect(s.t, s.url))
+	tx, err := table.Look(ctx, testkit.Connect(s.t, s.url))
 	if err != nil {
 		s.t.Fatal(err)
 	}

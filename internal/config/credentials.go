@@ -11,10 +11,13 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/login"
+	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
 const passwordCommand = "postgres.password_command"
@@ -24,6 +27,7 @@ type credentials struct {
 	files    map[string]string // the regular files that secrets were read from, by key; a pipe can be read only once
 	last     sync.Map          // the last valid content of each, by key
 	postgres login.Postgres
+	refusals login.Refusals
 }
 
 // Login calls connect with the current form of url, which is one of the URLs in c.Postgres. See login.Postgres.Do.
@@ -31,7 +35,64 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 	if c.credentials == nil {
 		return connect(url)
 	}
-	return c.credentials.postgres.Do(ctx, url, func() login.Credentials { return c.currentPostgres(url) }, connect)
+	name := url
+	if pgsession.IsForReplication(ctx) {
+		name = "replication " + url
+	}
+	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
+	switch {
+	case err == nil:
+		c.credentials.refusals.Accepted(url)
+	case login.IsRefusal(err) && (url == c.Postgres.URL || url == c.Postgres.ReplicationURL): // the primary stands in for lookup_url
+		c.credentials.refusals.Refused(url, c.postgresLimit(url), exitcode.Postgres, err)
+	}
+	return err
+}
+
+// NATSLogin records the result of an attempt to connect to NATS, for Supervise.
+func (c *Config) NATSLogin(err error) {
+	switch {
+	case c.credentials == nil:
+	case err == nil:
+		c.credentials.refusals.Accepted("nats")
+	case login.IsNATSRefusal(err):
+		c.credentials.refusals.Refused("nats", login.Limit(c.natsSecretFile()), exitcode.NATS, fmt.Errorf("connect to NATS: %w", err))
+	}
+}
+
+// Supervise runs a service until a login has been refused for so long that only a new start may help. See login.Refusals.
+func (c *Config) Supervise(ctx context.Context, run func(context.Context) error) error {
+	if c.credentials == nil {
+		return run(ctx)
+	}
+	return c.credentials.refusals.Supervise(ctx, run)
+}
+
+// postgresLimit returns the login.Limit of the place from which url gets its password.
+func (c *Config) postgresLimit(url string) time.Duration {
+	switch now := c.currentPostgres(url); {
+	case len(now.Command) > 0:
+		return login.Forever
+	case now.Password != "":
+		return login.Limit(c.credentials.files["postgres.password"])
+	case os.Getenv("PGPASSWORD") != "":
+		return login.Limit("")
+	}
+	return login.Limit(c.credentials.files[c.Postgres.keyOf(url)])
+}
+
+// natsSecretFile returns the file with the secret for NATS, or "" if it is in none.
+func (c *Config) natsSecretFile() string {
+	switch n, files := c.NATS, c.credentials.files; {
+	case strings.Contains(n.URL, "@"):
+		return files["nats.url"]
+	case n.Password != "":
+		return files["nats.password"]
+	case n.Token != "":
+		return files["nats.token"]
+	default:
+		return cmp.Or(n.CredsFile, n.NKeyFile, n.TLS.Key)
+	}
 }
 
 // AwaitPassword runs postgres.password_command, for a caller whose own time limits may be too short for it. Login reports a failure.
@@ -41,16 +102,21 @@ func (c *Config) AwaitPassword(ctx context.Context) {
 	}
 }
 
-func (c *Config) currentPostgres(url string) (now login.Credentials) {
-	p, path := c.Postgres, ""
+// keyOf returns the key that has this URL.
+func (p Postgres) keyOf(url string) string {
 	switch url {
 	case p.URL:
-		path = "postgres.url"
+		return "postgres.url"
 	case p.ReplicationURL:
-		path = "postgres.replication_url"
+		return "postgres.replication_url"
 	case p.LookupURL:
-		path = "postgres.lookup_url"
+		return "postgres.lookup_url"
 	}
+	return ""
+}
+
+func (c *Config) currentPostgres(url string) (now login.Credentials) {
+	p, path := c.Postgres, c.Postgres.keyOf(url)
 	now.URL, now.Outdated = c.current(path, url)
 	now.InFiles = c.InFile(path) || c.InFile("postgres.password")
 	if own := parsed(url); own.Password != "" && own.User != parsed(p.URL).User {

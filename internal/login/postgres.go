@@ -130,13 +130,14 @@ func withoutURL(err error) error {
 // a "config error" if it loses the server while it looks the password up.
 var poolerRefusal = regexp.MustCompile(`(?i)authentication|password|login|bouncer config error`)
 
+// IsRefusal reports whether Do has failed for its credentials.
+func IsRefusal(err error) bool { return IsLapsed(err) || isRefusal(err) }
+
 // isRefusal reports whether another password or certificate may help.
 func isRefusal(err error) bool {
 	var (
-		connect   *pgconn.ConnectError
-		server    *pgconn.PgError
-		untrusted *tls.CertificateVerificationError
-		peer      *net.OpError
+		connect *pgconn.ConnectError
+		server  *pgconn.PgError
 	)
 	switch {
 	case !errors.As(err, &connect):
@@ -144,6 +145,15 @@ func isRefusal(err error) bool {
 	case errors.As(err, &server):
 		return strings.HasPrefix(server.Code, "28") || (server.Code == "08P01" || server.Code == "XX000") && poolerRefusal.MatchString(server.Message)
 	}
+	return isTLSRefusal(err)
+}
+
+// isTLSRefusal reports whether one side does not accept the other's certificate.
+func isTLSRefusal(err error) bool {
+	var (
+		untrusted *tls.CertificateVerificationError
+		peer      *net.OpError
+	)
 	return errors.As(err, &untrusted) || errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.CertificateInvalidError{}) ||
 		errors.As(err, &peer) && peer.Op == "remote error"
 }

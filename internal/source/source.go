@@ -194,10 +194,30 @@ func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func
 	}, func() error {
 		c := s.NATSConfig()
 		c.Fence = fence
-		conn, err = s.connect(ctx, c, h)
+		conn, err = s.connect(ctx, c, s.recordingLogins(h))
 		return err
 	})
+	s.Config.NATSLogin(err)
 	return conn, err
+}
+
+// recordingLogins returns hooks that also pass the result of each reconnect to the configuration.
+func (s *Source) recordingLogins(h publish.Hooks) publish.Hooks {
+	lost, back := h.Disconnected, h.Reconnected
+	h.Disconnected = func(err error) {
+		if err != nil {
+			s.Config.NATSLogin(err)
+		}
+		if lost != nil {
+			lost(err)
+		}
+	}
+	h.Reconnected = func() {
+		if s.Config.NATSLogin(nil); back != nil {
+			back()
+		}
+	}
+	return h
 }
 
 // connect is publish.Connect, but returns at once when ctx is cancelled: the client cannot be interrupted while it waits for a silent

@@ -1,0 +1,86 @@
+package login
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// How long a login may be refused before the process ends, so that its supervisor starts it with the current secret.
+const (
+	Forever = time.Duration(1<<63 - 1)
+	ofCopy  = 10 * time.Second // only the server can change its mind
+	ofOther = 30 * time.Second
+)
+
+// Limit returns that time for a secret in a file, or in none if file is "". A plain file may be a copy too: a mount with subPath, and a
+// single file that is mounted into a container, keep their content when the original is replaced.
+func Limit(file string) time.Duration {
+	if dir := os.Getenv("CREDENTIALS_DIRECTORY"); dir != "" && filepath.Dir(file) == filepath.Clean(dir) {
+		return ofCopy // systemd makes it once for each start
+	}
+	if target, _ := os.Readlink(file); strings.HasPrefix(target, "..data/") {
+		return Forever // Kubernetes renews a volume within minutes, and no sooner for a container that restarts
+	}
+	return ofOther
+}
+
+// Refusals records since when logins are refused. The zero value is ready for concurrent use.
+type Refusals struct {
+	mu    sync.Mutex
+	since map[string]time.Time // by the name of the login
+	stop  func(error)
+}
+
+// Accepted records a login that has worked.
+func (r *Refusals) Accepted(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.since, name)
+}
+
+// Refused records a refused login. If none of this name has worked since a refusal that is older than limit, it ends Supervise with the
+// exit code.
+func (r *Refusals) Refused(name string, limit time.Duration, code int, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch since, known := r.since[name]; {
+	case r.stop == nil:
+	case !known:
+		r.since[name] = time.Now()
+	case time.Since(since) >= limit:
+		r.stop(&exitcode.Error{
+			Code: code, Err: fmt.Errorf("log in: refused for %s: %w", time.Since(since).Round(time.Second), err),
+			Hint: "renew the password, key or certificate, and start again: a variable, a credential of systemd and a mount with subPath change only at a start",
+		})
+	}
+}
+
+// Supervise calls run with a context that ends when a login has been refused for too long. It then returns that refusal, unless run
+// returns an error with an exit code of its own.
+func (r *Refusals) Supervise(ctx context.Context, run func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var refusal error
+	r.mu.Lock()
+	r.since, r.stop = map[string]time.Time{}, func(err error) {
+		if ctx.Err() == nil {
+			refusal = err
+			cancel()
+		}
+	}
+	r.mu.Unlock()
+	err := run(ctx)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stop = nil; refusal != nil && (err == nil || exitcode.Code(err) == exitcode.Unexpected) {
+		return refusal
+	}
+	return err
+}
