@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -176,9 +177,12 @@ func testPolledCommands(t *testing.T, url string) {
 	want(exitcode.OK, "status", `^unpublished +0 rows$`)
 	want(exitcode.OK, "verify --repair --all", `^published 3 rows; 0 still missing$`)
 	want(exitcode.Usage, "monitor --once", `^$`)
+	if err := errors.Join(stop(), js.DeleteStream(t.Context(), "OUTBOX")); err != nil {
+		t.Fatal(err)
+	}
 	for _, args := range [][]string{
+		{"recover", "--yes", "--config", file},
 		{"doctor", "--config", file},
-		{"recover", "--config", file},
 		{"maintain", "--config", file},
 		{"parked", "list", "--config", file},
 		{"init", "--url", url, "--nats-url", server.URL(), "--source-kind", "poll", "--output", file + ".new"},
