@@ -3,15 +3,12 @@ package inbox
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime/debug"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 const (
@@ -229,18 +226,21 @@ func (s *session) call(ctx context.Context, tx transaction, events []*Event) (er
 func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	headers, err := e.headers()
+	subject, headers, err := s.envelope(ctx, e)
 	if err != nil {
 		return err
 	}
 	var attempts int
 	var reason, pause any = nil, 0.0
 	if failed != nil {
-		attempts, reason, pause = 1, errorText(failed), s.next(1)
+		attempts, pause = 1, s.next(1)
+		if reason, err = s.errorText(ctx, failed); err != nil {
+			return err
+		}
 	}
 	var active, parked int
 	err = query(ctx, s.store, []any{&active, &parked}, parkSQL,
-		s.cfg.Name, s.lease.holder, e.key, e.aggregate, e.Subject, headers, e.Data, attempts, reason, pause)
+		s.cfg.Name, s.lease.holder, e.key, e.aggregate, subject, headers, e.Data, attempts, reason, pause)
 	switch {
 	case err != nil:
 		return err
@@ -277,10 +277,10 @@ func (s *session) failed(e *Event, attempts int, pause any, err error) {
 }
 
 // errorText returns an error as text that PostgreSQL accepts.
-func errorText(err error) string {
+func (s *session) errorText(ctx context.Context, err error) (string, error) {
 	text := err.Error()
 	text = text[:min(len(text), 4000)]
-	return strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", "?"), "?")
+	return s.fit(ctx, strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", "?"), "?"))
 }
 
 // release applies the first parked event of an aggregate, if it is due. It reports whether the next one may follow.
@@ -291,18 +291,15 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 	defer cancel()
 	var id int64
 	var attempts int
-	var key, subject, headers string
-	var body []byte
-	tx, err := s.store.begin(limited, []any{&id, &key, &subject, &headers, &body, &attempts},
+	row := batchRow{Aggregate: aggregate}
+	tx, err := s.store.begin(limited, []any{&id, &row.ID, &row.Subject, &row.Headers, &row.Body, &attempts},
 		takeSQL, s.cfg.Name, aggregate, s.lease.holder, s.idleTimeout())
 	if errors.Is(err, sql.ErrNoRows) {
 		return false
 	}
 	var failed *failure
 	if err == nil {
-		var header nats.Header
-		_ = json.Unmarshal([]byte(headers), &header) // park has written it
-		e := newEvent(subject, header, body, key)
+		e := parkedEvent(row)
 		events := []*Event{e}
 		if l.extra > 0 && attempts == 0 && e.Marker == "" {
 			events, err = s.takeMore(limited, tx, l, e)
@@ -321,7 +318,10 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 			pause := s.next(attempts)
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 			defer cancel()
-			err = query(ctx, s.store, []any{&id}, failedSQL, s.cfg.Name, aggregate, id, attempts, errorText(failed), pause)
+			var reason string
+			if reason, err = s.errorText(ctx, failed); err == nil {
+				err = query(ctx, s.store, []any{&id}, failedSQL, s.cfg.Name, aggregate, id, attempts, reason, pause)
+			}
 			if err == nil {
 				s.failed(e, attempts, pause, failed)
 			}

@@ -3,11 +3,8 @@ package inbox
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
-
-	"github.com/nats-io/nats.go"
 )
 
 // batchBytes is the size at which a batch takes no further event.
@@ -168,11 +165,11 @@ func (s *session) parkAll(ctx context.Context, events []*Event, chosen func(*Eve
 			others = append(others, e)
 			continue
 		}
-		headers, err := e.headers()
+		subject, headers, err := s.envelope(ctx, e)
 		if err != nil {
 			return nil, err
 		}
-		rows = append(rows, batchRow{ID: e.key, Aggregate: e.aggregate, Subject: e.Subject, Headers: headers, Body: e.Data})
+		rows = append(rows, batchRow{ID: e.key, Aggregate: e.aggregate, Subject: subject, Headers: headers, Body: e.Data})
 	}
 	var active, parked int
 	err := query(ctx, s.store, []any{&active, &parked, new(string)}, parkAllSQL, s.cfg.Name, s.lease.holder, toJSON(rows), s.idleTimeout())
@@ -195,9 +192,8 @@ func (s *session) takeMore(ctx context.Context, tx transaction, l *lane, first *
 	}
 	events := []*Event{first}
 	for _, row := range rows {
-		var header nats.Header
-		_ = json.Unmarshal([]byte(row.Headers), &header) // park has written it
-		events = append(events, newEvent(row.Subject, header, row.Body, row.ID))
+		row.Aggregate = l.aggregate
+		events = append(events, parkedEvent(row))
 	}
 	return events, nil
 }

@@ -35,7 +35,12 @@ func newEnv(t testing.TB, config jetstream.StreamConfig) *env {
 
 func newEnvOn(t testing.TB, pg *testkit.PG, server *natstest.Server, config jetstream.StreamConfig) *env {
 	t.Helper()
-	e := &env{url: pg.PlainDatabase(t), server: server}
+	return newEnvIn(t, pg.PlainDatabase(t), server, config)
+}
+
+func newEnvIn(t testing.TB, url string, server *natstest.Server, config jetstream.StreamConfig) *env {
+	t.Helper()
+	e := &env{url: url, server: server}
 	testkit.Exec(t, e.url, inbox.Schema)
 	testkit.Exec(t, e.url, `CREATE TABLE effect (n bigserial PRIMARY KEY, aggregate text, event text, version bigint, late text)`)
 	conn, err := nats.Connect(server.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))

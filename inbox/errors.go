@@ -31,6 +31,9 @@ func explain(err error) error {
 	if errors.As(err, &known) {
 		return err
 	}
+	if outsideEncoding(err) { // the text of events is made to fit
+		return &configError{err, "use a Config.Name and a Config.Stream that the database's encoding can store, and the same client_encoding at every start"}
+	}
 	switch state := sqlState(err); state {
 	case "42P01", "3F000", "42703": // no such table, schema or column
 		return &configError{err, "create the consumer's tables in this database with inbox.Schema"}
@@ -39,6 +42,9 @@ func explain(err error) error {
 	}
 	return nil
 }
+
+// outsideEncoding reports whether PostgreSQL has refused a character or a sequence of bytes.
+func outsideEncoding(err error) bool { return sqlState(err) == "22P05" || sqlState(err) == "22021" }
 
 // sqlState returns the SQLSTATE of a PostgreSQL error, with any driver, or "".
 func sqlState(err error) string {

@@ -3,12 +3,10 @@ package inbox
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
 )
@@ -101,24 +99,13 @@ const longest = 600
 
 // storable returns s, or its hash if s is too long for an index or no text for PostgreSQL.
 func storable(s string) string {
-	if len(s) <= longest && utf8.ValidString(s) && !strings.Contains(s, "\x00") {
+	if len(s) <= longest && isText(s) {
 		return s
 	}
-	sum := sha256.Sum256([]byte(s))
-	return "sha256:" + hex.EncodeToString(sum[:])
+	return hashed(s)
 }
 
-// headers returns the headers as JSON. A value that is not UTF-8 is percent-encoded as a whole.
-func (e *Event) headers() (string, error) {
-	header := make(nats.Header, len(e.raw))
-	for name, values := range e.raw {
-		for i, value := range values {
-			if !utf8.ValidString(value) {
-				value = url.PathEscape(e.Header[name][i])
-			}
-			header.Add(name, value)
-		}
-	}
-	text, err := json.Marshal(header)
-	return string(text), err
+func hashed(s string) string {
+	sum := sha256.Sum256([]byte(s))
+	return "sha256:" + hex.EncodeToString(sum[:])
 }

@@ -76,7 +76,7 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	if g.rank(id) < 0 && !c.streams[at.Stream] && c.admitted != (tenure{at.Stream, g.holder}) {
 		return nil, errOtherStream
 	}
-	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects()
+	agree := len(g.Partitions) == c.cfg.Partitions && g.subjects == c.subjects
 	switch {
 	case !alive || !sameServer:
 		g.holder = ""
@@ -95,7 +95,7 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 	}
 	at = earliest(g.Partitions)
 	err = tx.row(ctx, []any{&g.holder}, saveGroupSQL,
-		c.cfg.Name, g.holder, c.subjects(), at.Stream, at.Seq, at.Stored, at.Seen, len(g.Members) == 0, string(state))
+		c.cfg.Name, g.holder, c.subjects, at.Stream, at.Seq, at.Stored, at.Seen, len(g.Members) == 0, string(state))
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Schema is the SQL that creates the consumer's tables, in the schema tidegate_inbox. It is safe to run again.
+// Schema is the SQL that creates the consumer's tables, in the schema tidegate_inbox. It is safe to run again. A semicolon
+// before a line break always ends a statement, so migration tools may split it there.
 //
 //go:embed schema.sql
 var Schema string
@@ -83,6 +84,8 @@ type Consumer struct {
 
 	streams  map[string]bool // the streamIDs that Config.Stream has had for this instance
 	admitted tenure          // what admit found last
+	charset  charset
+	subjects string // Config.Subjects as the table reader has them
 }
 
 // tuning holds the intervals of background work, and the limits of memory. Tests make them smaller.

@@ -5,8 +5,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
-	"slices"
-	"strings"
 )
 
 // lease is the right to apply a consumer's events. An instance that has lost it can begin no further event, but may complete one.
@@ -60,7 +58,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 			return nil, err
 		}
 		err := query(ctx, conn, []any{&l.holder, &l.stream, &l.done.seq, &l.done.stored, &l.seen, &l.subjects},
-			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects(), c.admitted.stream, c.admitted.holder)
+			acquireSQL, c.cfg.Name, c.expiry.Milliseconds(), c.subjects, c.admitted.stream, c.admitted.holder)
 		if !errors.Is(err, sql.ErrNoRows) {
 			l.saved = l.done.seq
 			return l, err
@@ -73,11 +71,6 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 			return nil, ctx.Err()
 		}
 	}
-}
-
-// subjects returns Config.Subjects as the table reader has them.
-func (c *Consumer) subjects() string {
-	return strings.Join(slices.Sorted(slices.Values(c.cfg.Subjects)), " ")
 }
 
 // save stores how far all events are finished. It returns errTakenOver if this instance is no longer the active one. last

@@ -2,6 +2,7 @@ package inbox_test
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -38,7 +39,7 @@ func TestConsumerContinuesWithTablesOfFormat2(t *testing.T) {
 }
 
 // testdata/format3.sql is the Schema of format 3. Never edit it. test/upgrade fills it with the rows of a partitioned consumer.
-func TestSchemaBringsReleasedTablesUpToDate(t *testing.T) {
+func TestSchemaRunsInPiecesAndBringsReleasedTablesUpToDate(t *testing.T) {
 	t.Parallel()
 	describe := func(scripts ...string) []string {
 		url := testkit.SharedPostgres(t).PlainDatabase(t)
@@ -50,6 +51,10 @@ func TestSchemaBringsReleasedTablesUpToDate(t *testing.T) {
 			UNION SELECT indexdef FROM pg_indexes WHERE schemaname = 'tidegate_inbox' ORDER BY 1`)
 	}
 	want := describe(inbox.Schema)
+	// Migration tools run each statement alone.
+	if got := describe(regexp.MustCompile(`;[ \t]*(--.*)?\r?\n`).Split(inbox.Schema, -1)...); !slices.Equal(got, want) || len(got) == 0 {
+		t.Errorf("in pieces it creates\n%q\nwant\n%q", got, want)
+	}
 	for _, name := range []string{"format2", "format3"} {
 		fixture, err := os.ReadFile("testdata/" + name + ".sql")
 		if err != nil {

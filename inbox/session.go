@@ -56,9 +56,9 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 	done, seen := l.done, l.seen
 	if err = s.open(ctx); err == nil {
 		c.log.Info("consumer active", "stream", c.cfg.Stream, "sequence", l.done.seq, "workers", c.cfg.Workers)
-		if subjects := c.subjects(); subjects != l.subjects {
+		if c.subjects != l.subjects {
 			c.log.Warn("the subjects were changed: older events of an added subject are skipped; to read them, use another Config.Name",
-				"subjects", subjects, "subjects_before", l.subjects, "sequence", l.done.seq)
+				"subjects", c.subjects, "subjects_before", l.subjects, "sequence", l.done.seq)
 		}
 		err = s.run(ctx, conn)
 		s.reportMissed()

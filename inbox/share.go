@@ -41,7 +41,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 			if time.Since(reported) > time.Minute {
 				reported = time.Now()
 				c.log.Warn("standing by until the active instances stop: give all the same Config.Partitions and Config.Subjects",
-					"error", err, "partitions", c.cfg.Partitions, "subjects", c.subjects())
+					"error", err, "partitions", c.cfg.Partitions, "subjects", c.subjects)
 			}
 		case err != nil:
 			return err
@@ -140,8 +140,9 @@ func (s *session) wants(ctx context.Context, m *nats.Msg, at mark) (bool, error)
 		return true, nil
 	}
 	if m.Header.Get("Tidegate-Marker") == "" || markersOf(id) == "" {
-		p := sh.partition(storable(aggregate(id, m.Subject, m.Header)))
-		return p.Owner == sh.member && !p.covers(s.lease.stream, at), nil
+		stored, err := s.fit(ctx, storable(aggregate(id, m.Subject, m.Header)))
+		p := sh.partition(stored)
+		return p.Owner == sh.member && !p.covers(s.lease.stream, at), err
 	}
 	before := func(p partition) bool {
 		return p.Owner != sh.member && !p.covers(s.lease.stream, at) && (p.Stream != s.lease.stream || p.Marker < at.seq)

@@ -6,6 +6,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +45,15 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if err := query(ctx, c.store, []any{&known}, knownSQL, c.cfg.Name); err != nil {
 		return err
 	}
+	var unicode bool
+	err := query(ctx, c.store, []any{&unicode}, unicodeSQL)
+	if err != nil {
+		return err
+	}
+	c.charset.unicode.Store(unicode)
+	if c.subjects, err = c.fit(ctx, strings.Join(slices.Sorted(slices.Values(c.cfg.Subjects)), " ")); err != nil {
+		return err
+	}
 	stream, info, err := c.lookUp(ctx)
 	if err != nil {
 		return err
@@ -70,7 +81,7 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if at, err := c.storedAt(ctx, stream, before); err == nil {
 		stored = at
 	}
-	err = query(ctx, c.store, []any{&before}, firstStartSQL, c.cfg.Name, streamID(info), before, stored, c.subjects())
+	err = query(ctx, c.store, []any{&before}, firstStartSQL, c.cfg.Name, streamID(info), before, stored, c.subjects)
 	if errors.Is(err, sql.ErrNoRows) { // another instance was faster
 		return nil
 	}
@@ -291,6 +302,9 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 	if wanted {
 		e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
 		e.mark, e.read = at, time.Now()
+		if err := s.fitEvent(ctx, e); err != nil {
+			return err
+		}
 		if err := s.queue.add(ctx, e); err != nil {
 			return err
 		}
