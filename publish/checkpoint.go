@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 )
 
 // Checkpoint records how far the rows of one source are stored. It is saved before its LSN is confirmed to PostgreSQL, so the slot
@@ -178,7 +179,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 	if !cp.CommittedAt.IsZero() {
 		e.CommittedAt = &cp.CommittedAt
 	}
-	data, err := json.Marshal(e)
+	data, err := exactjson.Marshal(e)
 	if err != nil {
 		return nil, fmt.Errorf("encode checkpoint of source %q: %w", cp.Source, err)
 	}
@@ -190,7 +191,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		return nil, "", err
 	}
 	var e checkpointEntry
-	if err := json.Unmarshal(data, &e); err != nil {
+	if err := exactjson.Unmarshal(data, &e); err != nil {
 		return nil, "", fmt.Errorf("decode checkpoint: %w", err)
 	}
 	cp = &Checkpoint{

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 )
 
 // Message is a message that a stream holds.
@@ -38,6 +39,9 @@ type Message struct {
 
 // MsgID returns the Nats-Msg-Id, "" if there is none.
 func (m *Message) MsgID() string { return m.Header.Get(event.HeaderMsgID) }
+
+// hasID reports whether the message has an id from a checkpoint. Earlier releases did not store the bytes that are not UTF-8.
+func (m *Message) hasID(id string) bool { return exactjson.Matches(m.MsgID(), id) }
 
 // ID returns the parsed Nats-Msg-Id. ok is false if the message does not belong to the source.
 func (m *Message) ID(source string) (id event.MsgID, ok bool) {

@@ -142,7 +142,7 @@ func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mar
 	switch {
 	case err != nil:
 		return err
-	case stored != nil && stored.MsgID() == w.fingerprint.MsgID:
+	case stored != nil && stored.hasID(w.fingerprint.MsgID):
 		return nil // this includes a stream that was restored completely
 	case stored != nil:
 		return w.recreated(ctx, m, w.lost(m, isAnother(stored, w.fingerprint.MsgID)))
@@ -165,7 +165,7 @@ func (w *Verifier) recreated(ctx context.Context, m Mark, lost *LostError) error
 	if err != nil {
 		return err
 	}
-	if newest != nil && newest.MsgID() == m.MsgID && m.MsgID != "" {
+	if newest != nil && newest.hasID(m.MsgID) && m.MsgID != "" {
 		lost.To = w.fingerprint.Seq
 	}
 	return lost
@@ -182,7 +182,7 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 		switch {
 		case err != nil:
 			return err
-		case stored != nil && stored.MsgID() != m.MsgID:
+		case stored != nil && !stored.hasID(m.MsgID):
 			return w.lost(m, isAnother(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
@@ -227,7 +227,7 @@ func (s *Stream) VerifyMark(ctx context.Context, m Mark) error {
 		return nil
 	}
 	stored, err := s.get(ctx, m.Seq)
-	if err != nil || stored == nil || stored.MsgID() == m.MsgID {
+	if err != nil || stored == nil || stored.hasID(m.MsgID) {
 		return err
 	}
 	return &LostError{Stream: s.Name, From: 1, To: m.Seq, Reason: isAnother(stored, m.MsgID)}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
@@ -22,7 +23,7 @@ type Enum struct {
 
 // digest identifies a label without showing it.
 func (e *Enum) digest(label string) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", e.Column, e.Path, string([]rune(label))))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", e.Column, e.Path, label))
 	return hex.EncodeToString(sum[:8])
 }
 
@@ -31,6 +32,7 @@ func digestsOf(enums []Enum) map[string]bool {
 	for _, e := range enums {
 		for _, label := range e.Labels {
 			all[e.digest(label)] = true
+			all[e.digest(strings.ToValidUTF8(label, "\uFFFD"))] = true // as Find sees it within an array or a composite
 		}
 	}
 	return all

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 )
 
 // Survey is what the catalog says about the configured tables at one time.
@@ -121,6 +122,19 @@ func (l *Ledger) admit(s Survey, seen Seen, confirmed decoder.LSN) (problem stri
 		l.Publication, l.Since = publication, confirmed
 	}
 	return ""
+}
+
+// RepeatDamagedCopies asks for a copy of each table whose stored keys may have lost bytes that are not UTF-8, as they did with earlier
+// releases. A copy that continued from such a key would skip rows.
+func (l *Ledger) RepeatDamagedCopies() {
+	for name, state := range l.Tables {
+		c := &state.Copy
+		keys := slices.Concat(c.Queued, c.KeyRun.Keys, [][]string{c.Run.After, c.Run.Upto, c.KeyRun.After, c.KeyRun.Upto})
+		if slices.ContainsFunc(slices.Concat(keys...), exactjson.MayBeDamaged) {
+			state.Wanted = cmp.Or(state.Wanted, "the saved position of its copy may have lost bytes that are not UTF-8")
+			l.Tables[name] = state
+		}
+	}
 }
 
 // Rebase asks for a copy of every table, after a loss. The server's WAL may end earlier than it did.

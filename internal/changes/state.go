@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 )
 
 // Ledger is what the checkpoint records about tables.
@@ -99,7 +100,7 @@ func (s Signature) Drift(now Signature) string {
 func DecodeLedger(data json.RawMessage) (Ledger, error) {
 	var l Ledger
 	if data != nil {
-		if err := json.Unmarshal(data, &l); err != nil {
+		if err := exactjson.Unmarshal(data, &l); err != nil {
 			return l, fmt.Errorf("decode tables of the checkpoint: %w", err)
 		}
 	}
@@ -111,6 +112,6 @@ func (l *Ledger) Encode() json.RawMessage {
 	if len(l.Tables) == 0 && len(l.Ranges) == 0 && l.Renumbered == 0 {
 		return nil
 	}
-	data, _ := json.Marshal(l) //nolint:errchkjson // plain data
+	data, _ := exactjson.Marshal(l) // plain data
 	return data
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -100,7 +101,7 @@ func (c *Content) decode(data []byte) error {
 		case column.Bytes == nil:
 			value.Kind = decoder.ValueNull
 		}
-		c.Columns = append(c.Columns, event.Column{Name: column.Name, TypeOID: column.Type})
+		c.Columns = append(c.Columns, event.Column{Name: exactjson.Unescape(column.Name), TypeOID: column.Type})
 		c.Values = append(c.Values, value)
 	}
 	return nil

@@ -3,7 +3,6 @@ package parking
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/nats-io/nuid"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -95,7 +95,7 @@ func Answers(source string) string { return answerKey + source + ".*" }
 // ReadRequest returns the request in an entry.
 func ReadRequest(e *publish.Message) (*Request, error) {
 	var r Request
-	if err := json.Unmarshal(e.Data, &r); err != nil {
+	if err := exactjson.Unmarshal(e.Data, &r); err != nil {
 		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
 	}
 	if r.Action != Retry && r.Action != Discard && r.Action != Forget && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
@@ -120,7 +120,7 @@ func storedAnswer(ctx context.Context, c *publish.Conn, source string, request u
 	if err != nil || e == nil || len(e.Data) == 0 {
 		return a, 0, err
 	}
-	if err := json.Unmarshal(e.Data, &a); err != nil {
+	if err := exactjson.Unmarshal(e.Data, &a); err != nil {
 		return a, 0, fmt.Errorf("read answer %s: %w", e.Key(), err)
 	}
 	return a, e.Seq, nil
@@ -141,7 +141,7 @@ func (a *Answer) Fill(m *event.Message, source, subject string) {
 }
 
 func encode(v any) []byte {
-	data, err := json.Marshal(v)
+	data, err := exactjson.Marshal(v)
 	if err != nil {
 		panic("parking: " + err.Error()) // JSON holds all of these types
 	}

@@ -2,7 +2,6 @@ package source
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -73,7 +73,7 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read which rows of %s are done already: %w", o.Table.Name, err)
 	}
-	return json.Marshal(k)
+	return exactjson.Marshal(k)
 }
 
 // NeverPolled reports whether no instance has begun to poll the source.
@@ -92,8 +92,12 @@ func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k
 		return k, err
 	}
 	if stored != nil && len(stored.Data) > 0 {
-		if err := json.Unmarshal(stored.Data, &k); err != nil {
+		if err := exactjson.Unmarshal(stored.Data, &k); err != nil {
 			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
+		}
+		if exactjson.WasDamaged(stored.Data) {
+			s.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
+				"table", o.Table.Name)
 		}
 	}
 	return k, nil

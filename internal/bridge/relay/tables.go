@@ -83,6 +83,9 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		if p.Ledger, err = changes.DecodeLedger(cp.Tables); err != nil {
 			return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
 		}
+		if sql.PgConn().ParameterStatus("server_encoding") == "SQL_ASCII" {
+			p.Ledger.RepeatDamagedCopies()
+		}
 	case pipeline.ModeReplay:
 		p.Ledger = changes.NewLedger(survey, func(table string) string {
 			b.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
