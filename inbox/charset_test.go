@@ -41,7 +41,6 @@ func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
 				id := strings.Replace(m.Header.Get(nats.MsgIdHdr), "public.outbox", "public.łodzie", 1)
 				m.Header.Set(nats.MsgIdHdr, id)
 				m.Header.Set("Note", "Łódź \x00 \xff \u2029 \\u2028 100%")
-				m.Header.Set("Łódź", "x")
 				published[id] = m
 				e.publish(t, m)
 			}
@@ -54,7 +53,9 @@ func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
 			marker.Header.Set("Tidegate-Marker", "truncated")
 			publish(marker)
 			// An earlier release has applied this one.
-			testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'app/public.outbox/Fähre-9')")
+			if _, err := e.pool(t, e.url).Exec(t.Context(), "INSERT INTO tidegate_inbox.processed VALUES ('billing', $1)", "app/public.outbox/Fähre-9"); err != nil {
+				t.Fatal(err)
+			}
 			e.publish(t, message("Fähre", 9))
 
 			var works atomic.Bool

@@ -42,3 +42,16 @@ func FuzzStringsComeBackUnchanged(f *testing.F) {
 		}
 	})
 }
+
+func TestWhatEncodingJSONHasStoredIsRecognised(t *testing.T) {
+	for s, damaged := range map[string]bool{"Gr\xf6\xdfe": true, "Größe": false, `\ufffd`: false} {
+		data, err := json.Marshal(s)
+		var stored string
+		if err != nil || Unmarshal(data, &stored) != nil {
+			t.Fatalf("%q is stored as %s: %v", s, data, err)
+		}
+		if WasDamaged(data) != damaged || MayBeDamaged(stored) != damaged || !Matches(s, stored) || Matches(s+"2", stored) {
+			t.Errorf("%q, stored as %s, is misjudged", s, data)
+		}
+	}
+}
