@@ -51,7 +51,6 @@ func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
 	c := &Copier{Session: s, sql: s.Resources.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, turns), keys: map[*source.Outbox][][]string{}}
-	c.timelyRows.Store(chunkRows)
 	for _, o := range s.Resources.Tables {
 		c.tables[o] = &copied{}
 	}
