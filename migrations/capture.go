@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Capture describes the triggers that write an outbox row for each changed row of a table, for changes by any client.
@@ -65,7 +67,7 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 			_, err := tx.Exec(ctx, s.check(), pgx.QueryExecModeSimpleProtocol)
 			var pg *pgconn.PgError
 			if errors.As(err, &pg) && pg.Code == "42501" {
-				return refuse(fmt.Sprintf("GRANT INSERT ON %s TO %s", s.outbox.ident(), quote(t.owner)),
+				return refuse(fmt.Sprintf("GRANT INSERT ON %s TO %s", s.outbox.ident(), pgquote.Ident(t.owner)),
 					"the triggers run as %s, the owner of %s: %s", t.owner, t.name, pg.Message)
 			}
 			if err != nil {
@@ -113,7 +115,7 @@ func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
 		if err == nil {
 			sql = "BEGIN;\n" + lockTimeout + s.create() + "\n" + s.publishWaiting() + "COMMIT;\n"
 			for _, warning := range s.warnings {
-				sql = "-- Warning: " + strings.Join(strings.Fields(warning), " ") + "\n" + sql
+				sql = pgquote.Comment("Warning: "+warning) + "\n" + sql
 			}
 		}
 		return err
@@ -263,7 +265,7 @@ func (s *captureScript) checkColumns() error {
 			if c.Array {
 				jsonb += "[]"
 			}
-			return refuse(fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE %s, or leave it out", s.table.ident(), quote(name), jsonb),
+			return refuse(fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s TYPE %s, or leave it out", s.table.ident(), pgquote.Ident(name), jsonb),
 				"column %s of %s has type json, whose values jsonb cannot always hold", name, s.table.name)
 		case !c.NotNull && slices.Contains(s.ID, name):
 			return refuse("choose columns that are NOT NULL", "column %s of %s can be NULL, so it cannot identify an aggregate", name, s.table.name)
@@ -275,7 +277,7 @@ func (s *captureScript) checkColumns() error {
 	if c := s.table.column(s.Version); c == nil || !c.Integer {
 		hint := "name an integer column with --version-column"
 		if c == nil {
-			hint += ", or add one: ALTER TABLE " + s.table.ident() + " ADD COLUMN " + quote(s.Version) + " integer NOT NULL DEFAULT 1"
+			hint += ", or add one: ALTER TABLE " + s.table.ident() + " ADD COLUMN " + pgquote.Ident(s.Version) + " integer NOT NULL DEFAULT 1"
 		}
 		return refuse(hint, "%s has no integer column %s for the version", s.table.name, s.Version)
 	}
@@ -292,7 +294,7 @@ func (s *captureScript) checkOutbox(needs []string) error {
 	}
 	for _, c := range s.outbox.columns {
 		if c.NotNull && !c.Default && !slices.ContainsFunc(s.values(), func(v value) bool { return v.column == c.Name }) {
-			return refuse("give it a default: ALTER TABLE "+s.outbox.ident()+" ALTER COLUMN "+quote(c.Name)+" SET DEFAULT ...",
+			return refuse("give it a default: ALTER TABLE "+s.outbox.ident()+" ALTER COLUMN "+pgquote.Ident(c.Name)+" SET DEFAULT ...",
 				"column %s of outbox %s needs a value, and has no default", c.Name, s.outbox.name)
 		}
 	}

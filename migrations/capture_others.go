@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // checkOthers compares the capture with those that exist. An outbox of features does not name their table, so it can serve only one.
@@ -38,7 +39,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		reason := fmt.Sprintf("%s already gets the changes of %s, and those of %s cannot be told from them", c.Outbox, c.Table, name)
 		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + c.Table + " --remove"
 		var used bool
-		err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+capture.Quote(c.Table)+")").Scan(&used)
+		err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+pgquote.Table(c.Table)+")").Scan(&used)
 		if !repeated && (used || err != nil) { // a table that cannot be read may have rows
 			return refuse(hint, "%s", reason)
 		}

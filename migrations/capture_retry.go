@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 var (
@@ -21,7 +23,7 @@ func (s *captureScript) waitingEvents() (sql string, columns []string) {
 			if !slices.Contains(columns, name) {
 				columns = append(columns, name)
 			}
-			return "(r.whole ->> " + literal(name) + ")::" + s.table.column(name).Type
+			return "(r.whole ->> " + pgquote.Literal(name) + ")::" + s.table.column(name).Type
 		})
 	return sql, columns
 }
@@ -31,10 +33,10 @@ func (s *captureScript) fillWaiting(block string) string {
 	events, columns := s.waitingEvents()
 	var names, types []string
 	for _, name := range columns {
-		names, types = append(names, literal(name)), append(types, literal(s.table.column(name).Type))
+		names, types = append(names, pgquote.Literal(name)), append(types, pgquote.Literal(s.table.column(name).Type))
 	}
 	return strings.NewReplacer("{waits}", s.table.waits(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
-		"{events}", events, "{function}", literal(s.table.functionName()+"()"),
+		"{events}", events, "{function}", pgquote.Literal(s.table.functionName()+"()"),
 	).Replace(strings.Replace(block, "{write}\n", writeSQL, 1))
 }
 
@@ -44,9 +46,9 @@ func (s *captureScript) createRetry() string {
 	function := s.table.functionName() + "(integer)"
 	return "CREATE OR REPLACE FUNCTION " + function + " RETURNS integer\n" +
 		"LANGUAGE plpgsql SECURITY DEFINER SET lock_timeout = '100ms' SET " + strings.Join(captureSettings, " SET ") +
-		" AS " + dollar("retry", s.fillWaiting(retrySQL)) + ";\n" +
+		" AS " + pgquote.Dollar("retry", s.fillWaiting(retrySQL)) + ";\n" +
 		"GRANT EXECUTE ON FUNCTION " + function + " TO PUBLIC;\n" +
-		"ALTER FUNCTION " + function + " OWNER TO " + quote(s.table.owner) + ";\n"
+		"ALTER FUNCTION " + function + " OWNER TO " + pgquote.Ident(s.table.owner) + ";\n"
 }
 
 // corrections returns an expression for the statement that compares what a trigger has told with the table, and adds each difference to the
@@ -60,17 +62,17 @@ func (s *captureScript) corrections() string {
 	}
 	_, columns := s.waitingEvents()
 	for _, name := range columns {
-		fields = append(fields, literal(name), direct(name)+"::text")
+		fields = append(fields, pgquote.Literal(name), direct(name)+"::text")
 	}
 	key, whole := strings.Join(keys, ", "), "jsonb_object(ARRAY["+strings.Join(fields, ", ")+"]) AS whole"
 	side := func(unless, rest string) string {
-		return "CASE WHEN TG_OP <> '" + unless + "' THEN " + literal("SELECT "+strings.Join(read, ", ")+", "+rest) + " END"
+		return "CASE WHEN TG_OP <> '" + unless + "' THEN " + pgquote.Literal("SELECT "+strings.Join(read, ", ")+", "+rest) + " END"
 	}
 	return strings.Join([]string{
-		literal("INSERT INTO " + uncaptured + " (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, told.whole, actual.whole FROM (SELECT DISTINCT ON (" + key + ") * FROM ("),
+		pgquote.Literal("INSERT INTO " + uncaptured + " (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, told.whole, actual.whole FROM (SELECT DISTINCT ON (" + key + ") * FROM ("),
 		"concat_ws(' UNION ALL ', " + side("INSERT", "0 AS at, NULL::jsonb AS whole FROM old_rows AS r") + ", " +
 			side("DELETE", "row_number() OVER () AS at, "+whole+" FROM new_rows AS r") + ")",
-		literal(") AS u ORDER BY "+key+", at DESC) AS told LEFT JOIN LATERAL (SELECT "+whole+" FROM ") + " || TG_RELID::regclass",
-		literal(" AS r WHERE " + strings.Join(match, " AND ") + " AND age(r.xmin) <= 0 LIMIT 1) AS actual ON true WHERE told.whole IS DISTINCT FROM actual.whole"),
+		pgquote.Literal(") AS u ORDER BY "+key+", at DESC) AS told LEFT JOIN LATERAL (SELECT "+whole+" FROM ") + " || TG_RELID::regclass",
+		pgquote.Literal(" AS r WHERE " + strings.Join(match, " AND ") + " AND age(r.xmin) <= 0 LIMIT 1) AS actual ON true WHERE told.whole IS DISTINCT FROM actual.whole"),
 	}, "\n                 || ")
 }

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 //go:embed capture.sql
@@ -74,7 +73,7 @@ func (s *captureScript) values() []value {
 		}
 		return list
 	}
-	list = append(list, value{"aggregate_type", literal(s.AggregateType)}, value{"aggregate_id", "coalesce(n.id, o.id)"}, value{"event_type", eventType})
+	list = append(list, value{"aggregate_type", pgquote.Literal(s.AggregateType)}, value{"aggregate_id", "coalesce(n.id, o.id)"}, value{"event_type", eventType})
 	if s.Version != "" && s.outbox.column("aggregate_version") != nil {
 		list = append(list, value{"aggregate_version", eventVersion})
 	}
@@ -163,7 +162,7 @@ func (s *captureScript) shape(column func(string) string) string {
 	if !s.features {
 		return ""
 	}
-	return column(s.geometry) + "::" + quote(s.gis) + ".geometry"
+	return column(s.geometry) + "::" + pgquote.Ident(s.gis) + ".geometry"
 }
 
 // payload returns the SQL for an object of the captured columns. A function has at most 100 arguments.
@@ -179,7 +178,7 @@ func (s *captureScript) payload(column func(string) string) string {
 		default:
 			b.WriteString(", ")
 		}
-		b.WriteString(literal(name) + ", " + column(source))
+		b.WriteString(pgquote.Literal(name) + ", " + column(source))
 	}
 	return b.String() + ")"
 }
@@ -193,7 +192,7 @@ func (s *captureScript) field(text string) (name, column string) {
 	return name, column
 }
 
-func direct(name string) string { return "r." + quote(name) }
+func direct(name string) string { return "r." + pgquote.Ident(name) }
 
 // create returns the SQL that creates function and triggers. It can run again. The lock waits for statements that still use the former
 // function: their events are then written, or wait in a table.
@@ -211,16 +210,16 @@ func (s *captureScript) create() string {
 		"{inserted}", s.events(source{"", "new_rows", "new_rows", created}, direct),
 		"{updated}", s.events(source{"", "old_rows", "new_rows", updated}, direct),
 		"{deleted}", s.events(source{"", "old_rows", "old_rows", removed}, direct),
-		"{truncated}", dollar("events", s.events(source{variables, `"truncated rows"`, `"truncated rows"`, removed}, direct)),
+		"{truncated}", pgquote.Dollar("events", s.events(source{variables, `"truncated rows"`, `"truncated rows"`, removed}, direct)),
 	).Replace(captureSQL)
 	function := s.table.functionName()
 	return s.missing +
 		"LOCK TABLE " + s.table.ident() + " IN SHARE ROW EXCLUSIVE MODE;\n" +
 		"CREATE OR REPLACE FUNCTION " + function + "() RETURNS trigger\n" +
-		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + " AS " + dollar("capture", body) + ";\n" +
+		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + " AS " + pgquote.Dollar("capture", body) + ";\n" +
 		"REVOKE ALL ON FUNCTION " + function + "() FROM PUBLIC;\n" + anonymous.RevokeFunction(function+"()") +
-		"ALTER FUNCTION " + function + "() OWNER TO " + quote(s.table.owner) + "; -- with whose privileges it runs\n" +
-		"COMMENT ON FUNCTION " + function + "() IS " + literal(s.table.name) + "; -- for tidegate doctor, if the table is dropped\n" +
+		"ALTER FUNCTION " + function + "() OWNER TO " + pgquote.Ident(s.table.owner) + "; -- with whose privileges it runs\n" +
+		"COMMENT ON FUNCTION " + function + "() IS " + pgquote.Literal(s.table.name) + "; -- for tidegate doctor, if the table is dropped\n" +
 		s.createRetry() + s.table.createTriggers(function)
 }
 
@@ -253,37 +252,18 @@ func (t *table) removeSQL() string {
 // check returns a statement that fails if the table's values do not fit into the outbox, or if the table's owner may not write it.
 func (s *captureScript) check() string {
 	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), s.table.ident(), s.table.ident(), removed}
-	return "SET LOCAL ROLE " + quote(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; SET LOCAL role TO DEFAULT"
+	return "SET LOCAL ROLE " + pgquote.Ident(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; SET LOCAL role TO DEFAULT"
 }
 
 // publishWaiting returns the SQL that writes the events of changes that wait.
 func (s *captureScript) publishWaiting() string {
 	body := s.fillWaiting(waitingSQL)
 	return "SET LOCAL " + strings.Join(captureSettings, "; SET LOCAL ") + ";\n" +
-		"SET LOCAL ROLE " + quote(s.table.owner) + ";\nDO " + dollar("waiting", body) + ";\nSET LOCAL role TO DEFAULT;\n"
+		"SET LOCAL ROLE " + pgquote.Ident(s.table.owner) + ";\nDO " + pgquote.Dollar("waiting", body) + ";\nSET LOCAL role TO DEFAULT;\n"
 }
 
 // waits returns the condition for changes in tidegate.uncaptured of the table and its partitions.
 func (t *table) waits() string {
-	name := literal(t.ident()) + "::regclass"
+	name := pgquote.Literal(t.ident()) + "::regclass"
 	return "(relation = " + name + " OR relation IN (SELECT relid FROM pg_partition_tree(" + name + ")))"
-}
-
-func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-// literal returns text as a string constant that is valid with and without standard_conforming_strings.
-func literal(text string) string {
-	text = "'" + strings.ReplaceAll(text, "'", "''") + "'"
-	if strings.Contains(text, `\`) {
-		return " E" + strings.ReplaceAll(text, `\`, `\\`)
-	}
-	return text
-}
-
-// dollar returns text in dollar quotes that do not occur in it.
-func dollar(tag, text string) string {
-	for strings.Contains(text, "$"+tag+"$") {
-		tag += "_"
-	}
-	return "$" + tag + "$" + text + "$" + tag + "$"
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // table is a table in the catalog.
@@ -40,9 +42,9 @@ type tableColumn struct {
 	Equals  string // the equality operator of the primary key
 }
 
-func (t *table) ident() string { return pgx.Identifier{t.schema, t.relation}.Sanitize() }
+func (t *table) ident() string { return pgquote.Ident(t.schema, t.relation) }
 
-func (t *table) functionName() string { return Schema + "." + quote(t.function) }
+func (t *table) functionName() string { return Schema + "." + pgquote.Ident(t.function) }
 
 func (t *table) column(name string) *tableColumn {
 	for _, c := range t.columns {

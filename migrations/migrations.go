@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -235,5 +236,5 @@ func searchPath(gis string) string {
 	if gis == "" || gis == "public" {
 		return "public"
 	}
-	return "public, " + pgx.Identifier{gis}.Sanitize()
+	return "public, " + pgquote.Ident(gis)
 }

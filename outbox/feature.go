@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Feature is a feature that changes, and the event about the change.
@@ -122,9 +124,9 @@ func (o Features) query() string {
 	if o.Centroid {
 		point = "ST_Centroid"
 	}
-	return strings.NewReplacer("{table}", quote(o.Table), "{name}", strings.ReplaceAll(o.Table, "'", "''"), "{id}", quote(o.ID),
+	return strings.NewReplacer("{table}", quote(o.Table), "{name}", pgquote.Literal(o.Table), "{id}", quote(o.ID),
 		"{version}", quote(o.Version), "{geom}", quote(o.Geometry), "{point}", point).Replace(`
-SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''), '{name}')), true),
+SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''), {name})), true),
        version, place::text, ST_X(degrees), ST_Y(degrees)
   FROM (SELECT coalesce(current_setting('tidegate.announced', true), '') AS announced OFFSET 0) AS setting
   LEFT JOIN (

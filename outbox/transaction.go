@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // transaction is the application's transaction. All parameters are strings, numbers, nil or ids of the application, because not every
@@ -61,7 +63,7 @@ func (v viaSQL) row(ctx context.Context, sql string, args ...any) scanner {
 }
 
 // quote quotes a name such as schema.table.
-func quote(name string) string { return pgx.Identifier(strings.Split(name, ".")).Sanitize() }
+func quote(name string) string { return pgquote.Ident(strings.Split(name, ".")...) }
 
 // qualified returns a table's name with its schema, public if it has none, or the default if it is empty.
 func qualified(name, byDefault string) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // cleanupTimeout limits the removal of an abandoned slot, and each query for blocking transactions.
@@ -66,7 +67,7 @@ func (e *CreateTimeoutError) Hint() string {
 	}
 	oldest := e.Blockers[0]
 	if oldest.Prepared != "" {
-		return fmt.Sprintf("COMMIT PREPARED or ROLLBACK PREPARED '%s', then start again", oldest.Prepared)
+		return fmt.Sprintf("COMMIT PREPARED or ROLLBACK PREPARED %s, then start again", pgquote.Literal(oldest.Prepared))
 	}
 	return fmt.Sprintf("let the transaction end, then start again. If its owner agrees that its work is rolled back, pg_terminate_backend(%d) ends it", oldest.PID)
 }
@@ -103,7 +104,7 @@ func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
 
 // createCommand returns the command in the syntax of PostgreSQL 13, unless FAILOVER is wanted.
 func createCommand(c Config, version int, export bool) string {
-	command := "CREATE_REPLICATION_SLOT " + quoteIdent(c.Slot) + " LOGICAL " + Plugin
+	command := "CREATE_REPLICATION_SLOT " + pgquote.Ident(c.Slot) + " LOGICAL " + Plugin
 	snapshot := "nothing"
 	if export {
 		snapshot = "export"

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // EnsureFeatures is EnsurePublication for c.Features, a publication that must yield updates and deletes
@@ -72,7 +73,7 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
 		e.Fix = "set " + sendStored + " for both publications " + c.Publication + " and " + c.Features + ", or " + e.Fix
 	default:
-		e.Seen, e.Fix = "its generated column "+unsent+fmt.Sprintf(fails, c.Features), "ALTER PUBLICATION "+quoteIdent(c.Features)+" SET ("+sendStored+")"
+		e.Seen, e.Fix = "its generated column "+unsent+fmt.Sprintf(fails, c.Features), "ALTER PUBLICATION "+pgquote.Ident(c.Features)+" SET ("+sendStored+")"
 	}
 	return stored, e
 }
@@ -80,7 +81,7 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 func quoteTables(tables []string) []string {
 	quoted := make([]string, len(tables))
 	for i, table := range tables {
-		quoted[i] = quoteTable(table)
+		quoted[i] = pgquote.Table(table)
 	}
 	return quoted
 }
@@ -91,7 +92,7 @@ func checkSent(ctx context.Context, conn *pgx.Conn, name string, stored bool, ta
 	var column string
 	err := conn.QueryRow(ctx, `SELECT attname FROM pg_attribute
 		WHERE attrelid = to_regclass($1) AND attname = ANY ($2) AND attgenerated <> '' AND NOT (attgenerated = 's' AND $3)
-		ORDER BY attnum LIMIT 1`, quoteTable(table), columns, stored).Scan(&column)
+		ORDER BY attnum LIMIT 1`, pgquote.Table(table), columns, stored).Scan(&column)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
@@ -142,13 +143,13 @@ func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []
 		return &DriftError{
 			Object: "publication " + name, Seen: "it has a column list for " + table + ", which can make the application's UPDATE and DELETE fail",
 			Overwrites: true,
-			Fix:        fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)),
+			Fix:        fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
 		}
 	}
 	return &RefusedError{
 		Check: "table " + table,
 		Seen:  "it has no replica identity: in publication " + name + ", the application's UPDATE and DELETE fail",
 		Fix: fmt.Sprintf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL, which writes the old row to the WAL with every change; "+
-			"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", quoteTable(table), quoteIdent(name)),
+			"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", pgquote.Table(table), pgquote.Ident(name)),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -82,7 +83,7 @@ func TestGeneratedColumnNeverBreaksUpdates(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	const full, stored = "ALTER TABLE features REPLICA IDENTITY FULL;", "ALTER TABLE features ADD g int GENERATED ALWAYS AS (v) STORED;"
 	shared := func(c Config) string {
-		return "ALTER PUBLICATION " + quoteIdent(c.Publication) + " ADD TABLE features;"
+		return "ALTER PUBLICATION " + pgquote.Ident(c.Publication) + " ADD TABLE features;"
 	}
 	for name, tc := range map[string]struct {
 		before, after, refused string
@@ -102,7 +103,7 @@ func TestGeneratedColumnNeverBreaksUpdates(t *testing.T) {
 			c.FeatureTables = []string{"public.features"}
 			testkit.Exec(t, c.URL, "CREATE TABLE features (id int PRIMARY KEY, v int); INSERT INTO features VALUES (1, 1);"+tc.before)
 			if tc.shared {
-				testkit.Exec(t, c.URL, "DROP PUBLICATION IF EXISTS "+quoteIdent(c.Publication)+";"+CreatePublicationSQL(c.Publication, nil)+";"+shared(c))
+				testkit.Exec(t, c.URL, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(c.Publication)+";"+CreatePublicationSQL(c.Publication, nil)+";"+shared(c))
 			}
 			err := ensureFeatures(t, c, true)
 			if tc.refused != "" {

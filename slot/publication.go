@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // EnsurePublication checks that the publication yields every insert into the tables, under the
@@ -73,16 +74,11 @@ func CreatePublicationSQL(name string, tables []string) string {
 }
 
 func createSQL(name string, tables []string, publish operations) string {
-	target := quoteIdent(name)
+	target := pgquote.Ident(name)
 	if len(tables) > 0 {
 		target += " FOR TABLE " + strings.Join(quoteTables(tables), ", ")
 	}
 	return fmt.Sprintf("CREATE PUBLICATION %s WITH (publish = '%s', publish_via_partition_root = true)", target, publish)
-}
-
-func quoteTable(table string) string {
-	schema, name, _ := strings.Cut(table, ".")
-	return quoteIdent(schema) + "." + quoteIdent(name)
 }
 
 func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (created bool, err error) {
@@ -122,7 +118,7 @@ func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 	case kind != "r" && kind != "p":
 		return refuse("it is no table", "name the table itself in outboxes")
 	case persistence == "u":
-		return refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+quoteTable(table)+" SET LOGGED")
+		return refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+pgquote.Table(table)+" SET LOGGED")
 	case persistence != "p":
 		return refuse("it is temporary", "name a permanent table in outboxes")
 	case kind == "p":
@@ -136,7 +132,7 @@ func checkPartitions(ctx context.Context, conn *pgx.Conn, table string) error {
 		JOIN pg_class c ON c.oid = t.id JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE c.relpersistence <> 'p' ORDER BY 1 LIMIT 1`
 	var partition string
-	err := conn.QueryRow(ctx, query, quoteTable(table)).Scan(&partition)
+	err := conn.QueryRow(ctx, query, pgquote.Table(table)).Scan(&partition)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
 	}
@@ -145,7 +141,7 @@ func checkPartitions(ctx context.Context, conn *pgx.Conn, table string) error {
 	}
 	return &RefusedError{
 		Check: "table " + table, Seen: "its partition " + partition + " is unlogged: rows in it never reach the WAL",
-		Fix: "ALTER TABLE " + quoteTable(partition) + " SET LOGGED",
+		Fix: "ALTER TABLE " + pgquote.Table(partition) + " SET LOGGED",
 	}
 }
 
@@ -167,7 +163,7 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 	}
 	fixes := make([]string, len(children))
 	for i, child := range children {
-		fixes[i] = "ALTER TABLE " + quoteTable(child) + " NO INHERIT " + quoteTable(table)
+		fixes[i] = "ALTER TABLE " + pgquote.Table(child) + " NO INHERIT " + pgquote.Table(table)
 	}
 	return &RefusedError{
 		Check: "table " + table, Fix: strings.Join(fixes, "; "),
@@ -186,7 +182,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 	var sends, root bool
 	var wider string
 	err := conn.QueryRow(ctx, query, name, publish == inserts).Scan(&sends, &root, &wider)
-	widen := fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s')", quoteIdent(name), wider)
+	widen := fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s')", pgquote.Ident(name), wider)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		fix := create
@@ -213,7 +209,7 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		case filter != "":
 			return &DriftError{
 				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + filter, Overwrites: true,
-				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", quoteIdent(name), quoteTable(table)),
+				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
 			}
 		}
 	}
@@ -229,21 +225,21 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 		FROM pg_class c WHERE c.oid = $2::text::regclass`
 	var partitioned, held bool
 	var parents []string
-	if err := conn.QueryRow(ctx, query, name, quoteTable(table)).Scan(&partitioned, &held, &parents); err != nil {
+	if err := conn.QueryRow(ctx, query, name, pgquote.Table(table)).Scan(&partitioned, &held, &parents); err != nil {
 		return err
 	}
 	var fixes []string
 	if !held {
-		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", quoteIdent(name), quoteTable(table)))
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", pgquote.Ident(name), pgquote.Table(table)))
 	}
 	if partitioned && !root {
-		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = true)", quoteIdent(name)))
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = true)", pgquote.Ident(name)))
 	}
 	if root && len(parents) > 0 {
-		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", quoteIdent(name), strings.Join(parents, ", ")))
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(name), strings.Join(parents, ", ")))
 	}
 	if len(fixes) == 0 { // its parent is published with a whole schema
-		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", quoteIdent(name)))
+		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", pgquote.Ident(name)))
 	}
 	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; ")}
 	if e.Overwrites = held || len(fixes) > 1; e.Overwrites { // adding the table is not enough

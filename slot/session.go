@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
@@ -259,21 +259,18 @@ func (s *Stream) pendingError() error {
 // startCommand returns the START_REPLICATION command. With protocol version 1, PostgreSQL sends
 // whole transactions after their commit, in commit order.
 func startCommand(c Config, version int) string {
-	names := quoteIdent(c.Publication)
+	names := pgquote.Ident(c.Publication)
 	for _, name := range []string{c.Features, c.Changes} {
 		if name != "" {
-			names += "," + quoteIdent(name)
+			names += "," + pgquote.Ident(name)
 		}
 	}
-	literal := strings.ReplaceAll(names, "'", "''")
-	options := "proto_version '1', publication_names '" + literal + "'"
+	options := "proto_version '1', publication_names " + pgquote.Standard(names)
 	if version >= 140000 {
 		options += ", messages 'true'"
 	}
-	return fmt.Sprintf(`START_REPLICATION SLOT %s LOGICAL %s (%s)`, quoteIdent(c.Slot), c.From, options)
+	return fmt.Sprintf(`START_REPLICATION SLOT %s LOGICAL %s (%s)`, pgquote.Ident(c.Slot), c.From, options)
 }
-
-func quoteIdent(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
 
 // Close closes the connection at once. Unlike Finish, it does not report the confirmed LSN. It may
 // be called more than once, also during Run.

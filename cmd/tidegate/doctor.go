@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 func newDoctorCmd(s *settings) *cobra.Command {
@@ -63,7 +64,7 @@ func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
 		next = "fix what failed, then tidegate doctor"
 	}
 	if file := cmd.Flag("config"); file.Changed {
-		next += " --config " + shellWord(file.Value.String())
+		next += " --config " + shquote.Quoted(file.Value.String())
 	}
 	return next
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
@@ -222,14 +223,14 @@ func (f *initFlags) next(r *initReport) string {
 	case f.url == "":
 		return "set postgres.url and nats.url in the file, then " + doctor
 	case len(r.Outboxes)+len(r.Tables) == 0:
-		return "this command again with --force, and --outbox NAME or --table NAME; or first create an outbox: tidegate migrate up --url " + shellWord(url)
+		return "this command again with --force, and --outbox NAME or --table NAME; or first create an outbox: tidegate migrate up --url " + shquote.Quoted(url)
 	case !r.needsGrants:
 		return first + doctor
 	case f.provider != "self":
 		file += " --provider " + f.provider
 		who = "the administrator"
 	}
-	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shellWord(url) + " # the role in the URL must be " + who
+	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url) + " # the role in the URL must be " + who
 }
 
 // configFlag returns the flag that makes another command read a file, or "" if it needs none.
@@ -237,7 +238,5 @@ func configFlag(file string) string {
 	if file == "" || file == config.DefaultFile {
 		return ""
 	}
-	return " --config " + shellWord(file)
+	return " --config " + shquote.Quoted(file)
 }
-
-func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

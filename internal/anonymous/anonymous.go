@@ -5,6 +5,8 @@ package anonymous
 import (
 	"regexp"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Roles is a query for the oids of the roles that Supabase, Neon and PostgREST give to visitors. Whoever signs up is "authenticated".
@@ -24,7 +26,7 @@ var creates = regexp.MustCompile(`(?m)^CREATE (?:TABLE IF NOT EXISTS|OR REPLACE 
 func RevokeNew(script string) string {
 	var names []string
 	for _, match := range creates.FindAllStringSubmatch(script, -1) {
-		names = append(names, literal(match[1]))
+		names = append(names, pgquote.Escaped(match[1]))
 	}
 	if len(names) == 0 {
 		return script
@@ -38,11 +40,13 @@ func RevokeNew(script string) string {
 }
 
 // RevokeTable returns the statement that revokes on a table, its partitions and its sequences. name is written as in SQL.
-func RevokeTable(name string) string { return block("ARRAY["+literal(name)+"]", "", tableGrants) }
+func RevokeTable(name string) string {
+	return block("ARRAY["+pgquote.Escaped(name)+"]", "", tableGrants)
+}
 
 // RevokeFunction returns the statement that revokes on a function. signature is written as in SQL.
 func RevokeFunction(signature string) string {
-	return block("ARRAY["+literal(signature)+"]", "", functionGrants)
+	return block("ARRAY["+pgquote.Escaped(signature)+"]", "", functionGrants)
 }
 
 // block returns one statement that evaluates names, runs create, and revokes.
@@ -61,14 +65,5 @@ BEGIN
         EXECUTE command;
     END LOOP;
 END `
-	tag := "$private"
-	for strings.Contains(body, tag) {
-		tag += "_"
-	}
-	return "DO " + tag + "$" + body + tag + "$;\n"
-}
-
-// literal returns a string constant that is valid with and without standard_conforming_strings.
-func literal(text string) string {
-	return "E'" + strings.NewReplacer(`'`, `''`, `\`, `\\`).Replace(text) + "'"
+	return "DO " + pgquote.Dollar("private", body) + ";\n"
 }

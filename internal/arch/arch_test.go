@@ -143,7 +143,14 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 }
 
 // private holds, for a public package, the internal ones that lie below it.
-var private = map[string][]string{"slot": {"internal/pgsession", "internal/pgcatalog", "internal/invalidation", "internal/recovery"}, "publish": {"internal/natsdial", "internal/recovery"}}
+var private = map[string][]string{
+	"slot":    {"internal/pgsession", "internal/pgcatalog", "internal/invalidation", "internal/recovery", "internal/pgquote"},
+	"publish": {"internal/natsdial", "internal/recovery", "internal/shquote"},
+	"outbox":  {"internal/pgquote"},
+
+	"internal/pgsession": {"internal/pgquote"},
+	"internal/recovery":  {"internal/shquote"},
+}
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.
 func checkFile(t *testing.T, f *file, pkg string, bans []ban) []string {

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Installed is the trigger function of a captured table. It outlives the table.
@@ -63,11 +65,8 @@ func List(ctx context.Context, db *pgx.Conn) ([]Installed, error) {
 	})
 }
 
-// Quote returns a name like schema.table as SQL.
-func Quote(table string) string { return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize() }
-
 // OwnOutbox returns the advice for a table of features that must not write to an outbox.
 func OwnOutbox(table, outbox string) string {
 	return fmt.Sprintf("give it its own outbox: CREATE TABLE %s (LIKE %s INCLUDING ALL); then run tidegate migrate capture %s --outbox %[3]s_outbox, and add that to outboxes",
-		Quote(table+"_outbox"), Quote(outbox), table)
+		pgquote.Table(table+"_outbox"), pgquote.Table(outbox), table)
 }

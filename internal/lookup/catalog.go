@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -51,14 +52,14 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 func (s *session) columnType(ctx context.Context, t *Table, column string) (string, error) {
 	kind, err := s.one(ctx, `SELECT pg_catalog.format_type(a.atttypid, -1) FROM pg_catalog.pg_attribute AS a
 		WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attname = $2 AND a.attnum > 0 AND NOT a.attisdropped`,
-		relation(t.Table), column)
+		pgquote.Table(t.Table), column)
 	if err != nil {
 		return "", err
 	}
 	if kind != "" {
 		return kind, nil
 	}
-	table, err := s.one(ctx, "SELECT pg_catalog.to_regclass($1)::text", relation(t.Table))
+	table, err := s.one(ctx, "SELECT pg_catalog.to_regclass($1)::text", pgquote.Table(t.Table))
 	if err != nil {
 		return "", err
 	}
@@ -81,7 +82,7 @@ func (s *session) lockHolder(ctx context.Context) string {
 	}
 	holders, err := s.one(ctx, `SELECT string_agg(DISTINCT l.pid::text, ', ') FROM pg_catalog.pg_locks AS l
 		JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = pg_catalog.current_database()
-		WHERE l.relation = pg_catalog.to_regclass($1) AND l.mode = 'AccessExclusiveLock' AND l.granted`, relation(s.asked.Table))
+		WHERE l.relation = pg_catalog.to_regclass($1) AND l.mode = 'AccessExclusiveLock' AND l.granted`, pgquote.Table(s.asked.Table))
 	if err != nil || holders == "" {
 		return ""
 	}

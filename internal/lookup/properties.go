@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // values returns the expression for Row.Values. What cannot fit into a message is not transferred.
@@ -18,7 +19,7 @@ func (t *Table) values() string {
 	}
 	var types, names []string
 	for _, name := range t.Properties {
-		types, names = append(types, "pg_catalog.pg_typeof("+quote(name)+")::oid::text || ' '"), append(names, quote(name))
+		types, names = append(types, "pg_catalog.pg_typeof("+pgquote.Ident(name)+")::oid::text || ' '"), append(names, pgquote.Ident(name))
 	}
 	return fmt.Sprintf("pg_catalog.left(%s || ROW(%s)::text, %d)", strings.Join(types, " || "), strings.Join(names, ", "), t.maxBytes())
 }

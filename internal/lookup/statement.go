@@ -5,9 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Result columns, in the order of both statements.
@@ -32,13 +31,6 @@ type catalog struct {
 	source  string // the FROM item of the statements
 }
 
-// relation quotes a name like schema.table.
-func relation(name string) string {
-	return pgx.Identifier(strings.SplitN(name, ".", 2)).Sanitize()
-}
-
-func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
-
 // given returns the FROM item for a parameter that holds the geometries themselves, as PostgreSQL writes them. No table is
 // read.
 func given(postgis string) string {
@@ -51,15 +43,15 @@ func given(postgis string) string {
 func (t *Table) features(postgis string, keys []string) string {
 	version := "NULL::text"
 	if t.Version != "" {
-		version = quote(t.Version) + "::text"
+		version = pgquote.Ident(t.Version) + "::text"
 	}
 	var ids strings.Builder
 	for i, column := range t.ID {
-		fmt.Fprintf(&ids, "%s AS id%d, ", quote(column), i+1)
+		fmt.Fprintf(&ids, "%s AS id%d, ", pgquote.Ident(column), i+1)
 	}
 	return fmt.Sprintf(`unnest($1::text[]) WITH ORDINALITY AS k(id, ord)
           LEFT JOIN (SELECT true AS found, %s%s AS version, %s AS vals, %s::%s.geometry AS geom FROM %s) AS t ON %s`,
-		ids.String(), version, t.values(), quote(t.Geom), postgis, relation(t.Table), match(keys))
+		ids.String(), version, t.values(), pgquote.Ident(t.Geom), postgis, pgquote.Table(t.Table), match(keys))
 }
 
 // match returns the condition under which a feature t has the key k.id.

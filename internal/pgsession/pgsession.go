@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Setting is a run-time parameter of PostgreSQL. Value has no quotes. An empty one is the default of the role.
@@ -29,7 +31,7 @@ func (s Setting) literal() string {
 	if s.Value == "" {
 		return "NULL"
 	}
-	return "'" + strings.ReplaceAll(s.Value, "'", "''") + "'"
+	return pgquote.Literal(s.Value)
 }
 
 // dataKey is the key of the *prelude in the custom data of a pooled connection.

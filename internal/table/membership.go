@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Membership is how the tables' publication holds a table.
@@ -82,7 +83,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
 	content, _ = json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
-	pub, quoted := identifiers(publication), Quote(shape.Name)
+	pub, quoted := pgquote.Idents(publication), Quote(shape.Name)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
 	switch {
 	case parent != "":

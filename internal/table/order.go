@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Seq is the order column of tidegate's own tables.
@@ -215,11 +217,7 @@ func AddColumn(table, name, created string) string {
 		"UPDATE %[1]s AS o SET %[2]s = r.n FROM (SELECT t.tableoid AS rel, t.ctid AS tid, row_number() OVER (ORDER BY %[3]s) AS n FROM %[1]s AS t) AS r "+
 		"WHERE o.tableoid = r.rel AND o.ctid = r.tid; "+
 		"ALTER TABLE %[1]s ALTER %[2]s SET NOT NULL, ALTER %[2]s ADD GENERATED ALWAYS AS IDENTITY; "+
-		"PERFORM setval(pg_get_serial_sequence('%[4]s', '%[2]s'), max(%[2]s)) FROM %[1]s; END",
-		table, name, written(created), strings.ReplaceAll(table, "'", "''"))
-	quote := "$$"
-	for n := 1; strings.Contains(body, quote); n++ {
-		quote = fmt.Sprintf("$tidegate%d$", n)
-	}
-	return "DO " + quote + " " + body + " " + quote
+		"PERFORM setval(pg_get_serial_sequence(%[4]s, '%[2]s'), max(%[2]s)) FROM %[1]s; END",
+		table, name, written(created), Literal(table))
+	return "DO " + pgquote.Dollar("", " "+body+" ")
 }

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -117,14 +116,6 @@ func alter(action string, tables ...string) string {
 	return lockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
 }
 
-func identifiers(names ...string) string {
-	quoted := make([]string, len(names))
-	for i, name := range names {
-		quoted[i] = pgx.Identifier{name}.Sanitize()
-	}
-	return strings.Join(quoted, ", ")
-}
-
 func (r *Relation) checkKind() error {
 	if len(r.Children) > 0 {
 		return r.refuse(r.Children[0]+" inherits from it, and no key is unique across both",
@@ -192,7 +183,7 @@ func (r *Relation) checkKey(key []string) error {
 	}
 	for _, column := range key {
 		if !r.Column(column).NotNull {
-			return r.refuse("key column "+column+" may be NULL", alter("ALTER "+identifiers(column)+" SET NOT NULL", name))
+			return r.refuse("key column "+column+" may be NULL", alter("ALTER "+pgquote.Idents(column)+" SET NOT NULL", name))
 		}
 	}
 	seen := "has no unique index"
@@ -209,7 +200,7 @@ func (r *Relation) checkKey(key []string) error {
 		}
 	}
 	return r.refuse(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
-		alter("ADD UNIQUE ("+identifiers(key...)+")", name)+" -- if the application never repeats it, even within a statement")
+		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
 }
 
 func (r *Relation) checkIdentity(s *changes.Shape) error {
@@ -256,7 +247,7 @@ func (r *Relation) checkAccess(s *changes.Shape) error {
 	for _, c := range s.Columns {
 		if !r.Column(c.Name).Readable {
 			return r.refuse("role "+r.Role+" may not read column "+c.Name,
-				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", identifiers(schema), r.Role, r.Parts[0].Name))
+				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
 		}
 	}
 	for _, i := range s.Key { // a copy names the key's type

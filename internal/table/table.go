@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Spec is an outbox table as it is configured.
@@ -166,7 +167,7 @@ func (t *Table) Key() string { return t.ID() + ", " + Column(t.CreatedName()) }
 func (s Spec) From() string { return " FROM " + s.Quoted() + " AS t" }
 
 // Quote returns schema.table, quoted for SQL.
-func Quote(table string) string { return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize() }
+func Quote(table string) string { return pgquote.Table(table) }
 
 // Column returns a column of t as SQL; NULL if name is "".
 func Column(name string) string {
@@ -176,16 +177,10 @@ func Column(name string) string {
 	return "t." + ident(name)
 }
 
-func ident(name string) string { return pgx.Identifier{name}.Sanitize() }
+func ident(name string) string { return pgquote.Ident(name) }
 
 // Literal quotes a value for either setting of standard_conforming_strings. PostgreSQL reads it as a value of the type that it is compared with.
-func Literal(value string) string {
-	quoted := "'" + strings.ReplaceAll(value, "'", "''") + "'"
-	if strings.Contains(value, `\`) {
-		return "E" + strings.ReplaceAll(quoted, `\`, `\\`)
-	}
-	return quoted
-}
+func Literal(value string) string { return pgquote.Literal(value) }
 
 // list applies sql to each item, and joins the results with commas.
 func list(items []string, sql func(string) string) string {

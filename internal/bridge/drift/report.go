@@ -8,11 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -64,7 +63,7 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 		}
 		query := "SELECT * FROM " + o.Spec().Quoted()
 		if createdAt := m.createdAt[o.Table.Name]; createdAt != "" && !from.IsZero() {
-			query += fmt.Sprintf(" WHERE %s >= '%s'", pgx.Identifier{createdAt}.Sanitize(), from.Add(-beganEarlier).UTC().Format(time.RFC3339))
+			query += fmt.Sprintf(" WHERE %s >= '%s'", pgquote.Ident(createdAt), from.Add(-beganEarlier).UTC().Format(time.RFC3339))
 		}
 		queries = append(queries, query+fmt.Sprintf(" (published rows have a message with Nats-Msg-Id %s/%s/<%s>)", m.source.Config.Source.Name, o.Table.Name, columnNames(o.Table).ID))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
@@ -80,7 +81,7 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.
 		found = append(found, &Problem{Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role)})
 	}
 	if a.RowSecurity {
-		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgx.Identifier{a.Role}.Sanitize() + " BYPASSRLS"}})
+		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}})
 	}
 	if a.Cached != "" {
 		found = append(found, &Problem{

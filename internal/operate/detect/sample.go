@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -28,7 +29,7 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		if t.unread != nil {
 			return nil
 		}
-		value := pgx.Identifier{c.Name}.Sanitize()
+		value := pgquote.Ident(c.Name)
 		if c.Type != "bytea" {
 			value = "convert_to(" + value + "::text, 'UTF8')"
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -57,7 +58,7 @@ func (f *Facts) isPooler(err error) bool {
 func checkSame(_ context.Context, f *Facts) []Finding {
 	here, there := f.server, f.walsender
 	if here.SystemID == "" {
-		return one(unseen("the system identifier, which the role may not read by SQL", nil, step(SQL, "GRANT EXECUTE ON FUNCTION pg_control_system(), pg_control_checkpoint() TO %s", ident(f.database.role))))
+		return one(unseen("the system identifier, which the role may not read by SQL", nil, step(SQL, "GRANT EXECUTE ON FUNCTION pg_control_system(), pg_control_checkpoint() TO %s", pgquote.Ident(f.database.role))))
 	}
 	if here.SystemID != there.Identity.SystemID || here.Database != there.Identity.Database {
 		return one(found(Fail, fmt.Sprintf("postgres.url leads to system %s, database %s; postgres.replication_url to system %s, database %s",
@@ -122,17 +123,17 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 	case pg.Code == "28000" && strings.Contains(pg.Message, "no pg_hba.conf entry"):
 		return []Step{step(HBA, "%s", hbaLine(pg.Message, at)), reload()}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "not permitted to log in"):
-		return []Step{step(SQL, "ALTER ROLE %s LOGIN", ident(at.User))}
+		return []Step{step(SQL, "ALTER ROLE %s LOGIN", pgquote.Ident(at.User))}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "does not exist"):
-		return []Step{step(SQL, "CREATE ROLE %s LOGIN REPLICATION", ident(at.User)), step(Command, "tidegate init --sql")}
+		return []Step{step(SQL, "CREATE ROLE %s LOGIN REPLICATION", pgquote.Ident(at.User)), step(Command, "tidegate init --sql")}
 	case pg.Code == "42501" && strings.Contains(pg.Message, "permission denied for database"):
-		return []Step{step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", ident(at.Database), ident(at.User))}
+		return []Step{step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
 	case pg.Code == "42501":
 		return f.letReplicate(at.User)
 	case pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders"):
 		return f.setting("max_wal_senders", "20", true)
 	case pg.Code == "53300" && strings.Contains(pg.Message, "role"):
-		return []Step{step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", ident(at.User))}
+		return []Step{step(SQL, "ALTER ROLE %s CONNECTION LIMIT -1", pgquote.Ident(at.User))}
 	}
 	return []Step{step(Do, "%s", slot.Explain(err))}
 }
@@ -161,9 +162,5 @@ func hbaLine(message string, at *pgx.ConnConfig) string {
 	if at.TLSConfig != nil {
 		kind = "hostssl"
 	}
-	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, ident(at.Database), ident(at.User), host)
+	return fmt.Sprintf("%s %s %s %s scram-sha-256", kind, pgquote.Ident(at.Database), pgquote.Ident(at.User), host)
 }
-
-func ident(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-func relation(table string) string { return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize() }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -40,7 +41,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 			step(Do, "restore that server, correct postgres.lookup_url, or look up on the primary only"), step(Config, `postgres.lookup_url: ""`))
 	case err == nil && f.slow(t, o.Features.ID):
 		return found(Warn, fmt.Sprintf("no index begins with %s: every look-up scans the whole table", strings.Join(o.Features.ID, " or ")),
-			step(SQL, "CREATE INDEX ON %s (%s)", relation(name), idents(o.Features.ID)))
+			step(SQL, "CREATE INDEX ON %s (%s)", pgquote.Table(name), pgquote.Idents(o.Features.ID...)))
 	case err == nil:
 		return ok("geometry can be looked up")
 	case exitcode.Code(err) == exitcode.Unexpected: // no answer in time
@@ -63,19 +64,11 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 	if l.Version != "" && !t.has(l.Version) {
 		return []Step{
-			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", relation(l.Table), ident(l.Version)),
+			step(SQL, "ALTER TABLE %s ADD COLUMN %s bigint NOT NULL DEFAULT 1", pgquote.Table(l.Table), pgquote.Ident(l.Version)),
 			step(Do, "or set outboxes[%d].feature.version to the column that holds the version", i),
 		}
 	}
 	return []Step{step(Do, "%s", hint)}
-}
-
-func idents(names []string) string {
-	var quoted []string
-	for _, name := range names {
-		quoted = append(quoted, ident(name))
-	}
-	return strings.Join(quoted, ", ")
 }
 
 func (f *Facts) slow(t *tableFacts, key []string) bool {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -45,6 +46,6 @@ func (f *Facts) identify(refused *slot.RefusedError) []Step {
 	}
 	return []Step{
 		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL", table),
-		step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", relation(table)),
+		step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)),
 	}
 }

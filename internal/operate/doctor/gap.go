@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -21,7 +22,7 @@ func (f *Facts) replaceSlot() []Step {
 }
 
 func makeSlot(name string) Step {
-	return step(SQL, "SELECT pg_create_logical_replication_slot(%s, %s)", literal(name), literal(slot.Plugin))
+	return step(SQL, "SELECT pg_create_logical_replication_slot(%s, %s)", pgquote.Literal(name), pgquote.Literal(slot.Plugin))
 }
 
 // leaveSlot returns the steps that move the source away from an existing slot, which no checkpoint shows to be its own.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -65,7 +66,7 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *table.Table) (g growth, e
 		}
 		oldest = fmt.Sprintf(`(SELECT min(%[1]s) FROM (SELECT unnest(histogram_bounds::text::text[] || most_common_vals::text::text[])::%[2]s AS %[3]s
 			FROM pg_stats WHERE (schemaname, tablename, attname) = (s.schemaname, s.relname, %[4]s)) t WHERE isfinite(%[1]s))`,
-			t.CreatedAt(), typ, ident(name), literal(name))
+			t.CreatedAt(), typ, pgquote.Ident(name), pgquote.Literal(name))
 	}
 	query := `WITH RECURSIVE part (oid, stays) AS (
 			SELECT c.oid, true FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname || '.' || c.relname = $1

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // checkMessages checks who may write logical messages to the WAL. The bridge's heartbeat is such a message.
@@ -30,7 +32,7 @@ func checkMessages(ctx context.Context, f *Facts) []Finding {
 		return one(unseen("who may write logical messages", err))
 	}
 	list := strings.Join(functions, ", ")
-	grant := step(SQL, "GRANT EXECUTE ON FUNCTION %s TO %s", list, ident(f.database.role))
+	grant := step(SQL, "GRANT EXECUTE ON FUNCTION %s TO %s", list, pgquote.Ident(f.database.role))
 	switch {
 	case !ours:
 		return one(found(Warn, fmt.Sprintf("role %s may not write logical messages: no heartbeat", f.database.role), grant))

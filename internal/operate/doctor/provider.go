@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // own is the provider of a self-hosted PostgreSQL.
@@ -39,7 +40,7 @@ func (f *Facts) setting(name, value string, restart bool) []Step {
 		}
 		return []Step{fix}
 	}
-	fix := []Step{step(SQL, "ALTER SYSTEM SET %s = %s", name, literal(value))}
+	fix := []Step{step(SQL, "ALTER SYSTEM SET %s = %s", name, pgquote.Literal(value))}
 	if restart {
 		return append(fix, step(Restart, "restart PostgreSQL"))
 	}
@@ -47,5 +48,3 @@ func (f *Facts) setting(name, value string, restart bool) []Step {
 }
 
 func reload() Step { return step(SQL, "SELECT pg_reload_conf()") }
-
-func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -99,8 +100,8 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 	}
 	if missing, needed := f.leftOut(table); len(missing) > 0 {
 		finding := found(Warn, "the publication's column list leaves out "+strings.Join(missing, ", "), f.unlessShared("slot.publication", []Step{
-			step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", ident(f.slot.Publication), relation(table)),
-			step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", ident(f.slot.Publication), relation(table)),
+			step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
+			step(SQL, "ALTER PUBLICATION %s ADD TABLE %s", pgquote.Ident(f.slot.Publication), pgquote.Table(table)),
 		})...)
 		if needed {
 			finding.Level = Fail
@@ -213,7 +214,7 @@ func (f *Facts) dropOthers(ctx context.Context) Step {
 	if err := f.sql.QueryRow(ctx, query, f.slot.Publication, f.slot.Tables).Scan(&tables); err != nil || tables == "" {
 		return step(Do, "make the publication list only the outboxes, with publish_via_partition_root = true")
 	}
-	return step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", ident(f.slot.Publication), tables)
+	return step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(f.slot.Publication), tables)
 }
 
 func (f *Facts) ownPublication() []Step {
@@ -234,11 +235,11 @@ func (f *Facts) moreThanInserts() Finding {
 		}
 	}
 	slices.Sort(breaks)
-	fix := []Step{step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", ident(f.slot.Publication))}
+	fix := []Step{step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(f.slot.Publication))}
 	if len(f.otherReaders()) > 0 { // they may need the updates
 		fix = f.ownPublication()
 		for _, table := range breaks {
-			fix = append(fix, step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", relation(table)))
+			fix = append(fix, step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)))
 		}
 	}
 	if len(breaks) > 0 {

@@ -3,6 +3,8 @@ package doctor
 import (
 	"context"
 	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 func checkRole(_ context.Context, f *Facts) []Finding {
@@ -24,5 +26,5 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 		return one(ok("%s sees other sessions", f.database.role))
 	}
 	return one(unseen("what other sessions do: alerts name a process, but not what it is waiting for", nil,
-		step(SQL, "GRANT pg_monitor TO %s", ident(f.database.role))))
+		step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -87,7 +88,7 @@ func (f *Facts) otherStandbys() string {
 	}
 	if strings.Contains(setting, "*") {
 		for _, s := range f.database.standbys {
-			names = append(names, ident(s))
+			names = append(names, pgquote.Ident(s))
 		}
 	}
 	if len(names) == 0 {

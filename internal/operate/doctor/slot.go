@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -76,7 +77,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	pid := f.server.Slot.ActivePID
 	var app *string
 	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
-		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", ident(f.database.role)))
+		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
 	}
 	if *app == slot.AppName(f.slot.Slot) {
 		return ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)

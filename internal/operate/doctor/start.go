@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -71,10 +72,10 @@ func (f *Facts) readOutboxes() (fix []Step) {
 func (f *Facts) letRead(name string, t *tableFacts) (fix []Step) {
 	if !t.usage {
 		schema, _, _ := strings.Cut(name, ".")
-		fix = append(fix, step(SQL, "GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(f.database.role)))
+		fix = append(fix, step(SQL, "GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(f.database.role)))
 	}
 	if !t.read {
-		fix = append(fix, step(SQL, "GRANT SELECT ON %s TO %s", relation(name), ident(f.database.role)))
+		fix = append(fix, step(SQL, "GRANT SELECT ON %s TO %s", pgquote.Table(name), pgquote.Ident(f.database.role)))
 	}
 	return fix
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/router"
@@ -99,7 +100,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 	}
 	quoted := make([]string, len(columns))
 	for i, c := range columns {
-		quoted[i] = ident(c) + "::text" // json has no equality
+		quoted[i] = pgquote.Ident(c) + "::text" // json has no equality
 	}
 	tx, err := f.sql.Begin(ctx)
 	if err != nil {
@@ -110,7 +111,7 @@ func (f *Facts) distinct(ctx context.Context, name string, columns []string, t *
 		return 0, err
 	}
 	var n float64
-	err = tx.QueryRow(ctx, fmt.Sprintf("SELECT count(*)::float8 FROM (SELECT DISTINCT %s FROM %s) d", strings.Join(quoted, ", "), relation(name))).Scan(&n)
+	err = tx.QueryRow(ctx, fmt.Sprintf("SELECT count(*)::float8 FROM (SELECT DISTINCT %s FROM %s) d", strings.Join(quoted, ", "), pgquote.Table(name))).Scan(&n)
 	return n, err
 }
 

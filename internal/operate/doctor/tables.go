@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -180,7 +181,7 @@ func (f *Facts) addKey(ctx context.Context, name, id string) Step {
 	if err := f.sql.QueryRow(ctx, query, name, id).Scan(&more, &expression); err != nil || expression {
 		return step(Do, "add a primary key on column %s to the table, or to each of its partitions", id)
 	}
-	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", relation(name), ident(id), more)
+	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", pgquote.Table(name), pgquote.Ident(id), more)
 }
 
 func checkKeys(ctx context.Context, f *Facts) []Finding {
@@ -229,4 +230,6 @@ func checkReads(_ context.Context, f *Facts) []Finding {
 	return all
 }
 
-func seeEverything(role string) Step { return step(SQL, "ALTER ROLE %s BYPASSRLS", ident(role)) }
+func seeEverything(role string) Step {
+	return step(SQL, "ALTER ROLE %s BYPASSRLS", pgquote.Ident(role))
+}

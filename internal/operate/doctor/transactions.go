@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -21,7 +22,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		long := b.Age >= f.options.longTransaction()
 		switch {
 		case b.Prepared != "" && long: // its coordinator may have promised to commit it
-			all = append(all, found(Warn, b.String(), step(Do, "finish it as its transaction manager decided: COMMIT PREPARED %s, or ROLLBACK PREPARED %[1]s", literal(b.Prepared))))
+			all = append(all, found(Warn, b.String(), step(Do, "finish it as its transaction manager decided: COMMIT PREPARED %s, or ROLLBACK PREPARED %[1]s", pgquote.Literal(b.Prepared))))
 		case b.Prepared == "" && long:
 			all = append(all, found(Warn, b.String(),
 				step(Do, "find out whose transaction it is, and let it end. If its work may be rolled back, pg_terminate_backend(%d) ends it", b.PID)))
@@ -34,7 +35,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		if n := len(hidden) - 1; n > 0 {
 			what += fmt.Sprintf(" (and %d younger ones)", n)
 		}
-		all = append(all, unseen(what, nil, step(SQL, "GRANT pg_monitor TO %s", ident(f.database.role))))
+		all = append(all, unseen(what, nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
 	}
 	if len(all) > 0 {
 		return all

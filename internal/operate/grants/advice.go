@@ -1,6 +1,10 @@
 package grants
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+)
 
 // Title returns the full name of a service; "" if it is unknown. slots is false if the service allows no logical replication
 // slots.
@@ -24,12 +28,12 @@ func Mind(name string) []string { return of(name).mind }
 func LetReplicate(name, role string) string {
 	switch of(name).role {
 	case byMembership:
-		return "GRANT rds_replication TO " + ident(role)
+		return "GRANT rds_replication TO " + pgquote.Ident(role)
 	case byConsole, bySupport:
 		return ""
 	case byAttribute:
 	}
-	return "ALTER ROLE " + ident(role) + " LOGIN REPLICATION"
+	return "ALTER ROLE " + pgquote.Ident(role) + " LOGIN REPLICATION"
 }
 
 // of returns a service. An unknown name counts as a self-managed server.

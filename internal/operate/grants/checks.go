@@ -3,6 +3,8 @@ package grants
 import (
 	"fmt"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // privileged is do for a block that needs privileges. If they are missing, its error says who has them.
@@ -17,7 +19,7 @@ func (s *script) privileged(format string, args ...any) {
 	s.do(`%sEXCEPTION WHEN insufficient_privilege THEN
   RAISE insufficient_privilege USING MESSAGE = format('role %%I may not run this script: %%s', current_user, SQLERRM),
     HINT = %s;
-END`, strings.TrimSuffix(fmt.Sprintf(format, args...), "END"), literal(who))
+END`, strings.TrimSuffix(fmt.Sprintf(format, args...), "END"), pgquote.Literal(who))
 }
 
 // published returns the outboxes and tables as an SQL array.
@@ -26,7 +28,7 @@ func (s *script) published() string {
 	for _, t := range s.cfg.Tables {
 		names = append(names, t.Table)
 	}
-	return "ARRAY[" + each(names, func(name string) string { return literal(relation(name)) }) + "]::text[]"
+	return "ARRAY[" + each(names, func(name string) string { return pgquote.Literal(pgquote.Table(name)) }) + "]::text[]"
 }
 
 // checkOwner fails for a role whose GRANT would only warn. The administrators of managed services may have rights that the catalog lacks.
@@ -50,6 +52,6 @@ func (s *script) end(next string) string {
   IF (SELECT bool_and(has_table_privilege(r.oid, to_regclass(t), 'SELECT')) FROM pg_roles r, unnest(%s) AS t WHERE rolname = %s) THEN
     RAISE INFO 'next: %%', %s;
   END IF;
-END`, s.published(), literal(s.role), literal(next))
+END`, s.published(), pgquote.Literal(s.role), pgquote.Literal(next))
 	return s.text.String()
 }

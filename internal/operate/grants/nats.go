@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
 )
@@ -276,11 +277,11 @@ func (p *Permissions) NSC() string {
 		for i, s := range subjects {
 			names[i] = s.Name
 		}
-		return quoteShell(strings.Join(names, ","))
+		return shquote.Quoted(strings.Join(names, ","))
 	}
 	var text string
 	for _, u := range []User{p.User, p.Operator} {
-		text += fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", quoteShell(u.Name), list(u.Publish), list(u.Subscribe))
+		text += fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", shquote.Quoted(u.Name), list(u.Publish), list(u.Subscribe))
 	}
 	text += "# For every user of the account that has no permissions of its own:\nnsc edit account \\\n  --deny-pub " + list(p.OthersPublish)
 	if len(p.OthersSubscribe) > 0 {
@@ -288,5 +289,3 @@ func (p *Permissions) NSC() string {
 	}
 	return text + "\n"
 }
-
-func quoteShell(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -1,6 +1,9 @@
 package grants
 
-import "github.com/tidegate-cdc/tidegate/internal/source"
+import (
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
 
 // polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
 func (s *script) polling() {
@@ -37,10 +40,10 @@ func (s *script) polling() {
 
 // createRole creates a role that may log in and connect to the database, and nothing else.
 func (s *script) createRole(name, password string) {
-	create := "CREATE ROLE " + ident(name) + " LOGIN" + password
+	create := "CREATE ROLE " + pgquote.Ident(name) + " LOGIN" + password
 	if s.provider.role == byConsole && s.provider.noSlots {
-		create = "RAISE EXCEPTION 'create role % with the service''s own tool first', " + literal(name)
+		create = "RAISE EXCEPTION 'create role % with the service''s own tool first', " + pgquote.Literal(name)
 	}
-	s.privileged("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", literal(name), create)
-	s.sql("GRANT CONNECT ON DATABASE %s TO %s", ident(s.database), ident(name))
+	s.privileged("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", pgquote.Literal(name), create)
+	s.sql("GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(s.database), pgquote.Ident(name))
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -79,14 +78,8 @@ func schemasOf(tables []string) (schemas []string) {
 	return schemas
 }
 
-func ident(name string) string { return pgx.Identifier{name}.Sanitize() }
-
-func relation(table string) string { return pgx.Identifier(strings.SplitN(table, ".", 2)).Sanitize() }
-
-// inComment returns text without line breaks, which would end a comment in SQL and in nats-server's configuration.
+// inComment returns text without line breaks, which would end a comment in nats-server's configuration.
 func inComment(text string) string { return strings.NewReplacer("\n", " ", "\r", " ").Replace(text) }
-
-func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
 // each applies do to every item, and joins the results with commas.
 func each(items []string, do func(string) string) string {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -68,7 +69,7 @@ type script struct {
 func (s *script) comment(lines ...string) {
 	r := strings.NewReplacer("{database}", copyable(s.database, "<database>"), "{role}", copyable(s.role, "<role>"))
 	for _, line := range lines {
-		s.text.WriteString(strings.TrimRight("-- "+inComment(r.Replace(line)), " ") + "\n")
+		s.text.WriteString(pgquote.Comment(r.Replace(line)) + "\n")
 	}
 }
 
@@ -90,13 +91,10 @@ func (s *script) sql(format string, args ...any) { fmt.Fprintf(&s.text, format+"
 
 // do writes a PL/pgSQL block, with a dollar quote that the block does not contain.
 func (s *script) do(format string, args ...any) {
-	body := fmt.Sprintf(format, args...)
-	quote := "$$"
-	for n := 1; strings.Contains(body, quote); n++ {
-		quote = fmt.Sprintf("$tidegate%d$", n)
-	}
-	s.text.WriteString("DO " + quote + "\n" + body + "\n" + quote + ";\n")
+	s.sql("%s", block(fmt.Sprintf(format, args...)))
 }
+
+func block(body string) string { return "DO " + pgquote.Dollar("", "\n"+body+"\n") }
 
 // head writes the introduction, with lines about the provider.
 func (s *script) head(lines []string) {
@@ -114,7 +112,7 @@ func (s *script) head(lines []string) {
 
 func (s *script) login() {
 	s.roleSection("1. The role: LOGIN and REPLICATION, and nothing else.")
-	role, name := ident(s.role), literal(s.role)
+	role, name := pgquote.Ident(s.role), pgquote.Literal(s.role)
 	missing := "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = " + name + ") THEN\n    "
 	switch s.provider.role {
 	case byAttribute:
@@ -130,7 +128,7 @@ func (s *script) login() {
 	case byConsole:
 		s.do("BEGIN\n  %sRAISE EXCEPTION 'create role %% in the console first: only roles created there may replicate', %s;\n  END IF;\nEND", missing, name)
 	}
-	s.sql("GRANT CONNECT ON DATABASE %s TO %s", ident(s.database), ident(s.role))
+	s.sql("GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(s.database), pgquote.Ident(s.role))
 }
 
 func (s *script) reads() {
@@ -141,9 +139,9 @@ func (s *script) reads() {
 	s.section("2. Read access. Replication needs no SELECT on an outbox. The first start does, for rows that are older than the slot (not with",
 		"slot.snapshot: skip), and so do the commands that compare tables with streams.")
 	for _, schema := range schemasOf(s.outboxes) {
-		s.sql("GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(s.role))
+		s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(s.role))
 	}
-	s.sql("GRANT SELECT ON %s TO %s", each(s.outboxes, relation), ident(s.role))
+	s.sql("GRANT SELECT ON %s TO %s", each(s.outboxes, pgquote.Table), pgquote.Ident(s.role))
 	s.readFeatures()
 }
 
@@ -155,9 +153,9 @@ func (s *script) readFeatures() {
 	s.comment("The feature tables, to look up geometry. A feature hidden by row security would look deleted: on a table with row security, the role",
 		"needs BYPASSRLS too, or feature.table must name a view whose owner sees every row.")
 	for _, schema := range schemasOf(s.features) {
-		s.sql("GRANT USAGE ON SCHEMA %s TO %s", ident(schema), ident(s.role))
+		s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Ident(schema), pgquote.Ident(s.role))
 	}
-	s.sql("GRANT SELECT ON %s TO %s", each(s.features, relation), ident(s.role))
+	s.sql("GRANT SELECT ON %s TO %s", each(s.features, pgquote.Table), pgquote.Ident(s.role))
 	s.usePostGIS()
 }
 
@@ -168,7 +166,7 @@ BEGIN
   IF NOT has_schema_privilege(%[1]s, gis, 'USAGE') THEN
     EXECUTE format('GRANT USAGE ON SCHEMA %%I TO %%I', gis, %[1]s);
   END IF;
-END`, literal(s.role))
+END`, pgquote.Literal(s.role))
 }
 
 func (s *script) publication() {
@@ -187,7 +185,7 @@ func (s *script) featuresPublication() {
 	s.comment("The publication of the feature tables' changes (outboxes[].geometry: wal). It includes updates and deletes, so every table and every",
 		"partition needs a replica identity, such as a primary key. Otherwise the script stops, as the application's own changes would fail.")
 	name := s.cfg.Slot.FeaturesPublication
-	quoted := each(tables, func(table string) string { return literal(relation(table)) })
+	quoted := each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) })
 	s.do(`DECLARE
   unfit text := (SELECT min(name) FROM (%s) AS unidentified);
 BEGIN
@@ -195,9 +193,9 @@ BEGIN
     RAISE EXCEPTION '%% has no replica identity: in publication %% its updates and deletes would fail', unfit, %s
       USING HINT = 'Give it a primary key, and run this again.';
   END IF;
-END`, slot.UnidentifiedSQL(literal(name), "ARRAY["+quoted+"]"), literal(name))
-	s.publish(name, tables, slot.CreateFeaturesSQL, fmt.Sprintf(sendGenerated, literal(name), ident(name), pgcatalog.Generated("p"),
-		pgcatalog.FeaturesGenerated(literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
+END`, slot.UnidentifiedSQL(pgquote.Literal(name), "ARRAY["+quoted+"]"), pgquote.Literal(name))
+	s.publish(name, tables, slot.CreateFeaturesSQL, fmt.Sprintf(sendGenerated, pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Generated("p"),
+		pgcatalog.FeaturesGenerated(pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
 		pgcatalog.Held("p"), pgcatalog.Unidentified("t.id", pgcatalog.Generated("p"))))
 }
 
@@ -225,13 +223,13 @@ BEGIN
       EXECUTE format('ALTER PUBLICATION %%I ADD TABLE %%s', %[1]s, wanted);
     END IF;
   END LOOP;%[4]s
-END`, literal(name), create(name, tables), each(tables, func(table string) string { return literal(relation(table)) }), then)
+END`, pgquote.Literal(name), create(name, tables), each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then)
 }
 
 func (s *script) monitoring() {
 	s.section("4. Optional. With pg_monitor, the bridge can also report how long other sessions' transactions have been open and what they are",
 		"waiting for. Without it, it reports only their process and user. Slot, retained WAL, lag and alerts do not need it.")
-	s.comment(fmt.Sprintf("GRANT pg_monitor TO %s;", ident(s.role)))
+	s.comment(fmt.Sprintf("GRANT pg_monitor TO %s;", pgquote.Ident(s.role)))
 }
 
 // maintenance creates the role of tidegate maintain, if that is configured to delete rows.
@@ -241,12 +239,12 @@ func (s *script) maintenance() {
 		return
 	}
 	name := s.role + "_maintain"
-	role, tables := ident(name), outboxesOf(&config.Config{Outboxes: kept})
+	role, tables := pgquote.Ident(name), outboxesOf(&config.Config{Outboxes: kept})
 	s.section("The role of tidegate maintain, which deletes published rows (retention.keep). Set a password for it too, and give the command a",
 		"postgres.url of its own.")
 	s.createRole(name, "")
-	s.sql("GRANT USAGE ON SCHEMA %s TO %s", each(schemasOf(tables), ident), role)
-	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, relation), role)
+	s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Idents(schemasOf(tables)...), role)
+	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, pgquote.Table), role)
 	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")
 	s.comment("GRANT <owner of the outbox> TO " + role + ";")
 }
@@ -259,12 +257,11 @@ func (s *script) messages() {
 	s.section("5. Recommended, as a superuser and in every database of the server. By default, every role can write messages to the WAL with",
 		"pg_logical_emit_message. Up to PostgreSQL 15, a message of nearly 1 GiB stops all logical slots and crash recovery.",
 		"The bridge needs it for its heartbeat. Any other program that uses it needs the GRANT too.")
-	roles := literal(s.role)
+	roles := pgquote.Literal(s.role)
 	if s.cfg.Retention.Keep > 0 {
-		roles += ", " + literal(s.role+"_maintain")
+		roles += ", " + pgquote.Literal(s.role+"_maintain")
 	}
-	s.comment(strings.Split(fmt.Sprintf(`DO $$
-DECLARE
+	s.comment(strings.Split(block(fmt.Sprintf(`DECLARE
   emit regprocedure;
   member text;
 BEGIN
@@ -274,6 +271,5 @@ BEGIN
       EXECUTE format('GRANT EXECUTE ON FUNCTION %%s TO %%I', emit, member);
     END LOOP;
   END LOOP;
-END
-$$;`, roles), "\n")...)
+END`, roles))+";", "\n")...)
 }

@@ -1,6 +1,9 @@
 package grants
 
-import "github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+import (
+	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+)
 
 // tables publishes the tables of tables[]. Each has one block, which takes effect as a whole or not at all.
 func (s *script) tables() {
@@ -18,12 +21,12 @@ func (s *script) tables() {
   IF (SELECT to_jsonb(p) ->> 'pubgencols' = 'n' FROM pg_publication p WHERE pubname = %[1]s) THEN
     ALTER PUBLICATION %[2]s SET (publish_generated_columns = stored);
   END IF;
-END`, literal(name), ident(name))
+END`, pgquote.Literal(name), pgquote.Ident(name))
 	s.usePostGIS()
 	for _, t := range s.cfg.Tables {
-		s.do(publishTable, literal(relation(t.Table)), relation(t.Table), ident(schemasOf([]string{t.Table})[0]), ident(s.role),
-			literal(name), ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), literal(s.role),
-			literal(s.cfg.Slot.Publication)+", "+literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"))
+		s.do(publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
+			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
+			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -44,6 +45,6 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	}
 	return &exitcode.Error{
 		Code: exitcode.Found, Err: fmt.Errorf("no row of partition %s is deleted: it was attached with rows, and the slot does not send such rows", name),
-		Hint: fmt.Sprintf("publish them with tidegate verify --repair --all, if they are wanted; then run: COMMENT ON TABLE %s IS '%s'", name, mark),
+		Hint: fmt.Sprintf("publish them with tidegate verify --repair --all, if they are wanted; then run: COMMENT ON TABLE %s IS %s", name, pgquote.Literal(mark)),
 	}
 }

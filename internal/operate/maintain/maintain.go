@@ -169,8 +169,6 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	return t, err
 }
 
-func quote(column string) string { return pgx.Identifier{column}.Sanitize() }
-
 // measure reads the size of an outbox with its partitions.
 func (m *Maintainer) measure(ctx context.Context, t *outbox) error {
 	const query = `SELECT sum(pg_table_size(relid)), sum(pg_indexes_size(relid)), sum(pg_stat_get_dead_tuples(relid))::bigint

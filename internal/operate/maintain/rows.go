@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -39,13 +40,13 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	published := table.And(p.published, "NOT ("+m.stays(t)+")")
 	parked := append([]string{}, p.parked[t.Table]...)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
-	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", quote(order), typ)
+	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order), typ)
 	for where, last := "", (*string)(nil); ; where = behind {
 		args := []any{parked}
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, quote(order), t.sql.Created("<", m.cutoff()), t.sql.ID(), published, where, m.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), t.sql.ID(), published, where, m.Config.Retention.Batch, gone)
 		var deleted, old int64
 		began := time.Now()
 		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last); err != nil {
@@ -89,7 +90,7 @@ func (m *Maintainer) orderOf(ctx context.Context, t *outbox, from string) (colum
 		}
 		return "", "", &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("find the oldest rows of %s: no index has them in order", from),
-			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, quote(t.sql.CreatedName())),
+			Hint: fmt.Sprintf("CREATE INDEX %sON %s (%s)", concurrently, from, pgquote.Ident(t.sql.CreatedName())),
 		}
 	}
 	return column, typ, err

@@ -1,0 +1,55 @@
+package pgquote
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+// token matches a comment, a name in quotes, a string constant, or a word. A word keeps its apostrophe, so SQL may stand in a sentence.
+// Dollar quotes are not matched: what we put into them is code.
+var token = regexp.MustCompile(`(?s)--[^\n"']*(?:\n|$)|(?:U&)?(?:"[^"]*")+|E'(?:[^'\\]|\\.|'')*'|(?:'[^']*')+|[\w$[:^ascii:]]+'?`)
+
+// Printable returns the same statements with escapes for the control characters in names and constants. A line break in a name then ends
+// no line, and a terminal gets no command. It also covers names that the server has quoted.
+func Printable(sql string) string { return rewrite(sql, isControl) }
+
+// ASCII is Printable, with escapes for all other characters outside ASCII too. The statements then run in every client_encoding, but not in
+// a SQL_ASCII database.
+func ASCII(sql string) string {
+	return rewrite(sql, func(r rune) bool { return isControl(r) || r > unicode.MaxASCII })
+}
+
+func rewrite(sql string, matches func(rune) bool) string {
+	return token.ReplaceAllStringFunc(sql, func(t string) string {
+		switch {
+		case !strings.ContainsFunc(t, matches):
+			return t
+		case t[0] == '"':
+			t = "U&" + strings.ReplaceAll(t, `\`, `\\`)
+		case t[0] == '\'':
+			t = "E" + strings.ReplaceAll(t, `\`, `\\`)
+		}
+		switch {
+		case strings.HasPrefix(t, `U&"`):
+			return escape(t, matches, `\%04X`, `\+%06X`)
+		case strings.HasPrefix(t, "E'"):
+			return escape(t, matches, `\u%04X`, `\U%08X`)
+		}
+		return t
+	})
+}
+
+// Cut is strings.Cut for a separator outside names and constants.
+func Cut(sql, separator string) (before, after string, found bool) {
+	masked := token.ReplaceAllStringFunc(sql, func(t string) string {
+		if strings.ContainsAny(t, `"'`) {
+			return strings.Repeat("_", len(t))
+		}
+		return t
+	})
+	if i := strings.Index(masked, separator); i >= 0 {
+		return sql[:i], sql[i+len(separator):], true
+	}
+	return sql, "", false
+}
