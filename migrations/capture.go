@@ -117,6 +117,7 @@ func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
 			for _, warning := range s.warnings {
 				sql = pgquote.Comment("Warning: "+warning) + "\n" + sql
 			}
+			sql = pgquote.ScriptHead + sql
 		}
 		return err
 	})
@@ -144,7 +145,7 @@ func (c Capture) Remove(ctx context.Context, conn string) (*Captured, error) {
 // RemoveSQL returns what Remove would run.
 func (c Capture) RemoveSQL(ctx context.Context, conn string) (sql string, err error) {
 	err = withTable(ctx, conn, c.Table, func(_ *pgx.Conn, t *table) error {
-		sql = t.removeSQL()
+		sql = pgquote.ScriptHead + t.removeSQL()
 		return nil
 	})
 	return sql, err

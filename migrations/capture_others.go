@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // checkOthers compares the capture with those that exist. An outbox of features does not name their table, so it can serve only one.
@@ -28,7 +29,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 			if c.Features {
 				form = "as features"
 			}
-			return refuse("to replace it, first run tidegate migrate capture "+name+" --remove",
+			return refuse("to replace it, first run tidegate migrate capture "+shquote.Word(name)+" --remove",
 				"%s is already captured %s, into %s, and a table has only one capture", name, form, c.Outbox)
 		}
 	}
@@ -37,7 +38,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 			continue
 		}
 		reason := fmt.Sprintf("%s already gets the changes of %s, and those of %s cannot be told from them", c.Outbox, c.Table, name)
-		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + c.Table + " --remove"
+		hint := capture.OwnOutbox(name, c.Outbox) + "; or run tidegate migrate capture " + shquote.Word(c.Table) + " --remove"
 		var used bool
 		err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+pgquote.Table(c.Table)+")").Scan(&used)
 		if !repeated && (used || err != nil) { // a table that cannot be read may have rows

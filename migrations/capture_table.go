@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // table is a table in the catalog.
@@ -83,7 +84,7 @@ func (t *table) key() []string {
 func (t *table) capturable() error {
 	switch {
 	case t.partition != "":
-		return refuse("tidegate migrate capture "+t.partition, "%s is a partition of %s", t.name, t.partition)
+		return refuse("tidegate migrate capture "+shquote.Word(t.partition), "%s is a partition of %s", t.name, t.partition)
 	case t.kind == "v" || t.kind == "m":
 		return refuse("capture the tables that it reads", "%s is a view", t.name)
 	case t.kind == "f":

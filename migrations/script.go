@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 const scriptHead = `-- The tables of tidegate. Run this as a role that may create them. It can run again.
@@ -31,7 +32,7 @@ func Script(createPostGIS bool) (string, error) { return script(All(), createPos
 
 func script(steps []Migration, createPostGIS bool) (string, error) {
 	var b strings.Builder
-	b.WriteString(scriptHead + createSchema + createVersionTable + note(0))
+	b.WriteString(pgquote.ScriptHead + scriptHead + createSchema + createVersionTable + note(0))
 	for _, m := range spatialLast(steps) {
 		text, err := m.sql()
 		if err != nil {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // StreamConfig holds the settings of a stream that the bridge creates. A stream that exists keeps its own settings: the bridge only
@@ -98,8 +100,8 @@ func mayMake(s StreamConfig, subjects []string, named bool) error {
 	case !s.Create:
 		return &StreamError{
 			Stream: s.Name, Reason: "it does not exist",
-			Fix: fmt.Sprintf("set create: true for it under streams, or create it with `nats stream add %s --subjects %q`",
-				s.Name, strings.Join(subjects, ",")),
+			Fix: fmt.Sprintf("set create: true for it under streams, or create it with `nats stream add %s --subjects %s`",
+				shquote.Word(s.Name), shquote.Quoted(strings.Join(subjects, ","))),
 		}
 	}
 	return nil
@@ -140,7 +142,7 @@ func widened(s StreamConfig, has, subjects []string) (wider []string, err error)
 		if !s.Create {
 			return nil, &StreamError{
 				Stream: s.Name, Reason: fmt.Sprintf("none of its subjects covers %q", subject),
-				Fix: fmt.Sprintf("set create: true for it under streams, or add the subject with `nats stream edit %s`", s.Name),
+				Fix: fmt.Sprintf("set create: true for it under streams, or add the subject with `nats stream edit %s`", shquote.Word(s.Name)),
 			}
 		}
 		wider = widen(wider, subject)
@@ -167,7 +169,7 @@ func usable(c *jetstream.StreamConfig) error {
 	case c.NoAck:
 		return &StreamError{
 			Stream: c.Name, Reason: "it does not acknowledge messages",
-			Fix: fmt.Sprintf("`nats stream edit %s --ack`", c.Name),
+			Fix: fmt.Sprintf("`nats stream edit %s --ack`", shquote.Word(c.Name)),
 		}
 	case c.PersistMode == jetstream.AsyncPersistMode:
 		return &StreamError{
@@ -177,7 +179,7 @@ func usable(c *jetstream.StreamConfig) error {
 	case c.DiscardNewPerSubject: // the refused message would be retried without end, and hold up those of other subjects
 		return &StreamError{
 			Stream: c.Name, Reason: "it refuses messages while their subject is full (discard_new_per_subject), which would stop all aggregates",
-			Fix: fmt.Sprintf("`nats stream edit %s --no-discard-per-subject --max-msgs-per-subject=-1`", c.Name),
+			Fix: fmt.Sprintf("`nats stream edit %s --no-discard-per-subject --max-msgs-per-subject=-1`", shquote.Word(c.Name)),
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // hinted is an error with a hint for the operator, which is not part of its text.
@@ -58,7 +59,7 @@ func (e *NotCoveredError) Error() string {
 
 // Hint returns the command that adds the subject to the stream.
 func (e *NotCoveredError) Hint() string {
-	return fmt.Sprintf("add it with `nats stream edit %s --subjects …`, then start again; no later row was confirmed", e.Stream)
+	return fmt.Sprintf("add it with `nats stream edit %s --subjects …`, then start again; no later row was confirmed", shquote.Word(e.Stream))
 }
 
 // LostError means that a stream no longer holds what it acknowledged. The messages at stream sequences From to To may be lost. They

@@ -90,7 +90,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	case f.passwordFile != "":
 	case f.role != "" && !r.roleExists:
 		d.Notes = append(d.Notes, "The new role gets no password. If the server asks for one, run init again with --force --password-file FILE, "+
-			"or set one in psql with \\password "+f.role+".")
+			"or set one in psql with "+grants.SetPassword(f.role)+".")
 	case hadPassword:
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}

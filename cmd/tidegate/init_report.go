@@ -144,7 +144,7 @@ func (r *initReport) print(w io.Writer) error {
 		o.print(t)
 	}
 	for _, s := range r.Skipped {
-		fmt.Fprintf(t, "skipped %s; the configuration has it as a comment\n", printable([]byte(s.Table+": "+s.Reason)))
+		fmt.Fprintf(t, "skipped %s: %s; the configuration has it as a comment\n", printable([]byte(s.Table)), printable([]byte(s.Reason)))
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintln(t, printable([]byte(note)))

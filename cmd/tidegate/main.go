@@ -14,6 +14,7 @@ import (
 	_ "time/tzdata" // container images may lack time zone data, which the server's TimeZone setting needs
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -25,7 +26,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	ctx, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer restore()
 	context.AfterFunc(ctx, restore)
-	stdout, stderr = escaped{stdout}, escaped{stderr}
+	stdout, stderr = guarded(stdout), guarded(stderr)
 	root := newRootCmd()
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -74,8 +75,8 @@ func report(w io.Writer, err error) {
 	case errors.Is(err, context.Canceled):
 		err = fmt.Errorf("stopped by a signal: %w", err)
 	}
-	fmt.Fprintf(w, "tidegate: %v\n", err)
+	fmt.Fprintf(escaped{w}, "tidegate: %s\n", pgquote.Printable(err.Error())) // the last line of a log
 	if hint := exitcode.Hint(err); hint != "" {
-		fmt.Fprintf(w, "  what to do: %s\n", hint)
+		fmt.Fprintf(w, "  what to do: %s\n", pgquote.Printable(hint))
 	}
 }

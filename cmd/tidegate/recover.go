@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/restore"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 )
@@ -129,7 +130,7 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 		}
 		fmt.Fprintf(w, "  %d. %s%s\n", i+1, who, printable([]byte(step.What)))
 		if step.SQL != "" {
-			fmt.Fprintf(w, "       %s;\n", printable([]byte(step.SQL)))
+			fmt.Fprintf(w, "       %s;\n", pgquote.Printable(step.SQL))
 		}
 	}
 	for _, costs := range []struct {

@@ -60,7 +60,7 @@ func newLogger(w io.Writer, c config.Log) *slog.Logger {
 	if c.Format == "text" || c.Format == "auto" && terminal(w) != nil {
 		return slog.New(slog.NewTextHandler(w, options))
 	}
-	return slog.New(slog.NewJSONHandler(w, options))
+	return slog.New(slog.NewJSONHandler(escaped{w}, options)) // the values stay the same
 }
 
 // withVerifier creates a verifier from the configuration, passes it to do, and closes it.

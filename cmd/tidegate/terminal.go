@@ -11,8 +11,15 @@ import (
 	"unicode/utf8"
 )
 
-// escaped writes text with its control characters escaped, except newlines and tabs. Everything that the program prints or
-// logs goes through it, so no value of a row or message can send a command to the operator's terminal.
+// guarded escapes what goes to a terminal, so that no value of a row or message can send it a command. A pipe or a file gets every byte.
+func guarded(w io.Writer) io.Writer {
+	if terminal(w) == nil {
+		return w
+	}
+	return escaped{w}
+}
+
+// escaped writes text with its control characters escaped, except newlines and tabs.
 type escaped struct{ to io.Writer }
 
 func (e escaped) Write(text []byte) (int, error) {

@@ -149,7 +149,6 @@ var private = map[string][]string{
 	"outbox":  {"internal/pgquote"},
 
 	"internal/pgsession": {"internal/pgquote"},
-	"internal/recovery":  {"internal/shquote"},
 }
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // Installed is the trigger function of a captured table. It outlives the table.
@@ -67,6 +68,6 @@ func List(ctx context.Context, db *pgx.Conn) ([]Installed, error) {
 
 // OwnOutbox returns the advice for a table of features that must not write to an outbox.
 func OwnOutbox(table, outbox string) string {
-	return fmt.Sprintf("give it its own outbox: CREATE TABLE %s (LIKE %s INCLUDING ALL); then run tidegate migrate capture %s --outbox %[3]s_outbox, and add that to outboxes",
-		pgquote.Table(table+"_outbox"), pgquote.Table(outbox), table)
+	return fmt.Sprintf("give it its own outbox: CREATE TABLE %s (LIKE %s INCLUDING ALL); then run tidegate migrate capture %s --outbox %s, and add that to outboxes",
+		pgquote.Table(table+"_outbox"), pgquote.Table(outbox), shquote.Word(table), shquote.Word(table+"_outbox"))
 }

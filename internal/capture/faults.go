@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // Fault is a reason why changes of a table get no events, or wrong ones.
@@ -17,7 +19,7 @@ type Fault struct {
 
 // Again returns the advice to repeat the command.
 func Again(table string) string {
-	return "run tidegate migrate capture " + table + " with the options of the first run"
+	return "run tidegate migrate capture " + shquote.Word(table) + " with the options of the first run"
 }
 
 // Broken returns the captures that have ended, or whose events are taken for those of another table. layers has the configured outboxes,
@@ -36,7 +38,7 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 		case c.Replaced && !renewed:
 			faults = append(faults, Fault{
 				c.MadeFor, "the capture has ended: the table was replaced, and the triggers are on " + c.Table,
-				"run tidegate migrate capture " + c.Table + " --remove, then " + Again(c.MadeFor),
+				"run tidegate migrate capture " + shquote.Word(c.Table) + " --remove, then " + Again(c.MadeFor),
 			})
 		case !c.Enabled:
 			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})

@@ -6,9 +6,9 @@ import (
 	"unicode"
 )
 
-// token matches a comment, a name in quotes, a string constant, or a word. A word keeps its apostrophe, so SQL may stand in a sentence.
+// token matches a name in quotes, a string constant, or a word. A word keeps its apostrophe, so SQL may stand in a sentence.
 // Dollar quotes are not matched: what we put into them is code.
-var token = regexp.MustCompile(`(?s)--[^\n"']*(?:\n|$)|(?:U&)?(?:"[^"]*")+|E'(?:[^'\\]|\\.|'')*'|(?:'[^']*')+|[\w$[:^ascii:]]+'?`)
+var token = regexp.MustCompile(`(?s)(?:U&)?(?:"[^"]*")+|E'(?:[^'\\]|\\.|'')*'|(?:'[^']*')+|[\w$[:^ascii:]]+'?`)
 
 // Printable returns the same statements with escapes for the control characters in names and constants. A line break in a name then ends
 // no line, and a terminal gets no command. It also covers names that the server has quoted.

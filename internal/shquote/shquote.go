@@ -18,10 +18,10 @@ func Word(text string) string {
 	return Quoted(text)
 }
 
-// Quoted returns text as one argument in quotes, on one line. Control characters need the form $'…' of bash, zsh and POSIX 2024. That
+// Quoted returns text as one argument in quotes, on one line. Unprintable characters need the form $'…' of bash, zsh and POSIX 2024. That
 // form has no quote inside, so an older shell also reads one argument.
 func Quoted(text string) string {
-	if !strings.ContainsFunc(text, unicode.IsControl) {
+	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 	}
 	var b strings.Builder

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
@@ -127,7 +128,7 @@ func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, er
 			}
 			hint := slot.Explain(err)
 			if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && pg.Code == "42501" && strings.Contains(pg.Message, "permission denied") {
-				hint = "GRANT SELECT ON " + name + " TO the bridge's role, or set slot.snapshot: skip if existing rows need not be published"
+				hint = "GRANT SELECT ON " + pgquote.Table(name) + " TO the bridge's role, or set slot.snapshot: skip if existing rows need not be published"
 			}
 			return 0, "", &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("count rows of %s: %w", o.Table.Name, err), Hint: hint}
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // Usable divides finds into those that one configuration can publish, and the others. poll.published applies to all outboxes, so
@@ -22,7 +23,7 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 			skipped = append(skipped, Skipped{f, "it cannot be polled: " + f.NotPolled})
 		case polls && marks && !f.Marks:
 			skipped = append(skipped, Skipped{f, "polling would have to delete its rows, but marks those of the other outboxes: add a column " +
-				"published_at timestamptz, or write a second file with --outbox " + f.Table + " and give it its own source.name"})
+				"published_at timestamptz, or write a second file with --outbox " + shquote.Word(f.Table) + " and give it its own source.name"})
 		default:
 			usable = append(usable, f)
 		}
@@ -49,7 +50,7 @@ func WithoutWaiting(finds []Find) (rest []Find, skipped []Skipped) {
 	for _, f := range finds {
 		if f.Waits != "" && f.NotPolled == "" {
 			skipped = append(skipped, Skipped{f, "it can have " + f.Waits + ", which only polling holds, and the other tables need a slot: write a second " +
-				"file with --outbox " + f.Table + " and give it its own source.name, or publish them at once with --source-kind wal"})
+				"file with --outbox " + shquote.Word(f.Table) + " and give it its own source.name, or publish them at once with --source-kind wal"})
 		} else {
 			rest = append(rest, f)
 		}

@@ -25,8 +25,8 @@ func (t term) isUnset() bool {
 const mostListed = 100
 
 var (
-	comparison = regexp.MustCompile(`^(NOT )?\(?("(?:[^"]|"")+"|\w+)\)?(?:::text)?(?: (IS NOT TRUE|IS NOT NULL|IS \w+|<>|<=|[=<])(.*))?$`)
-	literal    = regexp.MustCompile(`'((?:[^']|'')*)'|(?:^|[ \[(])(\d+|true|false)\b`)
+	comparison = regexp.MustCompile(`(?s)^(NOT )?\(?("(?:[^"]|"")+"|\w+)\)?(?:::text)?(?: (IS NOT TRUE|IS NOT NULL|IS \w+|<>|<=|[=<])(.*))?$`)
+	literal    = regexp.MustCompile(`'((?:[^']|'')*)'|(?:^|[ \[(])(\d+|true|false)\b|"[^"]*"`)
 	typeLength = regexp.MustCompile(`(::[a-z ]+)\(\d+\)`)
 )
 
@@ -42,7 +42,10 @@ func literals(sql string) (values []string) {
 
 // indexes returns the terms of each partial index. It leaves out the terms that it does not understand.
 func (t *relation) indexes() (all [][]term) {
-	for predicate := range strings.Lines(t.Predicates) {
+	if t.Predicates == "" {
+		return nil
+	}
+	for _, predicate := range operands(t.Predicates, "\n") {
 		var terms []term
 		for _, part := range operands(strings.TrimSpace(predicate), " AND ") {
 			if term, ok := t.alternatives(operands(part, " OR ")); ok {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // Skipped is a table that looks like an outbox, but was not taken.
@@ -50,7 +52,7 @@ func (g *guess) skip(all []*relation) Skipped {
 		}
 	}
 	if missing == nil {
-		return Skipped{g.Find, cmp.Or(g.reject, notOutbox) + " (--outbox " + g.Table + " takes it anyway)"}
+		return Skipped{g.Find, cmp.Or(g.reject, notOutbox) + " (--outbox " + shquote.Word(g.Table) + " takes it anyway)"}
 	}
 	s := Skipped{g.Find, unrecognized + strings.Join(missing, ", ")}
 	var unknown []string

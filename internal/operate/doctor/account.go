@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -170,7 +171,7 @@ func (f *Facts) directGetFix(s store) (fix []Step) {
 		return nil
 	}
 	if !c.AllowDirect {
-		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", s.name))
+		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", shquote.Word(s.name)))
 	}
 	subject := strings.TrimSuffix("$JS."+f.nats.JetStream().Options().Domain, ".") + ".API.DIRECT.GET." + s.name
 	if f.grants != nil && !f.grants.Publish.Allows(subject) {

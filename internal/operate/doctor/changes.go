@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -72,7 +73,7 @@ func stepsOf(fix string) []Step {
 	if !beginsWithKeyword.MatchString(fix) {
 		return []Step{step(Do, "%s", fix)}
 	}
-	if sql, comment, has := strings.Cut(fix, "; -- "); has {
+	if sql, comment, has := pgquote.Cut(fix, "; -- "); has {
 		return append(statements(sql), step(Do, "%s", comment))
 	}
 	return statements(fix)
@@ -83,7 +84,7 @@ func (f *Facts) moveTo(from, to string) (steps []Step) {
 	add := func(list string, all []*source.Outbox) {
 		for i, o := range all {
 			if o.StreamName == from {
-				steps = append(steps, step(Config, "%s[%d].stream: %s", list, i, to))
+				steps = append(steps, step(Config, "%s[%d].stream: %s", list, i, config.InlineYAML(to)))
 			}
 		}
 	}

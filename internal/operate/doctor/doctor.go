@@ -124,6 +124,9 @@ func (c check) made(ctx context.Context, f *Facts) []Finding {
 	found := c.run(ctx, f)
 	for i := range found {
 		found[i].Check = c.name
+		for j := range found[i].Fix {
+			f.escape(&found[i].Fix[j])
+		}
 		if found[i].Why == "" && found[i].Level != OK {
 			found[i].Why = c.why
 		}

@@ -33,7 +33,7 @@ func Print(w io.Writer, all []Finding, passed bool) error {
 			}
 			unmade[f.Seen] = 0
 		}
-		if _, err := fmt.Fprintf(w, "%-7s  %-*s  %s\n", f.Level, width, name, f.Seen); err != nil {
+		if _, err := fmt.Fprintf(w, "%-7s  %-*s  %s\n", f.Level, width, name, inLine(f.Seen)); err != nil {
 			return err
 		}
 		if f.Level == OK || f.unmade() {
@@ -43,7 +43,13 @@ func Print(w io.Writer, all []Finding, passed bool) error {
 			fmt.Fprintf(w, "         why: %s\n", f.Why)
 		}
 		for _, s := range f.Fix {
-			fmt.Fprintf(w, "         fix: %s\n", strings.ReplaceAll(s.String(), "\n", "\n              "))
+			text := s.String()
+			if s.Kind == NATSConf {
+				text = strings.ReplaceAll(text, "\n", "\n              ")
+			} else if s.Kind != SQL {
+				text = inLine(text)
+			}
+			fmt.Fprintf(w, "         fix: %s\n", text)
 		}
 	}
 	if len(shown) > 0 {
@@ -59,7 +65,7 @@ func (f Finding) name() string {
 	if f.Object == "" {
 		return f.Check
 	}
-	return f.Check + " " + f.Object
+	return f.Check + " " + inLine(f.Object)
 }
 
 // String returns the step with the place where it is carried out.

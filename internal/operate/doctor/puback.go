@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 func checkStorage(_ context.Context, f *Facts) []Finding {
@@ -28,8 +31,9 @@ func (f *Facts) replace(s *stream) []Step {
 	other := s.name + "_FILE"
 	steps := []Step{
 		step(Do, "stop the bridge, and let consumers read the stream to its end"),
-		step(Do, "find out who else publishes to %s, and move them too. Then free its subjects with nats stream edit %[1]s --subjects=%q", s.name, "retired."+s.name),
-		step(Config, "streams[%d].name: %s", f.streamAt(s.name), other),
+		step(Do, "find out who else publishes to %s, and move them too. Then free its subjects with nats stream edit %s --subjects=%s",
+			s.name, shquote.Word(s.name), shquote.Quoted("retired."+s.name)),
+		step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(other)),
 	}
 	return append(steps, f.moveTo(s.name, other)...)
 }

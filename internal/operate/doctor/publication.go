@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -158,12 +157,11 @@ func (f *Facts) leftOut(name string) (missing []string, needed bool) {
 	return missing, needed
 }
 
-// oneStatement matches up to a semicolon that is not in quotes.
-var oneStatement = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|[^;])+`)
-
 // statements splits SQL into one step for each statement.
 func statements(sql string) (steps []Step) {
-	for _, statement := range oneStatement.FindAllString(sql, -1) {
+	for sql != "" {
+		var statement string
+		statement, sql, _ = pgquote.Cut(sql, ";")
 		if statement = strings.TrimSpace(statement); statement != "" {
 			steps = append(steps, step(SQL, "%s", statement))
 		}

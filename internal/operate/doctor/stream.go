@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -47,15 +49,15 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	case errors.As(r.Refused, &lost):
 		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.recover()...)...)
 	case r.Refused != nil && !r.Exists:
-		return found(Fail, "it does not exist, and streams[].create is false", step(NATS, "%s", f.addStreamCommand(s)))
+		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", f.addStreamCommand(s))))
 	case r.Refused != nil && s.covers():
 		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
 	case r.Refused != nil:
-		return found(Fail, cause(r.Refused), step(NATS, "nats stream edit %s --force --subjects=%q", s.name, strings.Join(s.wider(), ",")))
+		return found(Fail, cause(r.Refused), withSubjects(s.wider(), edit(s, "subjects", shquote.Quoted(strings.Join(s.wider(), ",")))))
 	}
 	if taken := f.taken(ctx, s); taken != "" {
 		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", taken),
-			step(Config, "streams[%d].name: %s", f.streamAt(s.name), taken))
+			step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(taken)))
 		finding.Fix = append(finding.Fix, f.moveTo(s.name, taken)...)
 		return finding
 	}
@@ -117,16 +119,24 @@ func (f *Facts) streamAt(name string) int {
 
 func (f *Facts) addStreamCommand(s *stream) string {
 	c := f.config.Streams[f.streamAt(s.name)]
-	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%q --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
-		s.name, strings.Join(s.subjects, ","), max(c.Replicas, 1), c.MaxAge, c.DuplicateWindow)
+	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%s --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
+		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), max(c.Replicas, 1), c.MaxAge, c.DuplicateWindow)
 	if c.MaxBytes > 0 {
 		command += fmt.Sprint(" --max-bytes=", c.MaxBytes)
 	}
 	return command
 }
 
+// withSubjects returns a command that sets subjects, or advice if one has a comma, at which the nats CLI would split it.
+func withSubjects(subjects []string, command Step) Step {
+	if strings.Contains(strings.Join(subjects, " "), ",") {
+		return step(Do, "set streams[].create: true, or give the stream these subjects through the JetStream API: %s", strings.Join(subjects, " "))
+	}
+	return command
+}
+
 func edit(s *stream, flag string, value any) Step {
-	return step(NATS, "nats stream edit %s --force --%s=%v", s.name, flag, value)
+	return step(NATS, "nats stream edit %s --force --%s=%v", shquote.Word(s.name), flag, value)
 }
 
 // checkLimits checks for limits that delete acknowledged messages.
@@ -220,7 +230,7 @@ func checkBatches(_ context.Context, f *Facts) []Finding {
 		case f.nats.OlderThan(publish.BatchesSince()):
 			return ok("not used with nats-server %s; 2.14.6 and later store the events of one busy aggregate several times as fast", f.nats.ServerVersion())
 		case !s.info.Config.AllowAtomicPublish && s.review.Exists:
-			return ok("not allowed. To store the events of one busy aggregate several times as fast: nats stream edit %s --allow-batch", s.name)
+			return ok("not allowed. To store the events of one busy aggregate several times as fast: nats stream edit %s --allow-batch", shquote.Word(s.name))
 		}
 		return ok("allowed. Set streams[].batches to false if a stream of another account takes the same subjects")
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -111,7 +112,7 @@ func mapColumn(i int, o *source.Outbox, e *event.SchemaError, t *tableFacts) Ste
 		}
 		for _, c := range t.columns {
 			if plain(c.Name) == plain(key) || plain(c.Name) == plain(e.Column) {
-				return step(Config, "outboxes[%d].columns.%s: %s", i, path, c.Name)
+				return step(Config, "outboxes[%d].columns.%s: %s", i, path, config.InlineYAML(c.Name))
 			}
 		}
 		if event.IsOptional(o.Table.Kind, key) {
@@ -164,7 +165,7 @@ func (t *tableFacts) defineOrder(i int) []Step {
 	case !t.mapped():
 		return []Step{step(SQL, "%s", unordered.SQL())}
 	case unordered.Created != "":
-		return []Step{step(Config, "outboxes[%d].order_by: %s", i, unordered.Created)}
+		return []Step{step(Config, "outboxes[%d].order_by: %s", i, config.InlineYAML(unordered.Created))}
 	}
 	return []Step{step(Do, "set outboxes[%d].order_by to a column that grows with every insert; or, if the application tolerates another column: %s", i, unordered.SQL())}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // checkUncaptured returns the tables with changes that have no event. Partitions count as their table.
@@ -20,7 +22,7 @@ func checkUncaptured(ctx context.Context, f *Facts) []Finding {
 	rows, err := f.sql.Query(ctx, query)
 	if err == nil {
 		_, err = pgx.ForEachRow(rows, []any{&name, &changes}, func() error {
-			fix := step(Do, "remove the cause in its column problem, then run tidegate migrate capture %s with the options of the first run", name)
+			fix := step(Do, "remove the cause in its column problem, then run tidegate migrate capture %s with the options of the first run", shquote.Word(name))
 			if name == "" { // the table was dropped
 				fix = step(SQL, "DELETE FROM tidegate.uncaptured_rows WHERE relation NOT IN (SELECT oid FROM pg_class)")
 			}

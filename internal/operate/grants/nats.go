@@ -2,6 +2,7 @@ package grants
 
 import (
 	"cmp"
+	"encoding/csv"
 	"fmt"
 	"slices"
 	"strings"
@@ -277,7 +278,9 @@ func (p *Permissions) NSC() string {
 		for i, s := range subjects {
 			names[i] = s.Name
 		}
-		return shquote.Quoted(strings.Join(names, ","))
+		var line strings.Builder
+		_ = csv.NewWriter(&line).WriteAll([][]string{names}) // as nsc reads a list; a Builder does not fail
+		return shquote.Quoted(strings.TrimSuffix(line.String(), "\n"))
 	}
 	var text string
 	for _, u := range []User{p.User, p.Operator} {

@@ -8,8 +8,11 @@ import (
 	"encoding/base64"
 	"fmt"
 	"regexp"
+	"strings"
+	"unicode"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // generated matches the passwords of NewPassword. They cannot be guessed from their hash, and SASLprep leaves them unchanged.
@@ -45,6 +48,20 @@ func (s *script) roleSection(title string) {
 		s.section(title, "A new role gets the password of postgres.password_file, given here as a salted hash. An existing role keeps its own.")
 		return
 	}
-	s.section(title+" This sets no password: set one (in psql: \\password {role}),",
+	s.section(title+" This sets no password: set one (in psql: "+SetPassword(s.role)+"),",
 		"and pass it to tidegate through PGPASSFILE, PGPASSWORD or postgres.password_file.")
+}
+
+var lowerCase = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+
+// SetPassword returns psql's command that sets the password of a role. It reads no escapes, so an unprintable name is left out.
+func SetPassword(role string) string {
+	switch {
+	case lowerCase.MatchString(role):
+	case strings.ContainsFunc(role, func(r rune) bool { return !unicode.IsPrint(r) }):
+		role = "<role>"
+	default:
+		role = pgquote.Ident(role)
+	}
+	return `\password ` + role
 }

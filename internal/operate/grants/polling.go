@@ -20,7 +20,7 @@ func (s *script) polling() {
 	for i := range s.cfg.Outboxes {
 		spec := source.SpecOf(s.cfg, &s.cfg.Outboxes[i])
 		if marks && spec.Published.Column == "" {
-			s.comment("If the column is missing, add it first: ALTER TABLE " + spec.Quoted() + " ADD COLUMN " + spec.MarkColumn() + " timestamptz;")
+			s.comment("If the column is missing, add it first: ALTER TABLE " + pgquote.Printable(spec.Quoted()) + " ADD COLUMN " + spec.MarkColumn() + " timestamptz;")
 		}
 		for _, grant := range spec.Rights(s.role) {
 			s.sql("%s", grant)
@@ -45,5 +45,5 @@ func (s *script) createRole(name, password string) {
 		create = "RAISE EXCEPTION 'create role % with the service''s own tool first', " + pgquote.Literal(name)
 	}
 	s.privileged("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", pgquote.Literal(name), create)
-	s.sql("GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(s.database), pgquote.Ident(name))
+	s.letConnect(name)
 }

@@ -87,7 +87,9 @@ func (s *script) section(title string, lines ...string) {
 	s.comment(append([]string{title}, lines...)...)
 }
 
-func (s *script) sql(format string, args ...any) { fmt.Fprintf(&s.text, format+";\n", args...) }
+func (s *script) sql(format string, args ...any) {
+	s.text.WriteString(pgquote.Printable(fmt.Sprintf(format, args...)) + ";\n")
+}
 
 // do writes a PL/pgSQL block, with a dollar quote that the block does not contain.
 func (s *script) do(format string, args ...any) {
@@ -98,6 +100,7 @@ func block(body string) string { return "DO " + pgquote.Dollar("", "\n"+body+"\n
 
 // head writes the introduction, with lines about the provider.
 func (s *script) head(lines []string) {
+	s.text.WriteString(pgquote.ScriptHead)
 	s.comment(
 		"Minimum privileges for tidegate in database {database}, printed by \"tidegate init --sql\". Safe to run again: it adds only what is missing.",
 		"Run it in that database, as a superuser, or as a role that may create the role below and owns the tables:",
@@ -107,6 +110,7 @@ func (s *script) head(lines []string) {
 	for _, line := range lines {
 		s.comment("  " + line)
 	}
+	s.checkRoleName()
 	s.checkOwner()
 }
 
@@ -128,7 +132,7 @@ func (s *script) login() {
 	case byConsole:
 		s.do("BEGIN\n  %sRAISE EXCEPTION 'create role %% in the console first: only roles created there may replicate', %s;\n  END IF;\nEND", missing, name)
 	}
-	s.sql("GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(s.database), pgquote.Ident(s.role))
+	s.letConnect(s.role)
 }
 
 func (s *script) reads() {
@@ -229,7 +233,7 @@ END`, pgquote.Literal(name), create(name, tables), each(tables, func(table strin
 func (s *script) monitoring() {
 	s.section("4. Optional. With pg_monitor, the bridge can also report how long other sessions' transactions have been open and what they are",
 		"waiting for. Without it, it reports only their process and user. Slot, retained WAL, lag and alerts do not need it.")
-	s.comment(fmt.Sprintf("GRANT pg_monitor TO %s;", pgquote.Ident(s.role)))
+	s.comment(pgquote.Printable("GRANT pg_monitor TO " + pgquote.Ident(s.role) + ";"))
 }
 
 // maintenance creates the role of tidegate maintain, if that is configured to delete rows.
@@ -246,7 +250,7 @@ func (s *script) maintenance() {
 	s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Idents(schemasOf(tables)...), role)
 	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, pgquote.Table), role)
 	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")
-	s.comment("GRANT <owner of the outbox> TO " + role + ";")
+	s.comment("GRANT <owner of the outbox> TO " + pgquote.Printable(role) + ";")
 }
 
 // messages recommends that only the bridge may write logical messages. This takes a superuser.
