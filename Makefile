@@ -46,7 +46,7 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 GOTEST = TEST_PROGRAMS=$(CURDIR)/bin/test go test $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 packages = $$(go list ./... | grep -v /examples$$ | grep $(1) '/($(2))$$')
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own.
-SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|outboxes|owner|recoveries|repair|upgrade)|internal/(slotmonitor|lookup|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
+SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|upgrade)|internal/(slotmonitor|lookup|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(sim|pipeline|bucket|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)
 # It compiles the bridge a second time.

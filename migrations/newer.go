@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // ErrNewer reports that the database has a migration that this program does not know. Nothing was changed.
@@ -44,6 +46,7 @@ func refuseNewer(ctx context.Context, conn *pgx.Conn) error {
 // refuseNewerSQL returns a statement that does what refuseNewer does. Each transaction of a script needs it, because psql continues after
 // an error.
 func refuseNewerSQL() string {
-	return fmt.Sprintf("DO $$ BEGIN IF EXISTS (SELECT FROM %s WHERE is_applied AND version_id > %d) THEN\n"+
-		"    RAISE '%s' USING HINT = 'Use the script of the newer tidegate.'; END IF; END $$;\n", versionTable, newest(), ErrNewer)
+	body := fmt.Sprintf(" BEGIN IF EXISTS (SELECT FROM %s WHERE is_applied AND version_id > %d) THEN\n"+
+		"    RAISE %s USING HINT = 'Use the script of the newer tidegate.'; END IF; END ", versionTable, newest(), pgquote.Literal(ErrNewer.Error()))
+	return "DO " + pgquote.Dollar("", body) + ";\n"
 }

@@ -171,7 +171,7 @@ func (w *world) addStream(command string) {
 // outbox creates an outbox whose status is an enum. It returns its name, and the statement that adds a row.
 func (w *world) outbox(schema string) (name, insert string) {
 	name = w.name("o")
-	table, enum, status, pending := ident(schema, name), ident(schema, w.name("e")), ident("status"), literal(w.name("new"))
+	table, enum, status, pending := ident(schema, name), ident(schema, w.name("e")), ident(w.name("status ")), literal(w.name("new"))
 	w.exec("CREATE TYPE %s AS ENUM (%s, 'sent')", enum, pending)
 	w.exec(`CREATE TABLE %s (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb,
 		%s %s NOT NULL DEFAULT %s, %s text)`, table, status, enum, pending, ident(w.name("c")))
@@ -184,6 +184,14 @@ func (w *world) table(schema string) (name, insert string) {
 	w.exec("CREATE TYPE %s AS ENUM (%s)", enum, label)
 	w.exec("CREATE TABLE %s (%s int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, %s %s DEFAULT %s)", table, ident(w.name("k")), ident(w.name("c")), enum, label)
 	return name, "INSERT INTO " + table + " DEFAULT VALUES"
+}
+
+// capture lets triggers write to an outbox. It returns a statement that fires them.
+func (w *world) capture(schema, outbox string) (insert string) {
+	name, insert := w.table(schema)
+	w.exec("ALTER TABLE %s ADD v int", ident(schema, name))
+	w.psql(w.tidegate("migrate", "capture", schema+"."+name, "--columns", "v", "--outbox", schema+"."+outbox, "--url", w.url, "--sql"))
+	return insert
 }
 
 // publish runs the bridge until a new row is in the stream.
@@ -240,6 +248,15 @@ func TestPrintedCommandsRun(t *testing.T) {
 			w.command("", []int{0}, "bash", "-c", "set -e; nsc() { :; }\n"+w.tidegate("init", "--nats", "--format", "nsc"))
 
 			w.exec("REVOKE ALL ON %s FROM %s; ALTER TABLE %[1]s REPLICA IDENTITY DEFAULT", ident(schema, name), ident(w.role))
+			switch mode {
+			case "table":
+				w.exec("ALTER PUBLICATION tidegate_tables DROP TABLE %s", ident(schema, name))
+			case "wal":
+				w.exec("ALTER PUBLICATION tidegate DROP TABLE %s", ident(schema, name))
+				insert = w.capture(schema, name)
+			case "poll":
+				w.exec("DROP INDEX %s", testkit.Value[string](t, w.url+"&client_encoding=UTF8", "SELECT indexrelid::regclass::text FROM pg_index WHERE indpred IS NOT NULL"))
+			}
 			w.leaveStreamToUser()
 			if w.follow() == 0 {
 				t.Error("doctor has missed the privileges")
@@ -250,5 +267,24 @@ func TestPrintedCommandsRun(t *testing.T) {
 				t.Error("a name was run")
 			}
 		})
+	}
+}
+
+// TestFixesThatAddColumnsRun covers the fixes that have a comment or a DO block.
+func TestFixesThatAddColumnsRun(t *testing.T) {
+	w := &world{T: t, url: testkit.Postgres(t).EncodedDatabase(t, "LATIN1"), dir: t.TempDir(), nats: testkit.NATS(t)}
+	w.sql = testkit.Connect(t, w.url)
+	w.exec("SET client_encoding = 'UTF8'; ALTER DATABASE %s SET standard_conforming_strings = off", w.sql.Config().Database)
+	const name = "ü; -- \n\\'$$"
+	for i, rest := range []string{"slot: {snapshot: skip}\ntables: [{table: %q, columns: []}]", "source: {kind: poll}\noutboxes: [{table: %q}]"} {
+		table := fmt.Sprint(name, i)
+		w.exec("CREATE TABLE %s (id uuid, aggregate_type text, aggregate_id text, event_type text, payload jsonb, created_at timestamptz)", ident(table))
+		config := fmt.Sprintf("postgres: {url: %q}\nnats: {url: %q}\n"+rest, w.url, w.nats.URL(), "public."+table)
+		if err := os.WriteFile(filepath.Join(w.dir, "tidegate.yaml"), []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if w.follow() == 0 {
+			t.Errorf("doctor has nothing to fix with\n%s", config)
+		}
 	}
 }

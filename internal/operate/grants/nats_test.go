@@ -109,10 +109,13 @@ nats: {user: "b\"ri dge", password: x}`)
 	if err != nil {
 		t.Fatal(err)
 	}
+	asList := func(subjects []grants.Subject) string { // nsc reads CSV
+		return strings.Replace(strings.Join(names(subjects), ","), `it's"\.*`, `"it's""\.*"`, 1)
+	}
 	want := []string{
-		"add", "user", "--name", p.Name, "--allow-pub", strings.Join(names(p.Publish), ","), "--allow-sub", strings.Join(names(p.Subscribe), ","),
-		"add", "user", "--name", p.Operator.Name, "--allow-pub", strings.Join(names(p.Operator.Publish), ","), "--allow-sub", strings.Join(names(p.Operator.Subscribe), ","),
-		"edit", "account", "--deny-pub", strings.Join(names(p.OthersPublish), ","), "--deny-sub", strings.Join(names(p.OthersSubscribe), ","),
+		"add", "user", "--name", p.Name, "--allow-pub", asList(p.Publish), "--allow-sub", asList(p.Subscribe),
+		"add", "user", "--name", p.Operator.Name, "--allow-pub", asList(p.Operator.Publish), "--allow-sub", asList(p.Operator.Subscribe),
+		"edit", "account", "--deny-pub", asList(p.OthersPublish), "--deny-sub", asList(p.OthersSubscribe),
 	}
 	if got := strings.Split(strings.TrimSpace(string(args)), "\n"); !slices.Equal(got, want) {
 		t.Errorf("nsc is called with\n%q, want\n%q", got, want)
