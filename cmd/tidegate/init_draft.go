@@ -143,6 +143,9 @@ func (s *seen) keepUsable(polls, requested bool) error {
 	}
 	usable, others := detect.Usable(s.finds, polls)
 	if len(others) > 0 && (requested || len(usable) == 0) {
+		if strings.Contains(others[0].Table, `"`) { // in either source kind
+			return refuse(others[0], "")
+		}
 		return refuse(others[0], "to read the table as it is, use --source-kind "+map[bool]string{true: "wal", false: "poll"}[polls])
 	}
 	s.finds, s.skipped = usable, append(s.skipped, others...)

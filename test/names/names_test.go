@@ -233,8 +233,19 @@ func TestPrintedCommandsRun(t *testing.T) {
 				create, option, kind = w.table, "--table", "wal"
 			}
 			name, insert := create(schema)
+			args := func() []string {
+				return []string{"init", "--force", "--url", w.url, "--role", w.role, "--nats-url", w.nats.URL(), "--source-kind", kind, option, schema + "." + name}
+			}
+			for strings.Contains(schema+name, `"`) {
+				if said := w.command("", []int{2, 3, 4, 5}, testkit.Binary(t).Path(), args()...); !strings.Contains(said, "double quote") {
+					t.Errorf("the refusal of the table is not clear: %s", said)
+				}
+				schema = strings.ReplaceAll(schema, `"`, "")
+				w.exec("CREATE SCHEMA IF NOT EXISTS %s", ident(schema))
+				name, insert = create(schema)
+			}
 			script := func() string {
-				w.tidegate("init", "--force", "--url", w.url, "--role", w.role, "--nats-url", w.nats.URL(), "--source-kind", kind, option, schema+"."+name)
+				w.tidegate(args()...)
 				return w.tidegate("init", "--sql")
 			}
 			if encoding == "LATIN1" && strings.ContainsAny(w.role, "üß") {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Table is a proposed item of tables.
@@ -53,6 +54,9 @@ func Tables(ctx context.Context, conn *pgx.Conn, named []string) (tables []Table
 var secretName = regexp.MustCompile(`(?i)passw|passphrase|credential|(secret|token)(_|$)|(api|private|access|secret)_?key|card_?number|(^|_)(pwd|salt|t?otp|ssn|cvv)(_|$)`)
 
 func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, error) {
+	if strings.Contains(name, `"`) {
+		return Table{}, &slot.RefusedError{Check: "table " + name, Seen: "its name contains a double quote, which tables[].table does not allow", Fix: "rename it"}
+	}
 	r, err := table.ReadRelation(ctx, conn, name)
 	if err != nil {
 		return Table{}, err
