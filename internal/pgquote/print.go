@@ -21,6 +21,9 @@ func ASCII(sql string) string {
 }
 
 func rewrite(sql string, matches func(rune) bool) string {
+	if !strings.ContainsFunc(sql, matches) {
+		return sql
+	}
 	return token.ReplaceAllStringFunc(sql, func(t string) string {
 		switch {
 		case !strings.ContainsFunc(t, matches):

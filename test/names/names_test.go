@@ -237,7 +237,7 @@ func TestPrintedCommandsRun(t *testing.T) {
 				return []string{"init", "--force", "--url", w.url, "--role", w.role, "--nats-url", w.nats.URL(), "--source-kind", kind, option, schema + "." + name}
 			}
 			for strings.Contains(schema+name, `"`) {
-				if said := w.command("", []int{2, 3, 4, 5}, testkit.Binary(t).Path(), args()...); !strings.Contains(said, "double quote") {
+				if said := w.command("", []int{2, 5}, testkit.Binary(t).Path(), args()...); !strings.Contains(said, "double quote") {
 					t.Errorf("the refusal of the table is not clear: %s", said)
 				}
 				schema = strings.ReplaceAll(schema, `"`, "")

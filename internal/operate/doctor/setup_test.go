@@ -297,7 +297,7 @@ func (s *setup) natsCommand(text string) {
 	}
 	for _, word := range words[4:] {
 		name, value, _ := strings.Cut(strings.TrimPrefix(word, "--"), "=")
-		s.streamFlag(&c, name, strings.Trim(value, `"`))
+		s.streamFlag(&c, name, strings.Trim(value, "'"))
 	}
 	if _, err := js.CreateOrUpdateStream(s.Context(), c); err != nil {
 		s.Fatalf("%s: %v", text, err)
