@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 )
 
 // table is a table in the catalog.
@@ -40,9 +43,9 @@ type tableColumn struct {
 	Equals  string // the equality operator of the primary key
 }
 
-func (t *table) ident() string { return pgx.Identifier{t.schema, t.relation}.Sanitize() }
+func (t *table) ident() string { return pgquote.Ident(t.schema, t.relation) }
 
-func (t *table) functionName() string { return Schema + "." + quote(t.function) }
+func (t *table) functionName() string { return Schema + "." + pgquote.Ident(t.function) }
 
 func (t *table) column(name string) *tableColumn {
 	for _, c := range t.columns {
@@ -81,7 +84,7 @@ func (t *table) key() []string {
 func (t *table) capturable() error {
 	switch {
 	case t.partition != "":
-		return refuse("tidegate migrate capture "+t.partition, "%s is a partition of %s", t.name, t.partition)
+		return refuse("tidegate migrate capture "+shquote.Word(t.partition), "%s is a partition of %s", t.name, t.partition)
 	case t.kind == "v" || t.kind == "m":
 		return refuse("capture the tables that it reads", "%s is a view", t.name)
 	case t.kind == "f":

@@ -90,7 +90,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	case f.passwordFile != "":
 	case f.role != "" && !r.roleExists:
 		d.Notes = append(d.Notes, "The new role gets no password. If the server asks for one, run init again with --force --password-file FILE, "+
-			"or set one in psql with \\password "+f.role+".")
+			"or set one in psql with "+grants.SetPassword(f.role)+".")
 	case hadPassword:
 		d.Notes = append(d.Notes, "The password was left out: set PGPASSWORD, PGPASSFILE or postgres.url_file.")
 	}
@@ -143,6 +143,9 @@ func (s *seen) keepUsable(polls, requested bool) error {
 	}
 	usable, others := detect.Usable(s.finds, polls)
 	if len(others) > 0 && (requested || len(usable) == 0) {
+		if strings.Contains(others[0].Table, `"`) { // in either source kind
+			return refuse(others[0], "")
+		}
 		return refuse(others[0], "to read the table as it is, use --source-kind "+map[bool]string{true: "wal", false: "poll"}[polls])
 	}
 	s.finds, s.skipped = usable, append(s.skipped, others...)

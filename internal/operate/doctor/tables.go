@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -110,7 +112,7 @@ func mapColumn(i int, o *source.Outbox, e *event.SchemaError, t *tableFacts) Ste
 		}
 		for _, c := range t.columns {
 			if plain(c.Name) == plain(key) || plain(c.Name) == plain(e.Column) {
-				return step(Config, "outboxes[%d].columns.%s: %s", i, path, c.Name)
+				return step(Config, "outboxes[%d].columns.%s: %s", i, path, config.InlineYAML(c.Name))
 			}
 		}
 		if event.IsOptional(o.Table.Kind, key) {
@@ -163,7 +165,7 @@ func (t *tableFacts) defineOrder(i int) []Step {
 	case !t.mapped():
 		return []Step{step(SQL, "%s", unordered.SQL())}
 	case unordered.Created != "":
-		return []Step{step(Config, "outboxes[%d].order_by: %s", i, unordered.Created)}
+		return []Step{step(Config, "outboxes[%d].order_by: %s", i, config.InlineYAML(unordered.Created))}
 	}
 	return []Step{step(Do, "set outboxes[%d].order_by to a column that grows with every insert; or, if the application tolerates another column: %s", i, unordered.SQL())}
 }
@@ -180,7 +182,7 @@ func (f *Facts) addKey(ctx context.Context, name, id string) Step {
 	if err := f.sql.QueryRow(ctx, query, name, id).Scan(&more, &expression); err != nil || expression {
 		return step(Do, "add a primary key on column %s to the table, or to each of its partitions", id)
 	}
-	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", relation(name), ident(id), more)
+	return step(SQL, "ALTER TABLE %s ADD PRIMARY KEY (%s%s)", pgquote.Table(name), pgquote.Ident(id), more)
 }
 
 func checkKeys(ctx context.Context, f *Facts) []Finding {
@@ -229,4 +231,6 @@ func checkReads(_ context.Context, f *Facts) []Finding {
 	return all
 }
 
-func seeEverything(role string) Step { return step(SQL, "ALTER ROLE %s BYPASSRLS", ident(role)) }
+func seeEverything(role string) Step {
+	return step(SQL, "ALTER ROLE %s BYPASSRLS", pgquote.Ident(role))
+}

@@ -2,12 +2,14 @@ package grants
 
 import (
 	"cmp"
+	"encoding/csv"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
 )
@@ -276,11 +278,13 @@ func (p *Permissions) NSC() string {
 		for i, s := range subjects {
 			names[i] = s.Name
 		}
-		return quoteShell(strings.Join(names, ","))
+		var line strings.Builder
+		_ = csv.NewWriter(&line).WriteAll([][]string{names}) // as nsc reads a list; a Builder does not fail
+		return shquote.Quoted(strings.TrimSuffix(line.String(), "\n"))
 	}
 	var text string
 	for _, u := range []User{p.User, p.Operator} {
-		text += fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", quoteShell(u.Name), list(u.Publish), list(u.Subscribe))
+		text += fmt.Sprintf("nsc add user --name %s \\\n  --allow-pub %s \\\n  --allow-sub %s\n", shquote.Quoted(u.Name), list(u.Publish), list(u.Subscribe))
 	}
 	text += "# For every user of the account that has no permissions of its own:\nnsc edit account \\\n  --deny-pub " + list(p.OthersPublish)
 	if len(p.OthersSubscribe) > 0 {
@@ -288,5 +292,3 @@ func (p *Permissions) NSC() string {
 	}
 	return text + "\n"
 }
-
-func quoteShell(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
