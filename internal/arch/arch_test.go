@@ -149,6 +149,7 @@ var private = map[string][]string{
 	"outbox":  {"internal/pgquote"},
 
 	"internal/pgsession": {"internal/pgquote"},
+	"internal/charset":   {"internal/stray"},
 }
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 )
 
 // MaxPlace is the most bytes of a geometry's text that a change keeps if it is too large. A row with a longer one counts as having been
@@ -42,8 +42,8 @@ func (l Limits) JSON() int { return max(l.MaxRow, l.MaxPayload) }
 func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) (decoder.Tuple, error) {
 	withoutPrevious := false
 	if c.TooLarge == nil && !c.Action.IsMarker() {
-		c.TooLarge = cmp.Or(s.gapIn(c.New, s.Key), s.gapIn(c.Old, s.Key), s.gapIn(c.New, s.Published))
-		if c.full && s.gapIn(c.Old, s.Published) != nil {
+		c.TooLarge = cmp.Or(s.strayIn(c.New, s.Key), s.strayIn(c.Old, s.Key), s.strayIn(c.New, s.Published))
+		if c.full && s.strayIn(c.Old, s.Published) != nil {
 			c.full, withoutPrevious = false, true
 		}
 	}
@@ -64,11 +64,11 @@ func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) 
 	return row, c.TooLarge
 }
 
-// gapIn returns a *charset.GapError if one of some columns has a byte without a Unicode equivalent.
-func (s *Shape) gapIn(row decoder.Tuple, columns []int) error {
+// strayIn returns a *stray.Error if one of some columns has a byte without a Unicode equivalent.
+func (s *Shape) strayIn(row decoder.Tuple, columns []int) error {
 	for _, i := range columns {
-		if row != nil && charset.HasGap(row[i].Data) {
-			return charset.Check(s.Columns[i].Name, row[i].Data)
+		if row != nil && stray.In(row[i].Data) {
+			return stray.Check(s.Columns[i].Name, row[i].Data)
 		}
 	}
 	return nil

@@ -1,20 +1,17 @@
 // Package charset converts the text of a database whose encoding has bytes without a Unicode equivalent, such as 0x81 in WIN1252.
 // PostgreSQL stores such a byte, but fails any statement or replication stream that has to send it as UTF-8. So rows of such a database
-// are read in its own encoding, and converted here.
-//
-// Such a byte becomes a gap: NUL, and two hexadecimal digits. No text in PostgreSQL has a NUL, so a gap is unambiguous. It turns into its
-// byte again when it is sent back, for example as a part of a key.
+// are read in its own encoding, and converted here. Package stray has the form that such a byte then takes.
 package charset
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
-	"strconv"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/text/encoding/charmap"
+
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 )
 
 // Charset is an encoding with one byte for each character.
@@ -23,8 +20,8 @@ type Charset struct {
 	table *charmap.Charmap
 }
 
-// withGaps lists the encodings that PostgreSQL cannot always convert.
-var withGaps = []Charset{
+// incomplete lists the encodings that PostgreSQL cannot always convert.
+var incomplete = []Charset{
 	{"LATIN3", charmap.ISO8859_3},
 	{"ISO_8859_6", charmap.ISO8859_6},
 	{"ISO_8859_7", charmap.ISO8859_7},
@@ -45,8 +42,8 @@ func Of(pg *pgconn.PgConn) *Charset { return Named(pg.ParameterStatus("server_en
 
 // Named is Of for the name of an encoding.
 func Named(name string) *Charset {
-	if i := slices.IndexFunc(withGaps, func(c Charset) bool { return c.Name == name }); i >= 0 {
-		return &withGaps[i]
+	if i := slices.IndexFunc(incomplete, func(c Charset) bool { return c.Name == name }); i >= 0 {
+		return &incomplete[i]
 	}
 	return nil
 }
@@ -63,7 +60,7 @@ func (c *Charset) character(b byte) rune {
 	return c.table.DecodeByte(b)
 }
 
-// Decode returns a text of the database in UTF-8, with gaps. ASCII is returned as it is; other text is appended to buffer.
+// Decode returns a text of the database in UTF-8. ASCII is returned as it is; other text is appended to buffer.
 func (c *Charset) Decode(buffer *[]byte, raw []byte) []byte {
 	if !slices.ContainsFunc(raw, func(b byte) bool { return b >= utf8.RuneSelf }) {
 		return raw
@@ -75,7 +72,7 @@ func (c *Charset) Decode(buffer *[]byte, raw []byte) []byte {
 		} else if r := c.character(b); r != utf8.RuneError {
 			text = utf8.AppendRune(text, r)
 		} else {
-			text = fmt.Appendf(text, "\x00%02X", b)
+			text = stray.Append(text, b)
 		}
 	}
 	start := len(*buffer)
@@ -92,8 +89,8 @@ func (c *Charset) Encode(text []byte) ([]byte, error) {
 	for len(text) > 0 {
 		r, size := utf8.DecodeRune(text)
 		b, ok := c.table.EncodeRune(r)
-		if gap, isGap := gapAt(text); isGap {
-			b, size = gap, gapSize
+		if own, isStray := stray.At(text); isStray {
+			b, size = own, stray.Size
 		} else if r < 0xa0 && c.character(byte(r)) == r {
 			b = byte(r)
 		} else if !ok || c.character(b) != r {
@@ -109,49 +106,4 @@ func (c *Charset) DecodeError(e *pgconn.PgError) {
 	for _, text := range []*string{&e.Message, &e.Detail, &e.Hint, &e.Where, &e.SchemaName, &e.TableName, &e.ColumnName} {
 		*text = c.String(*text)
 	}
-}
-
-const gapSize = len("\x0081")
-
-func gapAt(text []byte) (b byte, ok bool) {
-	if len(text) < gapSize || text[0] != 0 {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(text[1:gapSize]), 16, 8)
-	return byte(n), err == nil && n >= utf8.RuneSelf
-}
-
-// HasGap reports whether a value from PostgreSQL has a byte without a Unicode equivalent.
-func HasGap(text []byte) bool { return bytes.IndexByte(text, 0) >= 0 }
-
-// WithoutGaps returns a copy of a value that has U+FFFD in the place of each gap.
-func WithoutGaps(text []byte) []byte {
-	var plain []byte
-	for {
-		before, after, found := bytes.Cut(text, []byte{0})
-		if plain = append(plain, before...); !found {
-			return plain
-		}
-		plain, text = utf8.AppendRune(plain, utf8.RuneError), after[min(len(after), gapSize-1):]
-	}
-}
-
-// GapError is why a row with a gap cannot be published.
-type GapError struct {
-	Column string
-	Byte   byte
-}
-
-// Check returns a *GapError if the value of a column has a gap.
-func Check(column string, text []byte) error {
-	if i := bytes.IndexByte(text, 0); i >= 0 {
-		b, _ := gapAt(text[i:])
-		return &GapError{column, b}
-	}
-	return nil
-}
-
-func (e *GapError) Error() string {
-	return fmt.Sprintf("column %q has the byte 0x%02X, which is no character in the database's encoding and cannot be converted to UTF-8: "+
-		"correct the value in the table, and retry the row", e.Column, e.Byte)
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
 
-// TestEveryByteIsConvertedAsPostgreSQLDoes also finds an encoding that has gaps and is not listed.
+// TestEveryByteIsConvertedAsPostgreSQLDoes also finds an encoding that has stray bytes and is not listed.
 func TestEveryByteIsConvertedAsPostgreSQLDoes(t *testing.T) {
 	conn := testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t))
 	_, err := conn.Exec(t.Context(), `CREATE FUNCTION converted(b int, encoding name) RETURNS text LANGUAGE plpgsql AS
@@ -28,19 +29,19 @@ func TestEveryByteIsConvertedAsPostgreSQLDoes(t *testing.T) {
 	rows, _ := conn.Query(t.Context(), `SELECT pg_encoding_to_char(e)::text, b, converted(b, pg_encoding_to_char(e))
 		FROM generate_series(1, 34) e, generate_series(1, 255) b WHERE pg_encoding_max_length(e) = 1`)
 	var (
-		name string
-		b    int
-		want *string
-		gaps int
+		name   string
+		b      int
+		want   *string
+		strays int
 	)
 	_, err = pgx.ForEachRow(rows, []any{&name, &b, &want}, func() error {
 		c, raw := charset.Named(name), []byte{byte(b)}
 		if want == nil {
-			want, gaps = new(fmt.Sprintf("\x00%02X", b)), gaps+1
+			want, strays = new(fmt.Sprintf("\x00%02X", b)), strays+1
 		}
 		if c == nil {
-			if charset.HasGap([]byte(*want)) {
-				t.Errorf("%s has a gap at %#x, and is not listed", name, b)
+			if stray.In([]byte(*want)) {
+				t.Errorf("%s cannot convert %#x, and is not listed", name, b)
 			}
 			return nil
 		}
@@ -50,8 +51,8 @@ func TestEveryByteIsConvertedAsPostgreSQLDoes(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || gaps == 0 {
-		t.Fatalf("%d gaps, %v", gaps, err)
+	if err != nil || strays == 0 {
+		t.Fatalf("%d stray bytes, %v", strays, err)
 	}
 }
 
@@ -60,7 +61,7 @@ func FuzzTextReturnsUnchanged(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		c, raw := charset.Named("WIN1253"), bytes.ReplaceAll(raw, []byte{0}, nil)
 		text := c.Decode(new([]byte), raw)
-		if back, err := c.Encode(text); err != nil || !bytes.Equal(back, raw) || !utf8.Valid(text) || charset.HasGap(charset.WithoutGaps(text)) {
+		if back, err := c.Encode(text); err != nil || !bytes.Equal(back, raw) || !utf8.Valid(text) || stray.In(stray.Replace(text)) {
 			t.Errorf("%q became %q and %q, %v", raw, text, back, err)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 )
 
 // Table is a features table whose changes come with the replication stream.
@@ -57,14 +57,14 @@ func (t *Table) Columns(rel *decoder.Relation) (Columns, bool) {
 }
 
 // valuesOf returns a feature's properties in the form of lookup.Row.Values. It returns false if PostgreSQL did not send one, or if
-// one has a gap.
+// one has a stray byte.
 func (c Columns) valuesOf(row decoder.Tuple) ([]byte, bool) {
 	if c.propertiesAt == nil {
 		return nil, true
 	}
 	values := append(slices.Clip(c.types), '(')
 	for _, at := range c.propertiesAt {
-		if row[at].Kind == decoder.ValueUnchanged || charset.HasGap(row[at].Data) {
+		if row[at].Kind == decoder.ValueUnchanged || stray.In(row[at].Data) {
 			return nil, false
 		}
 		if row[at].Kind != decoder.ValueNull {

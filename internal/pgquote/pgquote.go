@@ -40,12 +40,12 @@ func Literal(text string) string {
 	return Standard(text)
 }
 
-// gap is how package charset writes a byte that has no Unicode equivalent.
-var gap = regexp.MustCompile(`\x00([89A-F][0-9A-F])`)
+// strayByte is how package stray writes a byte that has no Unicode equivalent.
+var strayByte = regexp.MustCompile(`\x00([89A-F][0-9A-F])`)
 
-// Escaped is Literal, always in the form E'…'. A gap becomes its byte again.
+// Escaped is Literal, always in the form E'…'. A stray byte becomes an escape.
 func Escaped(text string) string {
-	return "E" + escape(gap.ReplaceAllString(Standard(strings.ReplaceAll(text, `\`, `\\`)), `\x$1`), isControl, `\x%02x`, "")
+	return "E" + escape(strayByte.ReplaceAllString(Standard(strings.ReplaceAll(text, `\`, `\\`)), `\x$1`), isControl, `\x%02x`, "")
 }
 
 // Standard returns a string constant for a replication command, whose grammar has no escapes. SQL needs Literal.

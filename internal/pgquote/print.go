@@ -43,6 +43,22 @@ func rewrite(sql string, matches func(rune) bool) string {
 	})
 }
 
+// misleading matches a quoted name with a semicolon, the start of a comment, or the escape of a control character.
+var misleading = regexp.MustCompile(`^(U&)?".*(;|--|\\00[01])`)
+
+// SetOff ends the line after each name that could be read as the end of the statement, so that a reader sees where the name ends.
+func SetOff(sql, indent string) string {
+	var b strings.Builder
+	from := 0
+	for _, at := range token.FindAllStringIndex(sql, -1) {
+		if misleading.MatchString(sql[at[0]:at[1]]) && strings.HasPrefix(sql[at[1]:], " ") {
+			b.WriteString(sql[from:at[1]] + "\n" + indent)
+			from = at[1] + len(" ")
+		}
+	}
+	return b.String() + sql[from:]
+}
+
 // Cut is strings.Cut for a separator outside names and constants.
 func Cut(sql, separator string) (before, after string, found bool) {
 	masked := token.ReplaceAllStringFunc(sql, func(t string) string {

@@ -140,7 +140,7 @@ func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
 // IsTrue reports whether a condition that was selected is true.
 func IsTrue(v decoder.Value) bool { return string(v.Data) == "t" }
 
-// Rows calls each with the rows of a query as text. A row is valid only during the call. Values may have gaps: see package charset.
+// Rows calls each with the rows of a query as text. A row is valid only during the call. Values may have stray bytes: see package stray.
 func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(decoder.Tuple) error) error {
 	var tuple decoder.Tuple
 	if conn := connOf(tx); conn != nil {

@@ -105,7 +105,7 @@ func (w *world) psqlEnds(code int, sql string) (output string) {
 }
 
 var (
-	sqlFix  = regexp.MustCompile(`(?m)^ *fix: ([A-Z]{2,} .*;)$`)
+	sqlFix  = regexp.MustCompile(`(?m)^ *fix: ([A-Z]{2,} (?:.*"\n {14})*.*;)$`)
 	natsFix = regexp.MustCompile(`(?m)^ *fix: (nats stream add .*)$`)
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -123,7 +123,7 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 			return nil, nil, ErrExcluded
 		case !selected:
 			why = "was parked with a value that outboxes[].only may exclude"
-		case o.Changes == nil && hasGap(binding, p.Content.Values):
+		case o.Changes == nil && inflight.CheckStray(binding, p.Content.Values) != nil:
 			why = "was parked with a byte that cannot be converted to UTF-8"
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
@@ -140,11 +140,6 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 		return nil, nil, err
 	}
 	return b.fromTable(ctx, conn, o, p, why)
-}
-
-func hasGap(b *event.Binding, values decoder.Tuple) bool {
-	_, err := inflight.CheckGaps(b, values)
-	return err != nil
 }
 
 // looksTyped matches the values that compare differently as text than in their own types: boolean, char(n), numeric and uuid.
@@ -205,12 +200,12 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	return binding, values, nil
 }
 
-// restore replaces values with the parked ones of the same columns, except those with a gap. It reports whether there are any, and all were equal.
+// restore replaces values with the parked ones of the same columns, except those with a stray byte. It reports whether there are any, and all were equal.
 func restore(columns []event.Column, values decoder.Tuple, parked *parking.Content) (unchanged bool) {
 	common, equal := 0, 0
 	for i, v := range values {
 		at := slices.Index(parked.Columns, columns[i])
-		if at < 0 || charset.HasGap(parked.Values[at].Data) {
+		if at < 0 || stray.In(parked.Values[at].Data) {
 			continue
 		}
 		values[i] = parked.Values[at]

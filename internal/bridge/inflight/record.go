@@ -54,8 +54,7 @@ func (p *Pool) Row(rec Record) *Row {
 	ev, from := &r.Event, &rec.Origin
 	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
 	ev.Position, ev.CommittedAt = from.Position, from.CommittedAt // Fill needs them for the key of a change
-	readable, gap := CheckGaps(rec.Binding, rec.Values)
-	r.Unpublishable = cmp.Or(rec.Unreadable, gap, rec.Binding.Fill(ev, readable))
+	r.Unpublishable = cmp.Or(rec.Unreadable, fill(ev, rec.Binding, rec.Values))
 	if r.Unpublishable != nil {
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}

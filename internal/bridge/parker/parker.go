@@ -14,11 +14,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -260,8 +260,8 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
 	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
-		_, hasGap := errors.AsType[*charset.GapError](r.Unpublishable)
-		if p.Content.Columns, p.Content.Values = r.Content(); large || hasGap && r.Outbox.Changes != nil {
+		_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
+		if p.Content.Columns, p.Content.Values = r.Content(); large || hasStray && r.Outbox.Changes != nil {
 			p.Content.MarkIncomplete(r.Unpublishable.Error())
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -39,7 +39,7 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		sql := fmt.Sprintf(`SELECT v FROM (SELECT %s AS v FROM %s AS t LIMIT %d) s WHERE octet_length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
 			value, table.Quote(t.Name), limit, maxValue, documentRows)
 		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
-			v := charset.WithoutGaps(row[0].Data)
+			v := stray.Replace(row[0].Data)
 			if c.Type == "bytea" {
 				v, _ = hex.AppendDecode(nil, v[len(`\x`):]) // as PostgreSQL has written it
 			}

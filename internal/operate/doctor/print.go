@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 )
 
 // Print writes each finding that is not ok, with why it matters and how to fix it, and counts all findings. With passed, it writes
@@ -43,10 +45,14 @@ func Print(w io.Writer, all []Finding, passed bool) error {
 			fmt.Fprintf(w, "         why: %s\n", f.Why)
 		}
 		for _, s := range f.Fix {
+			const indent = "              "
 			text := s.String()
-			if s.Kind == NATSConf {
-				text = strings.ReplaceAll(text, "\n", "\n              ")
-			} else if s.Kind != SQL {
+			switch s.Kind {
+			case NATSConf:
+				text = strings.ReplaceAll(text, "\n", "\n"+indent)
+			case SQL:
+				text = pgquote.SetOff(text, indent)
+			default:
 				text = inLine(text)
 			}
 			fmt.Fprintf(w, "         fix: %s\n", text)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/history"
@@ -19,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -187,7 +187,7 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 		case r.Key == "" && r.ID != "":
 			return nil, unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
 		default:
-			if id := event.KeyID(r.Key); !charset.HasGap([]byte(id)) { // no retry can publish such a row, and the bucket has all of it
+			if id := event.KeyID(r.Key); !stray.In([]byte(id)) { // no retry can publish such a row, and the bucket has all of it
 				parked[r.Table] = append(parked[r.Table], id)
 			}
 		}

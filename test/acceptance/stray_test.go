@@ -78,6 +78,34 @@ func TestOutboxRowThatCannotBeConvertedIsParkedUntilItIsCorrected(t *testing.T) 
 	}
 }
 
+func TestOutboxRowWhoseIDCannotBeConvertedCanBeDiscarded(t *testing.T) {
+	testkit.Long(t)
+	for _, kind := range []string{"wal", "poll"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			pg := testkit.SharedPostgres(t)
+			s := systemOn(t, pg, pg.EncodedDatabase(t, "WIN1252"))
+			c := change{"TIDEGATE_SOURCE_KIND": kind, "TIDEGATE_SLOT_SNAPSHOT": "publish", "TIDEGATE_OUTBOXES": `[{"table": "public.outbox", "published": "sent_at"}]`}
+			testkit.Exec(t, s.url, `ALTER TABLE outbox ALTER id TYPE text, ADD sent_at timestamptz;
+				INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, sent_at) VALUES (E'a\x81', 'boat', E'b\x8d', 'named', '1', NULL),
+				('next', 'boat', 'other', 'named', '2', NULL), (E'c\x81', 'boat', 'other', 'named', '3', now())`)
+			s.grant(t, c)
+			p := s.launch(t, c)
+			s.awaitParked(t, 1)
+			s.bodies(t, 1)
+			stop(t, p)
+			s.launch(t, c).WaitReady(t, time.Minute)
+			s.succeed(t, c, "verify")
+			s.succeed(t, c, "parked", "discard", "--yes", strconv.FormatUint(s.awaitParked(t, 1)[0].Queue, 10))
+			s.insert(t, 1)
+			if got := s.bodies(t, 2); !slices.Equal(got, []string{"2", "{}"}) {
+				t.Errorf("published %q", got)
+			}
+			s.succeed(t, c, "verify")
+		})
+	}
+}
+
 func TestFeatureWithAPropertyThatCannotBeConvertedIsParked(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

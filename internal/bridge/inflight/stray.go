@@ -1,0 +1,37 @@
+package inflight
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
+)
+
+// CheckStray returns a *stray.Error if a mapped column has a byte without a Unicode equivalent.
+func CheckStray(b *event.Binding, values decoder.Tuple) error {
+	for i, v := range values {
+		if stray.In(v.Data) && i < len(b.Columns()) && slices.Contains(b.Mapped(), b.Columns()[i].Name) {
+			return stray.Check(b.Columns()[i].Name, v.Data)
+		}
+	}
+	return nil
+}
+
+// fill is Binding.Fill, and refuses a row with a stray byte. It reads such a row with U+FFFD in that place, because the aggregate may be a
+// member of its JSON. Only the id stays as it is, because the row is found by it.
+func fill(ev *event.Event, b *event.Binding, values decoder.Tuple) error {
+	err, refusal := b.Fill(ev, values), CheckStray(b, values)
+	if refusal == nil {
+		return err
+	}
+	readable := slices.Clone(values)
+	for i, v := range values {
+		if stray.In(v.Data) && !bytes.Equal(v.Data, ev.ID) {
+			readable[i].Data = stray.Replace(v.Data)
+		}
+	}
+	_ = b.Fill(ev, readable) // the stray byte is the reason
+	return refusal
+}
