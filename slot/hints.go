@@ -116,7 +116,8 @@ var serverHints = []serverHint{
 	{"08P01", "statement pooling", "set the pooler's pool_mode to transaction or session"},
 	{"08P01", "", fixDirect},
 	{"22023", "", "views, temporary and unlogged tables cannot be published; for an unlogged table: ALTER TABLE <table> SET LOGGED"},
-	{"22P05", "", "a value has a character that PostgreSQL cannot convert to UTF-8: correct it in the table. If the slot cannot get past the row, drop the slot with pg_drop_replication_slot; " +
+	{"22P05", "", "a value or the name of a column has a character that PostgreSQL cannot convert to UTF-8: correct the value, or rename the column. " +
+		"Only if the slot then cannot get past a row, drop the slot with pg_drop_replication_slot; " +
 		"tidegate recover then publishes the missing rows from the table"},
 	{"25001", "", "create the slot in a transaction that has not written anything"},
 	{"42P01", "", "create the table (tidegate migrate up), or correct its name in the configuration"},

@@ -105,7 +105,7 @@ func whatToDo(r *parking.Row, first uint64) string {
 	}
 	text := fmt.Sprintf("fix the cause, then tidegate parked retry %d; or discard it: tidegate parked discard %[1]d --yes", r.Queue)
 	if len(r.Content.Columns) == 0 || r.Content.Incomplete() != "" {
-		text += ". The row was too large, so its values were not stored here: retry reads it from its table"
+		text += ". The row's values are not stored here, so retry reads it from its table"
 	}
 	return text
 }

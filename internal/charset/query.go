@@ -11,6 +11,26 @@ import (
 // Query calls each with the rows of a query as text, which is converted here and not by PostgreSQL. A row is valid only during the call.
 // The connection changes its encoding only for this statement, in the same round trip. After an error, the rollback restores it.
 func (c *Charset) Query(ctx context.Context, conn *pgx.Conn, sql string, args []any, each func(values [][]byte) error) error {
+	return c.query(ctx, conn, sql, args, func(_ []pgconn.FieldDescription, values [][]byte) error { return each(values) })
+}
+
+// ForEachRow is pgx.ForEachRow for a query whose texts may have stray bytes, in a database of any encoding.
+func ForEachRow(ctx context.Context, conn *pgx.Conn, sql string, args, scans []any, each func() error) error {
+	c := Of(conn.PgConn())
+	if c == nil {
+		rows, _ := conn.Query(ctx, sql, args...) // ForEachRow returns the error
+		_, err := pgx.ForEachRow(rows, scans, each)
+		return err
+	}
+	return c.query(ctx, conn, sql, args, func(fields []pgconn.FieldDescription, values [][]byte) error {
+		if err := pgx.ScanRow(conn.TypeMap(), fields, values, scans...); err != nil {
+			return err
+		}
+		return each()
+	})
+}
+
+func (c *Charset) query(ctx context.Context, conn *pgx.Conn, sql string, args []any, each func([]pgconn.FieldDescription, [][]byte) error) error {
 	var params pgx.ExtendedQueryBuilder
 	if err := params.Build(conn.TypeMap(), nil, args); err != nil {
 		return err
@@ -42,7 +62,7 @@ func (c *Charset) Query(ctx context.Context, conn *pgx.Conn, sql string, args []
 			for _, raw := range rows.Values() {
 				values = append(values, c.Decode(&buffer, raw))
 			}
-			err = each(values)
+			err = each(rows.FieldDescriptions(), values)
 		}
 		_, _ = rows.Close() // results has its error too
 	}

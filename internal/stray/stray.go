@@ -58,5 +58,5 @@ func Check(column string, text []byte) error {
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("column %q has the byte 0x%02X, which is no character in the database's encoding and cannot be converted to UTF-8: "+
-		"correct the value in the table, and retry the row", e.Column, e.Byte)
+		"correct the value in the table, and retry the row; if the value is its id or key, discard it instead", e.Column, e.Byte)
 }

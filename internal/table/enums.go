@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 )
 
 const enumsSQL = `
@@ -19,9 +20,15 @@ WITH RECURSIVE place(name, path, type) AS (
 SELECT name, path, array_agg(enumlabel::text) FROM place JOIN pg_enum ON enumtypid = type GROUP BY name, path`
 
 // ReadEnums returns the places of a shape that hold enums, also within domains, arrays and composite types.
-func ReadEnums(ctx context.Context, q Querier, shape *changes.Shape) ([]changes.Enum, error) {
-	rows, _ := q.Query(ctx, enumsSQL, shape.OID, columnNames(shape)) // CollectRows returns the error
-	enums, err := pgx.CollectRows(rows, pgx.RowToStructByPos[changes.Enum])
+func ReadEnums(ctx context.Context, conn *pgx.Conn, shape *changes.Shape) ([]changes.Enum, error) {
+	var (
+		enums []changes.Enum
+		e     changes.Enum
+	)
+	err := charset.ForEachRow(ctx, conn, enumsSQL, []any{shape.OID, columnNames(shape)}, []any{&e.Column, &e.Path, &e.Labels}, func() error {
+		enums = append(enums, e)
+		return nil
+	})
 	if err != nil {
 		return nil, fmt.Errorf("read enums of %s: %w", shape.Name, err)
 	}

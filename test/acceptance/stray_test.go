@@ -56,12 +56,16 @@ func TestOutboxRowThatCannotBeConvertedIsParkedUntilItIsCorrected(t *testing.T) 
 			insert("new", `\x81vila`)
 			insert("new", "behind")
 			insert("other", `F\xe4hre \x80`)
-			s.awaitParked(t, map[string]int{"wal": 3, "poll": 2}[kind]) // with polling, a row waits in its table
+			parked := map[string]int{"wal": 3, "poll": 2}[kind] // with polling, a row waits in its table
+			s.awaitParked(t, parked)
 			if got := s.bodies(t, 1); !slices.Equal(got, []string{`{"boat": "other", "name": "Fähre €"}`}) {
 				t.Errorf("published %q", got)
 			}
 			if out := s.succeed(t, c, "parked", "list"); !strings.Contains(out, "0x81") {
 				t.Errorf("the reason does not name the byte:\n%s", out)
+			}
+			if out := s.succeed(t, c, "explain", s.awaitParked(t, parked)[0].ID); !strings.Contains(out, "0x81") {
+				t.Errorf("explain does not name the byte:\n%s", out)
 			}
 			s.succeed(t, c, "verify")
 			stop(t, p)
@@ -130,9 +134,10 @@ func TestTableRowThatCannotBeConvertedStopsNeitherCopyNorChanges(t *testing.T) {
 	t.Parallel()
 	pg := testkit.SharedPostgres(t)
 	s := systemOn(t, pg, pg.EncodedDatabase(t, "WIN1252"))
-	c := change{"TIDEGATE_SLOT_SNAPSHOT": "publish", "TIDEGATE_TABLES": `[{"table": "public.fähren", "columns": ["größe"]}]`}
-	testkit.Exec(t, s.url, `SET client_encoding = UTF8; CREATE TABLE U&"f\00E4hren" (code text PRIMARY KEY, U&"gr\00F6\00DFe" text);
+	c := change{"TIDEGATE_SLOT_SNAPSHOT": "publish", "TIDEGATE_TABLES": `[{"table": "public.fähren", "columns": ["größe", "kind"]}]`}
+	testkit.Exec(t, s.url, `CREATE TYPE kind AS ENUM (E'\x81'); CREATE TABLE U&"f\00E4hren" (code text PRIMARY KEY, U&"gr\00F6\00DFe" text, kind kind);
 		INSERT INTO U&"f\00E4hren" VALUES ('a', E'\x81'), ('b', E'\x80'), (E'z\x81', 'in its key')`)
+	s.succeed(t, nil, "init", "--url", s.url, "--table", "fähren", "-o", "-")
 	s.grant(t, c)
 	s.launch(t, c)
 	s.awaitParked(t, 2)
@@ -146,7 +151,7 @@ func TestTableRowThatCannotBeConvertedStopsNeitherCopyNorChanges(t *testing.T) {
 	s.succeed(t, c, "parked", "retry", "--all")
 	s.awaitParked(t, 0)
 	got := strings.Join(s.bodies(t, 5), "\n")
-	for _, want := range []string{`"größe":"€"`, `"größe":"new"`, `"größe":"corrected"},"previous":{"properties":null}`} {
+	for _, want := range []string{`"größe":"€"`, `"größe":"new"`, `"größe":"corrected","kind":null},"previous":{"properties":null}`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no message has %s:\n%s", want, got)
 		}

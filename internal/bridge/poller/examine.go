@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -21,7 +22,7 @@ type Problem struct {
 	Seen    string
 	SQL     []string // fixes it; run by the table's owner, or by a superuser for ALTER ROLE
 	Or      string   // another fix, "" if there is none
-	OrderBy string   // what outboxes[].order_by must be set to after the SQL; "": it stays
+	OrderBy string   // as YAML, what outboxes[].order_by must be set to after the SQL; "": it stays
 	Mild    bool
 }
 
@@ -118,8 +119,8 @@ func unnumbered(t *sqltable.Table) (p *Problem, added string) {
 		Or: "set outboxes[].order_by to a column that increases with every insert, such as its time",
 	}
 	if added != sqltable.Seq {
-		if p.OrderBy = added; t.Due != "" {
-			p.OrderBy = "[" + t.Due + ", " + added + "]"
+		if p.OrderBy = config.InlineYAML(added); t.Due != "" {
+			p.OrderBy = config.InlineYAML([]string{t.Due, added})
 		}
 	}
 	if t.Due != "" {

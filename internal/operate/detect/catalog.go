@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/capture"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 )
 
 // relation is an ordinary or partitioned table.
@@ -151,16 +152,12 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
  ORDER BY 1, a.attnum`
 
 func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
-	rows, err := conn.Query(ctx, query)
-	if err != nil {
-		return nil, err
-	}
 	var (
 		tables []*relation
 		t      relation
 		c      column
 	)
-	_, err = pgx.ForEachRow(rows, []any{
+	err := charset.ForEachRow(ctx, conn, query, nil, []any{
 		&t.Name, &t.Unlogged, &t.HasRows, &c.Name, &c.TypeOID, &c.Type, &c.Counted, &c.Unique, &c.KeyPart, &c.Array, &c.Spatial, &c.RefersTo,
 		&c.NotNull, &c.Generated, &c.Default, &c.Checks, &c.Labels, &t.Predicates,
 	}, func() error {

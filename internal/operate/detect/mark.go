@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -267,5 +268,11 @@ func list(values []string) string {
 	if len(values) > shown {
 		values = append(values[:shown:shown], "…")
 	}
-	return strings.ReplaceAll(strings.Join(values, ", "), event.Null, "NULL")
+	texts := make([]string, len(values))
+	for i, v := range values {
+		if texts[i] = string(stray.Replace([]byte(v))); v == event.Null {
+			texts[i] = "NULL"
+		}
+	}
+	return strings.Join(texts, ", ")
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/table"
@@ -50,7 +49,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 			fix = append(fix, step(SQL, "%s", sql))
 		}
 		if p.OrderBy != "" {
-			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Outboxes, o), config.InlineYAML(p.OrderBy)))
+			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Outboxes, o), p.OrderBy))
 		}
 		if len(fix) == 0 {
 			fix = append(fix, step(Do, "%s", p.Or))

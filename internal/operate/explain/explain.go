@@ -184,7 +184,7 @@ func (x *explaining) buildMessage(ctx context.Context, r *inflight.Row) error {
 	if r.Unpublishable != nil {
 		x.out.Refused = r.Unpublishable.Error()
 	}
-	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) {
+	if poison := (*event.PoisonError)(nil); !errors.As(r.Unpublishable, &poison) && r.Pub.Msg.Subject != "" {
 		x.out.Message = &r.Pub.Msg
 	}
 	if r.Pub.First != nil {

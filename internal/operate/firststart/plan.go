@@ -17,7 +17,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/stray"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
@@ -155,13 +157,11 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 	if p.mark == "" {
 		return nil
 	}
-	rows, err := tx.Query(ctx, "SELECT coalesce(left("+table.Column(p.mark)+"::text, 100), 'NULL'), count(*)"+from+" WHERE "+
-		table.And(t.Ours(), "("+t.Unpublished()+" OR "+t.Done()+") IS NOT TRUE")+" GROUP BY 1 ORDER BY 2 DESC, 1", pgx.QueryExecModeExec)
-	if err != nil {
-		return err
-	}
+	sql = "SELECT coalesce(left(" + table.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + from + " WHERE " +
+		table.And(t.Ours(), "("+t.Unpublished()+" OR "+t.Done()+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
 	other := Count{Column: p.mark}
-	_, err = pgx.ForEachRow(rows, []any{&other.Value, &other.Rows}, func() error {
+	return charset.ForEachRow(ctx, tx.Conn(), sql, nil, []any{&other.Value, &other.Rows}, func() error {
+		other.Value = string(stray.Replace([]byte(other.Value)))
 		if other.Rows = estimate(other.Rows); len(p.Others) <= mostValues {
 			p.Others = append(p.Others, other)
 		} else {
@@ -170,7 +170,6 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 		}
 		return nil
 	})
-	return err
 }
 
 // countPending replaces the estimates of pending rows, if they can be counted in time. A sample easily misses them: they are few, and lie
