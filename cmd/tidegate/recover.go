@@ -31,7 +31,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			"still missing at the end. Afterwards, start the bridge unless it is running.\n" +
 			"\n" +
 			"Sometimes a stream cannot show whether a row was published, because it has removed the messages of that time. Such rows are counted\n" +
-			"and published, so that none is lost. With --dismiss they are left out for good, so that none arrives twice.",
+			"and published, so that none is lost. With --dismiss they are left out, so that none arrives twice.",
 		Example: "  tidegate recover\n" +
 			"  tidegate recover --yes\n" +
 			"  tidegate recover --json | jq .steps",

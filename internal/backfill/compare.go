@@ -23,7 +23,7 @@ type Side struct {
 	Takeover table.Takeover // its rows are left out, unless the window begins at an id
 	Stream   *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
-	// not checked.
+	// not checked, and their positions say nothing about their age.
 	ForeignUpTo uint64
 	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
 	Replay bool

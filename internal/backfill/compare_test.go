@@ -237,6 +237,16 @@ func TestMessagesOlderThanTheTableAreNotExtra(t *testing.T) {
 	}
 }
 
+// After a restore, the positions of lost events can lie beyond the end of the WAL, like those of rows that are too new for the snapshot.
+func TestMessagesOfALostHistoryAreExtraWhateverTheirPosition(t *testing.T) {
+	s := newSetup(t, 8, jetstream.StreamConfig{})
+	s.putRows(1, 10)
+	_, findings := s.compare(func(c *backfill.Comparison) { c.Upto, c.Sides[0].ForeignUpTo = 1009, 9 })
+	if got := strings.Join(findings, ", "); got != "extra 9" {
+		t.Errorf("found %q", got)
+	}
+}
+
 func TestRowsSupersededOnTheirSubjectAreNotMissing(t *testing.T) {
 	s := newSetup(t, 100, jetstream.StreamConfig{MaxMsgsPerSubject: 1})
 	s.putRows(1, 99) // row 100, the newest of its aggregate, is lost

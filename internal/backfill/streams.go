@@ -107,7 +107,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if late != "" {
 		counts.Late++
 	}
-	if p.Commit >= r.Upto || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
+	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
 	if made := earliest(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {

@@ -152,7 +152,7 @@ func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 }
 
 func (p *draftPage) question(indent string, q Question) {
-	p.comment(indent, "? "+q.Text+" Replace the next line with one answer.")
+	p.comment(indent, "? "+q.Text+" Delete the next line, and remove the # before one answer.")
 	fmt.Fprintf(p, "%s%s: %s\n", indent, q.Key, questionTag)
 	for _, a := range q.Answers {
 		if a.Deletes {

@@ -73,6 +73,7 @@ func TestWrongMappingNamesItsLine(t *testing.T) {
 		"headers: {a b: a}":                           "is not a valid header name",
 		"headers: meta":                               "is not a group",
 		"only: {a: x, b}":                             "has no value",
+		"published: !choose\n    published: a":        "delete the line with !choose",
 		"published: !choose":                          "is a question",
 		"only: {a: []}":                               "has no value",
 		"order_by: [a, a]":                            "names a column twice",

@@ -133,6 +133,8 @@ func yamlReason(data []byte, err error) string {
 		return "an alias has no anchor: a value that begins with * needs quotes"
 	case strings.Contains(text, "`") || strings.Contains(text, "invalid map key"):
 		return "a value does not fit its tag or place: one that begins with ! or { needs quotes"
+	case strings.Contains(text, "already defined") && strings.Contains(string(data), ": "+questionTag):
+		return "has a key twice: delete the line with " + questionTag + " where you have chosen an answer"
 	case strings.Contains(text, "already defined"):
 		text = regexp.MustCompile(`".*"`).ReplaceAllStringFunc(text, func(name string) string {
 			if nearest(strings.Trim(name, `"`), keysAndGroups()) == "" {

@@ -19,9 +19,11 @@ type Takeover struct {
 	UpTo map[string]string `json:"up_to,omitempty"`
 	// Pending holds the ids of up to maxPending pending rows between them.
 	Pending []string `json:"pending,omitempty"`
+	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
+	Others []string `json:"others,omitempty"`
 }
 
-const maxPending = 500
+const maxPending, maxOthers = 500, 2000
 
 // settled returns the condition for our rows that are done, or in a third state.
 func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
@@ -50,13 +52,22 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
 			return k, err
 		}
 	}
+	var err error
+	if k.Pending, err = t.ids(ctx, tx, And(t.Unpublished(), t.upTo(k)), maxPending); err == nil && t.Published.Done != "" {
+		k.Others, err = t.ids(ctx, tx, And(t.settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
+	}
+	return k, err
+}
+
+// ids returns the ids of some rows that meet a condition. It leaves out long ones.
+func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids []string, err error) {
 	id := t.ID() + "::text"
-	sql := "SELECT " + id + t.From() + " WHERE " + And(t.Unpublished(), t.upTo(k), "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(maxPending)
-	err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
-		k.Pending = append(k.Pending, string(row[0].Data))
+	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(most)
+	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		ids = append(ids, string(row[0].Data))
 		return nil
 	})
-	return k, err
+	return ids, err
 }
 
 func (t *Table) upTo(k Takeover) string {
@@ -74,7 +85,12 @@ func (t *Table) Before(k Takeover) string {
 	if !k.Rows {
 		return "false"
 	}
-	return And(t.settled(), t.upTo(k), t.ID()+"::text <> ALL (ARRAY["+list(k.Pending, Literal)+"]::text[])")
+	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + list(ids, Literal) + "]::text[])" }
+	before := And(t.settled(), t.upTo(k), isNot(k.Pending))
+	if t.Marks && len(k.Others) > 0 { // if such a row is done now, polling has published it
+		before = And(before, "(("+t.Done()+") IS NOT TRUE OR "+isNot(k.Others)+")")
+	}
+	return before
 }
 
 // Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column

@@ -152,7 +152,7 @@ func (s startState) dropped() error {
 	return &exitcode.Error{
 		Code: exitcode.SlotLost,
 		Err:  fmt.Errorf("resume slot %s: it does not exist any more, but the checkpoint refers to it: %s", s.slotName, s.missingSince(cp)),
-		Hint: recovery.SlotMissing.Advice() + ". Find out who dropped it",
+		Hint: recovery.SlotMissing.Advice() + ". Find out who dropped it, or whether PostgreSQL was restored",
 	}
 }
 

@@ -200,7 +200,7 @@ func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 	case confirmed:
 		x.out.State = StateGone
 		x.out.Detail = "the slot is confirmed past it, but stream " + x.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +
-			"or it was skipped: at the first start (slot.snapshot: skip), or by tidegate accept" + begins
+			"or it was skipped: at the first start (slot.snapshot: skip, or it was not pending then), or by tidegate accept" + begins
 	case begins != "" && !x.event.CreatedAt.IsZero() && x.event.CreatedAt.Before(x.state.FirstAt):
 		x.out.State = StateUnknown
 		x.out.Detail = "it is older than the stream's first message: it was removed from the stream, or is not published yet: " + notConfirmed(srv) + begins

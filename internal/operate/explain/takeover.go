@@ -26,7 +26,9 @@ func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error)
 		return false, err
 	}
 	x.out.State, x.out.Detail = StateDoneBefore, "it was marked as published before tidegate first published this outbox: the earlier relay has sent it, and tidegate has left it out"
-	if !x.marked {
+	if mark := x.outbox.Spec().Published; mark.Pending != nil && mark.Done == "" {
+		x.out.Detail = "it was not pending when tidegate first published this outbox: the earlier relay has sent it or given it up, and tidegate has left it out"
+	} else if !x.marked {
 		x.out.Detail = "its mark is neither pending nor done (outboxes[].published), and it was not pending when tidegate first published this outbox, so tidegate has left it out"
 	}
 	return true, nil

@@ -120,11 +120,14 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 		p.Sample = 100 / scale
 		from += " TABLESAMPLE SYSTEM (" + strconv.FormatFloat(p.Sample, 'f', -1, 64) + ") REPEATABLE (0)"
 	}
-	publish := table.And(t.Unpublished(), t.IsDue())
-	conditions := []string{publish, table.And(t.Unpublished(), "NOT "+t.IsDue()), t.Done(), "(" + t.Ours() + ") IS NOT TRUE"}
+	publish, done := table.And(t.Unpublished(), t.IsDue()), t.Done()
+	if t.Published.Pending != nil && t.Published.Done == "" { // the other values may as well mean failed
+		done = "false"
+	}
+	conditions := []string{publish, table.And(t.Unpublished(), "NOT "+t.IsDue()), done, "(" + t.Ours() + ") IS NOT TRUE"}
 	counts := []*int64{&p.Publish, &p.NotDue, &p.Done, &p.LeftOut}
 	if p.at != "" {
-		conditions, counts = append(conditions, table.And(t.Done(), table.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
+		conditions, counts = append(conditions, table.And(done, table.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
 	}
 	rivals, delays := suspects(t)
 	p.Disagree, p.Early = make([]Count, len(rivals)), make([]Count, len(delays))
@@ -158,7 +161,7 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 		return nil
 	}
 	sql = "SELECT coalesce(left(" + table.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + from + " WHERE " +
-		table.And(t.Ours(), "("+t.Unpublished()+" OR "+t.Done()+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
+		table.And(t.Ours(), "("+t.Unpublished()+" OR "+done+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
 	other := Count{Column: p.mark}
 	return charset.ForEachRow(ctx, tx.Conn(), sql, nil, []any{&other.Value, &other.Rows}, func() error {
 		other.Value = string(stray.Replace([]byte(other.Value)))
