@@ -73,7 +73,6 @@ func TestWrongMappingNamesItsLine(t *testing.T) {
 		"headers: {a b: a}":                           "is not a valid header name",
 		"headers: meta":                               "is not a group",
 		"only: {a: x, b}":                             "has no value",
-		"published: !choose\n    published: a":        "delete the line with !choose",
 		"published: !choose":                          "is a question",
 		"only: {a: []}":                               "has no value",
 		"order_by: [a, a]":                            "names a column twice",
@@ -84,6 +83,12 @@ func TestWrongMappingNamesItsLine(t *testing.T) {
 		if _, _, err := load(t, outboxHead+text); err == nil || !strings.Contains(err.Error(), "tidegate.yaml:3): "+want) {
 			t.Errorf("%s: %v", text, err)
 		}
+	}
+}
+
+func TestAnswerBesideItsQuestionSaysWhichLineToDelete(t *testing.T) {
+	if _, _, err := load(t, outboxHead+"published: !choose\n    published: sent_at"); err == nil || !strings.Contains(err.Error(), "delete the line with !choose") {
+		t.Error(err)
 	}
 }
 
