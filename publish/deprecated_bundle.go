@@ -1798,7 +1798,9 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 		}
 		if again := d.retry.first; again != nil {
 			if p.stale(again.head, now) {
-				p.markUnknown(ReasonStale)
+				if p.inFlight.first == nil { // else Resolve would send again what the stream stores just after the tail was read
+					p.markUnknown(ReasonStale)
+				}
 				return nil
 			}
 			la = again

@@ -455,6 +455,26 @@ func TestStreamIsReadAgainBeforeAStaleRowIsResent(t *testing.T) {
 	wantIDs(t, s.takeSent(), 1)
 }
 
+// A message that is on its way could be stored just after the tail has been read, and would then be sent again.
+func TestStaleRowWaitsForTheAnswersToMessagesInFlight(t *testing.T) {
+	s := &recorder{}
+	pub := New(s, "in", Options{})
+	now := start.Add(testStream.DuplicateWindow/2 + time.Second)
+	pub.Add(testRow("a", 1), now)
+	stale := testRow("b", 2)
+	stale.SetLookedUp(start)
+	pub.Add(stale, now)
+	sent := s.takeSent()
+	wantIDs(t, sent, 1)
+	if reason, yes := pub.Uncertain(); yes {
+		t.Fatalf("uncertain (%s) while a message is in flight", reason)
+	}
+	mustAck(t, pub, stored(sent[0], 1), now)
+	if reason, _ := pub.Uncertain(); reason != publish.ReasonStale {
+		t.Fatalf("uncertain: %q", reason)
+	}
+}
+
 // An earlier process may have sent the row, and the server may have stored it since the stream was read.
 func TestStreamIsReadAgainBeforeARowOfAnotherProcessIsSentLate(t *testing.T) {
 	for _, late := range []bool{false, true} {

@@ -102,7 +102,9 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 		}
 		if again := d.retry.first; again != nil {
 			if p.stale(again.head, now) {
-				p.markUnknown(publish.ReasonStale)
+				if p.inFlight.first == nil { // else Resolve would send again what the stream stores just after the tail was read
+					p.markUnknown(publish.ReasonStale)
+				}
 				return nil
 			}
 			la = again
