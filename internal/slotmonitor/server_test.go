@@ -349,6 +349,9 @@ func TestBacklogIsCounted(t *testing.T) {
 		return func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == n }
 	}
 	w.await(t, "counted", "an empty backlog", rows(0))
+	// Other databases may have written WAL since the slot was created. A commit flushes it, so that the slot can pass the watcher's mark.
+	testkit.Exec(t, url, "SELECT pg_logical_emit_message(true, 'filler', 'x')")
+	testkit.Exec(t, url, "SELECT pg_replication_slot_advance('counted', pg_current_wal_lsn())")
 	testkit.Exec(t, url, "INSERT INTO outbox (created_at) SELECT now() - interval '1 hour' FROM generate_series(1, 20)")
 	testkit.Exec(t, url, "INSERT INTO outbox SELECT FROM generate_series(1, 4980)")
 	testkit.Exec(t, url, "BEGIN; INSERT INTO outbox SELECT; ROLLBACK; INSERT INTO plain SELECT")
