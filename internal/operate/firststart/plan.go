@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -74,10 +75,7 @@ func Read(ctx context.Context, conn *pgx.Conn, t *table.Table, skips bool) (*Pla
 	own.Marks = t.Marks && t.Has(t.MarkColumn()) // the rows can be counted before the column is added
 	t = &own
 	p := &Plan{Others: []Count{}, Unused: unused(t), Writes: writes(t), mark: t.MarkColumn(), at: t.Published.At}
-	for column := range t.Only {
-		p.only = append(p.only, column)
-	}
-	slices.Sort(p.only)
+	p.only = slices.Sorted(maps.Keys(t.Only))
 	err := reading(ctx, conn, func(tx pgx.Tx) error { return p.count(ctx, tx, t) })
 	if err == nil && p.Sample > 0 {
 		err = p.countPending(ctx, conn, t)
