@@ -58,7 +58,7 @@ func (c *Conn) EnsureStream(ctx context.Context, s StreamConfig, subjects []stri
 	return st, nil
 }
 
-// withWildcardFix names the cause if a stream is refused for subjects of which one begins with a wildcard. Such a subject overlaps
+// withWildcardFix names the cause if a stream is refused and one of its subjects begins with a wildcard. Such a subject overlaps
 // those of the server itself, so no stream can get it.
 func withWildcardFix(err error, subjects []string) error {
 	const codeInvalidConfig = 10052

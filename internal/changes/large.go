@@ -38,7 +38,8 @@ type Limits struct{ MaxRow, MaxPayload int }
 func (l Limits) JSON() int { return max(l.MaxRow, l.MaxPayload) }
 
 // EncodeWithin is Encode with bounded memory. The previous properties are null if no message can hold them, or if one has a byte without a
-// Unicode equivalent. If the same holds for the others, or c is TooLarge, the row has only the key and small geometries, and the error says why.
+// Unicode equivalent. If the key or the new properties have such a byte, if no message can hold the new properties, or if c is TooLarge,
+// the row has only the key and small geometries, and the error says why.
 func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) (decoder.Tuple, error) {
 	withoutPrevious := false
 	if c.TooLarge == nil && !c.Action.IsMarker() {

@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// The old relay has given up rows 2 and 3. An operator makes row 2 pending again, and polling publishes it.
+// The old relay has abandoned rows 2 and 3. An operator makes row 2 pending again, and polling publishes it.
 func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, `CREATE TABLE outbox (id int, payload text, status text);

@@ -33,7 +33,7 @@ func (f filter) value() map[string]any {
 	return all
 }
 
-// leaveOut sets the key only, for pending rows that the old relay does not send. It asks about those that it may have given up.
+// leaveOut sets the key only, for pending rows that the old relay does not send. It asks about those that it may have abandoned.
 func (g *guess) leaveOut() {
 	g.followIndex()
 	for _, c := range g.t.columns {

@@ -40,7 +40,7 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 
 The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer,
 or if a table is locked. Its level is ` + "`unknown`" + `, the last line counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
-finding leaves the exit code at 0. That includes a count or sample of rows that is given up because the table is large.
+finding leaves the exit code at 0. It also stays 0 if counting or sampling rows is cut short because the table is large.
 
 ` + "`--json`" + ` prints
 ` + "`{\"findings\": [{\"check\", \"object\", \"level\", \"seen\", \"why\", \"fix\": [{\"kind\", \"text\"}]}]}`" + `. Except for kind ` + "`do`" + ` and placeholders in angle brackets,

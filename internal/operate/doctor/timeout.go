@@ -42,7 +42,7 @@ func hasState(err error, code string) bool {
 	return errors.As(err, &refusal) && refusal.Code == code
 }
 
-// uncounted is unseen for reading that gives up on purpose when a table is large. That is no timeout, unless the table is locked. If
+// uncounted is unseen for reading that stops on purpose when a table is large. That is no timeout, unless the table is locked. If
 // the server does not answer at all, the check's own time ends.
 func uncounted(what string, err error, right ...Step) Finding {
 	if isTimeout(err) && !hasState(err, locked) {

@@ -1,4 +1,4 @@
--- A made-up outbox. Its relay sets processed_at at every attempt, and gives a row up with status 1 or with dead_at.
+-- A made-up outbox. Its relay sets processed_at at every attempt, and abandons a row with status 1 or with dead_at.
 -- Rows 3 and 4 are to be published, and row 7 in a week.
 
 CREATE TABLE outbox (
