@@ -87,9 +87,10 @@ test-gis: ## load, append to and overwrite published layers with ogr2ogr
 test-release: setup ## install, upgrade and remove the Debian package of dist/ on this machine (as root)
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
-RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer bin/released/8e3129e8/tidegate bin/released/8e3129e8/consumer
+RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer bin/released/8e3129e8/tidegate bin/released/8e3129e8/consumer \
+	bin/released/70b98081/tidegate bin/released/70b98081/consumer
 
-test-upgrade: setup $(RELEASED) ## upgrade from every release and go back to the last under load, and count lost events (needs the git history)
+test-upgrade: setup $(RELEASED) ## upgrade from every release and go back to those of format 3 under load, and count lost events (needs the git history)
 	go test -count=1 -vet=off -parallel 3 -timeout 15m -v -tags upgrade $(FLAGS) ./test/upgrade
 
 bin/released/%/tidegate:

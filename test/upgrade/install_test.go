@@ -55,9 +55,23 @@ var format3 = release{
 	subjects: []string{partitioned},
 }
 
+// release030 has format 3 too. It adds records that format3 does not know: see release030_test.go.
+var release030 = release{
+	commit: "70b98081", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
+// ofFormat3 are the releases that can continue with all state of today's program.
+var ofFormat3 = []release{format3, release030}
+
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {
-	for _, from := range []release{format2, format3} {
+	eachRelease(t, append([]release{format2}, ofFormat3...), test)
+}
+
+// eachRelease runs a parallel subtest for each release, with a slot and with polling.
+func eachRelease(t *testing.T, releases []release, test func(t *testing.T, from release, kind string)) {
+	for _, from := range releases {
 		for _, kind := range []string{"wal", "poll"} {
 			t.Run(from.commit+"/"+kind, func(t *testing.T) {
 				t.Parallel()

@@ -63,14 +63,16 @@ func TestTableIsAddedAfterTheUpgrade(t *testing.T) {
 // Unlike the fixture of tables, this keeps the slot and the whole checkpoint.
 func TestCopyContinuesBetweenFormat3AndToday(t *testing.T) {
 	t.Parallel()
-	released, today := format3.program(t, "tidegate"), testkit.Binary(t)
-	for name, programs := range map[string][2]*testkit.Program{"upgrade": {released, today}, "back": {today, released}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := newSystem(t, "wal", tablesConfig)
-			s.killDuringCopy(programs[0])
-			s.checkCopyContinues(programs[1])
-		})
+	for _, r := range ofFormat3 {
+		released, today := r.program(t, "tidegate"), testkit.Binary(t)
+		for name, programs := range map[string][2]*testkit.Program{"upgrade": {released, today}, "back": {today, released}} {
+			t.Run(r.commit+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				s := newSystem(t, "wal", tablesConfig)
+				s.killDuringCopy(programs[0])
+				s.checkCopyContinues(programs[1])
+			})
+		}
 	}
 }
 

@@ -77,16 +77,13 @@ func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
 func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
-	for _, kind := range []string{"wal", "poll"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			s := install(t, format3, kind)
-			s.migrate(s.today, "up")
-			s.grant(s.today)
-			s.old, s.today = s.today, s.old
-			s.replaceUnderLoad(consumer, format3.program(t, "consumer"))
-		})
-	}
+	eachRelease(t, ofFormat3, func(t *testing.T, to release, kind string) {
+		s := install(t, to, kind)
+		s.migrate(s.today, "up")
+		s.grant(s.today)
+		s.old, s.today = s.today, s.old
+		s.replaceUnderLoad(consumer, to.program(t, "consumer"))
+	})
 }
 
 // replaceUnderLoad replaces s.old by s.today, and one consumer by another. Both are killed with events parked. The capture triggers of s.old
