@@ -14,8 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
 
-// state is what the programs of format 3 have left in PostgreSQL and NATS. record3_test.go writes it. The SQL and the configurations
-// in this file belong to these fixtures, and must not change without them.
+// state is what the programs of format 3 have left in PostgreSQL and NATS. record3_test.go and record030_test.go write it. The SQL and the
+// configurations in this file belong to these fixtures, and must not change without them.
 type state struct {
 	Rows    map[string]json.RawMessage // by table
 	Parked  map[string]any             `json:",omitempty"` // see shown
@@ -68,6 +68,8 @@ func (s *system) restoredTimes(f state) *strings.Replacer {
 const (
 	publishedTables = `CREATE TABLE carts (shop text, id int, total int, PRIMARY KEY (shop, id));
 		CREATE TABLE prices (id int PRIMARY KEY, cents int)`
+	tablesPublications = `CREATE PUBLICATION tidegate WITH (publish = 'insert', publish_via_partition_root);
+		CREATE PUBLICATION tidegate_tables FOR TABLE carts, prices WITH (publish_via_partition_root)`
 	tablesConfig = `
 slot: {snapshot: skip}
 tables: [{table: public.carts, columns: [total]}, {table: public.prices, columns: [cents]}]
@@ -81,21 +83,20 @@ func TestCopyOfFormat3Continues(t *testing.T) {
 	s.exec(publishedTables)
 	f := s.restoreStreams("tables")
 	s.restoreRows(f)
-	s.replaceSlot(f)
+	s.replaceSlot(f, tablesPublications)
 	s.checkCopyContinues(testkit.Binary(t))
 }
 
 // replaceSlot creates a slot and its publications, which cannot be part of a fixture, and changes the checkpoint to name them. tidegate accept
 // would do that too, but it abandons a copy. It replaces ids, times and the slot's LSN, and drops the catalog of the outboxes' publication.
 // The progress and the digests of columns stay as recorded.
-func (s *system) replaceSlot(f state) {
+func (s *system) replaceSlot(f state, publications string) {
 	s.Helper()
 	bucket, err := s.js.KeyValue(s.Context(), "tidegate")
 	must(s, err)
 	entry, err := bucket.Get(s.Context(), source)
 	must(s, err)
-	s.exec(`CREATE PUBLICATION tidegate WITH (publish = 'insert', publish_via_partition_root);
-		CREATE PUBLICATION tidegate_tables FOR TABLE carts, prices WITH (publish_via_partition_root)`)
+	s.exec(publications)
 	s.exec("SELECT pg_switch_wal()") // past the LSNs of the fixture
 	s.exec("SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
 
@@ -180,11 +181,7 @@ func TestMappedOutboxOfFormat3Continues(t *testing.T) {
 	s.exec(mappedTable)
 	f := s.restoreStreams("mapped")
 	s.restoreRows(f)
-	for _, row := range f.Parked {
-		fields, _ := row.(map[string]any)
-		delete(fields, "changed_at") // when NATS stored the entry
-	}
-	checkContains(t, "parked show", s.shown(today), f.Parked)
+	s.checkShown(today, f)
 	records := s.records()
 
 	s.insertMapped("later", retried, 20, 1)
@@ -211,6 +208,19 @@ func TestMappedOutboxOfFormat3Continues(t *testing.T) {
 	if now := s.records(); !slices.Equal(now, records) {
 		t.Errorf("the records of takeover and mapping are %q, want them unchanged: %q", now, records)
 	}
+}
+
+// checkShown requires that a program shows the parked rows of a fixture as the release did.
+func (s *system) checkShown(p *testkit.Program, f state) {
+	s.Helper()
+	if len(f.Parked) == 0 {
+		s.Fatal("the fixture has no parked rows")
+	}
+	for _, row := range f.Parked {
+		fields, _ := row.(map[string]any)
+		delete(fields, "changed_at") // when NATS stored the entry
+	}
+	checkContains(s, "parked show", s.shown(p), f.Parked)
 }
 
 // insertMapped writes a row that was added at a second of a past day, with a content of about this many bytes.
