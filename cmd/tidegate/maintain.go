@@ -28,7 +28,8 @@ func newMaintainCmd(s *settings) *cobra.Command {
 		Long: "Deletes published rows that are older than retention.keep from the outbox tables. With retention.keep: 0, the default, it deletes none.\n" +
 			"\n" +
 			"It first waits until the bridge has confirmed all rows committed so far. If PostgreSQL, NATS or the bridge does not answer, it deletes\n" +
-			"nothing. Exit code 3: the bridge did not confirm in time. Parked rows stay until they are retried or discarded.\n" +
+			"nothing. Exit code 3: the bridge did not confirm in time. Old rows stay if nothing proves that they were published, that they were\n" +
+			"done before the takeover, or that you have left them out. It prints how many, and why.\n" +
 			"\n" +
 			"If an outbox is partitioned by time (tidegate migrate up --partition), it creates partitions 14 days ahead, or 3 days ahead if they\n" +
 			"are hourly, and drops those whose rows may all be deleted.\n" +
@@ -86,6 +87,12 @@ func printMaintained(w io.Writer, results []*maintain.Result, dryRun bool) {
 		} else {
 			fmt.Fprintf(w, "%s: %s %s\n", r.Table, deleted, count(int(r.Deleted), "row", "rows"))
 		}
+		for _, k := range r.KeptRows {
+			fmt.Fprintf(w, "  kept %s: %s\n", count(int(k.Rows), "row", "rows"), k.Why)
+			if k.Hint != "" {
+				fmt.Fprintf(w, "    %s\n", k.Hint)
+			}
+		}
 		if len(r.Created) > 0 {
 			fmt.Fprintf(w, "  %s %s\n", created, strings.Join(r.Created, ", "))
 		}
@@ -120,6 +127,9 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 			last.Store(&results)
 			for _, r := range results {
 				m.Log.Info("maintained outbox", "table", r.Table, "deleted_rows", r.Deleted, "created_partitions", len(r.Created), "dropped_partitions", len(r.Dropped))
+				for _, k := range r.KeptRows {
+					m.Log.Info("kept old rows", "table", r.Table, "rows", k.Rows, "reason", k.Why, "hint", k.Hint)
+				}
 			}
 			if err == nil {
 				state.SetRole(health.RoleActive, "")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -245,7 +246,9 @@ func backlogText(b *slotmonitor.Backlog) string {
 func printRole(line liner, b *slotmonitor.Bridge) {
 	line("bridge", "%s", strings.TrimSpace(b.Role+" "+b.Holder))
 	for _, p := range append(b.Problems, b.Degraded...) {
-		line("", "%s: %s (for %s)", p.What, p.Why, slotmonitor.Span(time.Since(p.Since)))
+		if p.What != relay.ProblemUnsent { // the level's reasons have it
+			line("", "%s: %s (for %s)", p.What, p.Why, slotmonitor.Span(time.Since(p.Since)))
+		}
 	}
 }
 

@@ -142,8 +142,8 @@ func judgeLeftOut(rows int64) error {
 	}
 	return &exitcode.Error{
 		Code: exitcode.Found,
-		Err:  fmt.Errorf("a gap stays open: the streams lack %s that may never have been published, or whose messages have expired", count(int(rows), "row", "rows")),
-		Hint: "tidegate recover --yes publishes them and closes the gap; with --dismiss it leaves them out",
+		Err:  fmt.Errorf("the streams lack %s that may never have been published, or whose messages have expired", count(int(rows), "row", "rows")),
+		Hint: "tidegate recover --yes publishes them; with --dismiss it leaves them out",
 	}
 }
 
@@ -316,7 +316,7 @@ func linesOf(c *backfill.Counts) []line {
 		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},
 		{"superseded", c.Superseded, "the stream keeps only the newest messages of a subject"},
 		{"older", c.Older, "rows older than the stream's first message: not checked without --all"},
-		{"left out", c.LeftOut, "rows outside the selection that a gap may concern, and that the stream lacks"},
+		{"left out", c.LeftOut, "rows outside the selection that the stream lacks, and that may never have been published"},
 		{"done before", c.DoneBefore, "rows that were not pending at the first start: not checked without --from-id"},
 		{"excluded", c.Excluded, "rows outside outboxes[].only, or neither pending nor done: not checked"},
 		{"before table", c.BeforeTable, "messages older than the table's oldest row: not checked"},

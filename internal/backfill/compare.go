@@ -21,6 +21,7 @@ import (
 type Side struct {
 	Table    table.Spec
 	Takeover table.Takeover // its rows are left out, unless the window begins at an id
+	Boundary table.Boundary // as it is stored; the rows that the slot has not sent are doubtful
 	Stream   *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked, and their positions say nothing about their age.
@@ -131,6 +132,8 @@ type Counts struct {
 	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
 	Excluded    int64 `json:"excluded"`     // rows outside outboxes[].only or, with polling, neither pending nor done: not judged
 	NotExamined int64 `json:"-"`            // those of Older that have no message, and that no gap concerns
+	Unsent      int64 `json:"-"`            // rows without a message that the slot has not sent, in or outside the window
+	Unproven    int64 `json:"-"`            // other rows without a message that no record shows to be published
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -197,6 +200,9 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
 			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
 		}
+		if err == nil {
+			err = opened.openBoundary(ctx, c.Tx, c.Window)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 		}
@@ -217,7 +223,7 @@ type run struct {
 	*Comparison
 	found    *Found
 	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate, its id, address, its doubt; the row's key. The bucket is that of the row's id
+	rows     *spool // side, ordinal, place, aggregate, its id, address, its doubt, how it has bypassed the slot; the row's key. The bucket is that of the row's id
 	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
 	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
 	key      []byte

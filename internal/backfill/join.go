@@ -21,6 +21,7 @@ type pair struct {
 	seq         uint64 // stream sequence of its first message; 0: none
 	at          table.Address
 	doubt       uint64
+	origin      uint64 // sent, unsent or unproven
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -84,13 +85,13 @@ func (r *run) join(ctx context.Context) error {
 // load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
 func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
 	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 8, func(n []uint64, key []byte) error {
+	err := r.rows.read(bucket, 9, func(n []uint64, key []byte) error {
 		index := r.rowKey(int(n[0]), string(key))
 		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
 			return nil
 		}
 		p := b.pair(index, key)
-		p.at, p.doubt = table.Address{Table: n[5], Row: n[6]}, n[7]
+		p.at, p.doubt, p.origin = table.Address{Table: n[5], Row: n[6]}, n[7], n[8]
 		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
@@ -132,12 +133,20 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		excused = r.Discarded
 	}
 	for i, p := range b.pairs {
-		if p.ordinal == 0 && p.doubt == noDoubt || p.seq != 0 {
+		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
 			continue
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
 		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.place <= newest[p.aggregate]
 		switch {
+		case parked || superseded:
+		case p.origin == unsent:
+			counts.Unsent++
+		case p.origin == unproven:
+			counts.Unproven++
+		}
+		switch {
+		case p.ordinal == 0 && p.doubt == noDoubt:
 		case p.doubt != noDoubt && (parked || superseded):
 		case p.doubt == inGap:
 			counts.LeftOut++

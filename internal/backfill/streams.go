@@ -110,7 +110,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
-	if made := earliest(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) {
+	if made := earliest(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
 		flags |= beforeTable
 	}
 	aggType, aggID, _ := m.Aggregate()
@@ -130,6 +130,12 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	}
 	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))
 	return r.places.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.places.seed, key))
+}
+
+// mayBeDeleted reports whether the row of a message may be old enough to have been deleted, although the message is not. A late message
+// is younger than its row by any amount, and its key shows the row's age only if the id is no uuid.
+func (r *run) mayBeDeleted(late, key string) bool {
+	return !r.DeletedBefore.IsZero() && (createdBy(key, r.DeletedBefore) || late != "" && undated(key) == key)
 }
 
 func earliest(a, b time.Time) time.Time {

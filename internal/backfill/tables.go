@@ -27,12 +27,12 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var place, ordinal int64
 	var ev event.Event
-	sql := "SELECT " + s.state() + ", " + table.AddressColumns + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
+	sql := "SELECT " + s.state() + ", " + table.AddressColumns + ", " + s.origin() + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
 	return table.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
 		place++
 		r.showProgress(doing, place, 0)
 		state, at := string(row[0].Data), table.AddressOf(row[1], row[2])
-		meant := s.identify(&ev, row[3:]) && state == selected
+		meant := s.identify(&ev, row[4:]) && state == selected
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
 				counts.WithoutID++
@@ -71,7 +71,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		if !s.ordered {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}
-		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt)
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, uint64(row[3].Data[0]-'0'))
 	})
 }
 

@@ -53,6 +53,8 @@ type side struct {
 	// it. exact means that transaction ids select the candidates.
 	candidate, certain string
 	exact              bool
+	// unsent is the condition for the rows that the slot has not sent, and unproven for those about which nothing is known.
+	unsent, unproven string
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.

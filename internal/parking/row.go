@@ -123,6 +123,9 @@ func PolledKey(source string) string { return pollKey + source + ".polled" }
 // Answers does not match it.
 func TakeoverKey(source, table string) string { return answerKey + source + ".takeover." + hash(table) }
 
+// BoundaryKey returns the key that describes the rows of a table that the slot has not sent.
+func BoundaryKey(source, table string) string { return answerKey + source + ".boundary." + hash(table) }
+
 // GapKey returns the key of the record of a source's open gap.
 func GapKey(source string) string { return answerKey + source + ".gap" }
 

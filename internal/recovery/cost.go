@@ -1,6 +1,9 @@
 package recovery
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Cost is something that a recovery cannot restore, or may deliver twice.
 type Cost struct {
@@ -16,7 +19,7 @@ func (p *Plan) lose(kind, table string, rows int64, format string, args ...any) 
 
 // count adds what cannot be restored, and what may arrive twice.
 func (p *Plan) count(s *State) {
-	incident := len(p.Happened) > 0
+	incident := slices.ContainsFunc(p.Happened, func(i Incident) bool { return i.Kind != RowsUnsent && i.Kind != RowsUnproven })
 	for i := range s.Outboxes {
 		o := &s.Outboxes[i]
 		switch {
@@ -57,6 +60,9 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	}
 	if s.Dismiss && o.Doubtful > 0 {
 		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)
+	}
+	if s.Dismiss && o.Unproven > 0 {
+		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete them", plural(o.Unproven, "old row"), o.Table)
 	}
 	if o.Unordered && s.toPublish(o) > 1 {
 		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)

@@ -20,6 +20,8 @@ const (
 	TableUnpublished   Kind = "table_unpublished"
 	GapOpen            Kind = "gap_open"
 	RowsMissing        Kind = "rows_missing"
+	RowsUnsent         Kind = "rows_unsent"
+	RowsUnproven       Kind = "rows_unproven"
 )
 
 // Command is the command that shows the plan.
@@ -39,6 +41,8 @@ var headlines = map[Kind]string{
 	TableUnpublished:   "a table is not published",
 	GapOpen:            "a gap is open",
 	RowsMissing:        "the streams lack rows",
+	RowsUnsent:         "the slot has not sent some rows",
+	RowsUnproven:       "no record shows that some old rows were published",
 }
 
 // Headline says in a few words what has happened. It begins the incident's line in a plan.

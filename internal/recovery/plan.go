@@ -93,6 +93,14 @@ func happened(s *State) []Incident {
 		all = append(all, GapOpen.Incident(s.Gap))
 	}
 	for _, o := range s.Outboxes {
+		if o.Unsent > 0 {
+			all = append(all, RowsUnsent.Incident(plural(o.Unsent, "row")+" of "+o.Table+", which were requeued, attached, or written before the outbox was added"))
+		}
+		if o.Unproven > 0 && s.Dismiss {
+			all = append(all, RowsUnproven.Incident(plural(o.Unproven, "row")+" of "+o.Table))
+		}
+	}
+	for _, o := range s.Outboxes {
 		if len(all) == 0 && o.Missing > 0 {
 			all = append(all, RowsMissing.Incident("the cause is not known"))
 		}

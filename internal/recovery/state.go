@@ -94,6 +94,8 @@ type Outbox struct {
 	Doubtful int64 // rows that it lacks, and that may have been published before
 	Older    int64 // rows that were not examined, because the stream cannot show whether they were published
 	Pending  int64 // rows that polling has not marked
+	Unsent   int64 // rows without a message that the slot has not sent; they are among the missing and the doubtful ones
+	Unproven int64 // rows without a message that are older than the record of what was published
 	Extra    int64 // messages without a row
 }
 

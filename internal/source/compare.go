@@ -93,6 +93,9 @@ func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *pu
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
+	if side.Boundary, err = s.ReadBoundary(ctx, conn, o); err != nil {
+		return side, err
+	}
 	side.Takeover, err = s.Takeover(ctx, conn, o)
 	return side, errorpolicy.FromNATS(err)
 }

@@ -19,10 +19,15 @@ import (
 // TakesOver reports whether a comparison may meet rows that another relay has marked.
 func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
 
+// recordsTakeover reports whether an outbox has a record of its takeover. Polling also needs one to tell new rows with an unknown status from old ones.
+func (s *Source) recordsTakeover(o *Outbox) bool {
+	return o.TakesOver() || s.Polls() && len(o.spec.Published.Pending) > 0
+}
+
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
 func (s *Source) RecordTakeover(ctx context.Context, conn *publish.Conn, o *Outbox, first func() (bool, error)) error {
-	if !o.TakesOver() {
+	if !s.recordsTakeover(o) {
 		return nil
 	}
 	key, revision := parking.TakeoverKey(s.Config.Source.Name, o.Table.Name), uint64(0)
@@ -84,7 +89,7 @@ func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, err
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
 func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
-	if !o.TakesOver() {
+	if !s.recordsTakeover(o) {
 		return k, nil
 	}
 	stored, err := conn.Get(ctx, parking.TakeoverKey(s.Config.Source.Name, o.Table.Name))
@@ -95,7 +100,7 @@ func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k
 		if err := exactjson.Unmarshal(stored.Data, &k); err != nil {
 			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
-		if exactjson.WasDamaged(stored.Data) {
+		if k.Recorded = true; exactjson.WasDamaged(stored.Data) {
 			s.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
 				"table", o.Table.Name)
 		}

@@ -21,9 +21,14 @@ type Takeover struct {
 	Pending []string `json:"pending,omitempty"`
 	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
 	Others []string `json:"others,omitempty"`
+	// Recorded is false if NATS has no such record.
+	Recorded bool `json:"-"`
 }
 
 const maxPending, maxOthers = 500, 2000
+
+// longestID is the length in bytes up to which records list an id.
+const longestID = 100
 
 // settled returns the condition for our rows that are done, or in a third state.
 func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
@@ -62,7 +67,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
 // ids returns the ids of some rows that meet a condition. It leaves out long ones.
 func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids []string, err error) {
 	id := t.ID() + "::text"
-	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= 100") + " LIMIT " + strconv.Itoa(most)
+	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= "+strconv.Itoa(longestID)) + " LIMIT " + strconv.Itoa(most)
 	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 		ids = append(ids, string(row[0].Data))
 		return nil
@@ -103,4 +108,16 @@ func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (b
 		return " WHERE " + And(t.ID()+" = $1", t.Ours(), "("+t.Before(k)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err
+}
+
+// WithheldAt returns the rows that were not pending at a takeover, and whether its record shows them. since is a transaction id from before it.
+func (t *Table) WithheldAt(k Takeover, since uint64) (RowSet, bool) {
+	if !k.Rows {
+		return RowSet{}, k.Recorded
+	}
+	column := t.CreatedName()
+	if t.sequenced() && k.UpTo[t.order.Columns[0]] != "" {
+		column = t.order.Columns[0]
+	}
+	return RowSet{IDs: k.Others, XID: since, Column: column, UpTo: k.UpTo[column]}, k.UpTo[column] != ""
 }

@@ -48,6 +48,7 @@ type Metrics struct {
 	parkedOldest atomic.Int64 // when the oldest row was parked, in Unix nanoseconds; 0 if none is
 
 	Tables Tables
+	Unsent Unsent
 
 	Slot              *slotmonitor.Metrics
 	Heartbeat         *slotmonitor.Heartbeat
@@ -88,7 +89,7 @@ func New(slot string) *Metrics {
 	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
-	m.Registry.MustRegister(&m.Tables)
+	m.Registry.MustRegister(&m.Tables, &m.Unsent)
 	m.Slot = slotmonitor.NewMetrics(m.Registry, true)
 	m.Heartbeat = slotmonitor.NewHeartbeat()
 	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

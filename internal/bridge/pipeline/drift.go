@@ -29,6 +29,10 @@ func (s *Session) watchDrift(work context.Context) error {
 		if s.canReadFeatures() {
 			return false, errorpolicy.ErrSlotPassed
 		}
+		if s.needsNewWalsender() {
+			s.Log.Info("reconnecting, so that PostgreSQL sends the rows of an attached partition")
+			return false, ErrTablesChanged
+		}
 		return s.unverified(), nil
 	}
 	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
@@ -38,6 +42,15 @@ func (s *Session) watchDrift(work context.Context) error {
 		}
 		s.Resources.Health.Report(problemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
 	})
+}
+
+// needsNewWalsender reports whether the slot has reached Options.RestartAfter.
+func (s *Session) needsNewWalsender() bool {
+	if s.o.RestartAfter == nil {
+		return false
+	}
+	lsn := s.o.RestartAfter()
+	return lsn != 0 && s.replication.Progress().Confirmed >= lsn
 }
 
 // unverified reports whether there may be WAL after the last successful drift check.

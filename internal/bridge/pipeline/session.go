@@ -40,6 +40,8 @@ type Options struct {
 	// publication. So while the slot is before this LSN, sessions read without it and look geometries up.
 	FeaturesFrom decoder.LSN
 	Tables       TablePlan
+	// RestartAfter returns an LSN after whose confirmation the session ends with ErrTablesChanged, or 0. It may be nil.
+	RestartAfter func() decoder.LSN
 
 	Postgres   Postgres
 	Parker     func(*Session) Parker

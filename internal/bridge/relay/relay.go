@@ -35,6 +35,7 @@ type Relay struct {
 	TableWatcher *drift.TableWatcher
 
 	lastReport slotReport
+	unsent     unsentWatch
 	polled     poller.Streams
 
 	replay       *snapshot.ReplayOptions // nil if this is not a replay
@@ -58,8 +59,12 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src), lastReport: newLastReport()}
-	b.Began = b.lastReport.outdated
+	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src)}
+	b.lastReport.rounds, b.unsent.rounds = newRounds(), newRounds()
+	b.Began = func() { // the slot may have been reported as free or missing
+		b.lastReport.outdated()
+		b.unsent.outdated()
+	}
 	return b, nil
 }
 
@@ -67,9 +72,12 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 // stop it returns nil. Permanent errors are *exitcode.Error.
 func (b *Relay) Run(ctx context.Context) error {
 	srv, err := health.Listen(b.Config.HTTP.Listen, b.Metrics.Registry, b.Health, func() any {
+		var both sync.WaitGroup
 		if !b.Polls() {
-			b.lastReport.refresh(ctx)
+			both.Go(func() { b.lastReport.refresh(ctx) })
 		}
+		b.unsent.refresh(ctx)
+		both.Wait()
 		return b.Status()
 	})
 	if err != nil {
@@ -87,6 +95,7 @@ func (b *Relay) Run(ctx context.Context) error {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
+	watching.Go(func() { b.watchUnsent(ctx) })
 	err = b.RunSessions(ctx)
 	cancel()
 	watching.Wait()

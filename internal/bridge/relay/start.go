@@ -177,6 +177,9 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
 		return err
 	}
+	if err := b.recordBoundaries(ctx, sql, &o, cp); err != nil {
+		return err
+	}
 	if err := b.planTables(ctx, sql, &o, cp, survey); err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@ package relay
 import (
 	"context"
 	"log/slog"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -24,69 +24,36 @@ type Status struct {
 	// Backlog is set by a polling source, which has no slot.
 	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
 	Tables  []changes.Status     `json:"tables,omitempty"` // only while the bridge is active
+	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"` // likewise
 }
 
 // slotReport is the last report of the slot monitor.
 type slotReport struct {
-	mu     sync.Mutex
+	rounds
+	last atomic.Pointer[reported]
+}
+
+type reported struct {
 	report *slotmonitor.Report
 	err    error
-	at     time.Time
-	next   chan struct{} // closed by the next report
-	again  chan struct{} // requests a report; has room for one request
-}
-
-func newLastReport() slotReport {
-	return slotReport{next: make(chan struct{}), again: make(chan struct{}, 1)}
-}
-
-// refreshAfter is the age at which refresh requests a new report, and how long it waits for that.
-const refreshAfter = time.Second
-
-// refresh requests a new report if the last one is old, and waits for it. Rows that were unpublished then may be stored by now.
-func (l *slotReport) refresh(ctx context.Context) {
-	l.mu.Lock()
-	next, old := l.next, time.Since(l.at) >= refreshAfter
-	l.mu.Unlock()
-	if !old {
-		return
-	}
-	l.outdated()
-	ctx, cancel := context.WithTimeout(ctx, refreshAfter)
-	defer cancel()
-	select {
-	case <-next:
-	case <-ctx.Done():
-	}
-}
-
-// outdated requests a new report at once, for example because a session has taken a slot that was reported as free or missing.
-func (l *slotReport) outdated() {
-	select {
-	case l.again <- struct{}{}:
-	default: // already requested
-	}
 }
 
 func (l *slotReport) set(reports []slotmonitor.Report, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.report, l.err, l.at = nil, err, time.Now()
-	close(l.next)
-	l.next = make(chan struct{})
+	r := &reported{err: err}
 	if len(reports) > 0 {
-		l.report = &reports[0]
+		r.report = &reports[0]
 	}
+	l.last.Store(r)
+	l.finish()
 }
 
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
-	b.lastReport.mu.Lock()
-	report, err := b.lastReport.report, b.lastReport.err
-	b.lastReport.mu.Unlock()
-	s := Status{Bridge: b.own(), Slot: report, Backlog: b.Metrics.Slot.Polled(), Tables: b.Metrics.Tables.Get()}
-	if err != nil {
-		s.SlotUnknown = err.Error()
+	s := Status{Bridge: b.own(), Backlog: b.Metrics.Slot.Polled(), Tables: b.Metrics.Tables.Get(), Unsent: b.Metrics.Unsent.Get()}
+	if last := b.lastReport.last.Load(); last != nil {
+		if s.Slot = last.report; last.err != nil {
+			s.SlotUnknown = last.err.Error()
+		}
 	}
 	return s
 }

@@ -2,22 +2,18 @@ package relay
 
 import (
 	"context"
-	"encoding/json"
-	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/unsent"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // recordTakeovers records which rows are done already, for the outboxes that the slot has not published before. A record that was
 // lost is not made again, because it would hide missing rows from the repair.
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
-	var known slot.Catalog
-	listed := !first && json.Unmarshal(cp.Catalog, &known) == nil
 	for _, o := range b.Outboxes {
-		if first || listed && !slices.Contains(known.Names(), o.Table.Name) {
+		if first || unsent.IsNew(cp, o) {
 			if err := b.RecordTakeover(ctx, b.Conn, o, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}

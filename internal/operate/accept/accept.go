@@ -44,6 +44,7 @@ type Acceptance struct {
 	discard []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
 	gap     *backfill.Gap       // the rows that the slot has not delivered; nil if there are none
 	whole   *backfill.Gap       // the same with the rows that the streams have lost, and those after a lost slot
+	doubted []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
 	notes   *poller.LostNotes   // of a polling source; otherwise nil
 }
 
@@ -182,6 +183,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	} else {
 		a.gap = gapAfter(cp, srv, drifted != nil)
 	}
+	a.doubted = a.findDoubted(cp, srv)
 	a.observeDivergences(cp, srv, found, drifted)
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
@@ -278,6 +280,9 @@ func (a *Acceptance) apply(ctx context.Context, gap *backfill.Gap) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("accept divergence: the checkpoint was written in the meantime"), Hint: stopAll}
 	}
 	if err := a.recordGap(ctx, gap); err != nil {
+		return err
+	}
+	if err := a.recordDoubts(ctx); err != nil {
 		return err
 	}
 	if _, err := parking.Ask(ctx, a.conn, a.source.Config.Source.Name, parking.Discard, a.discard); err != nil {

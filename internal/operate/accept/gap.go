@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/unsent"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -134,4 +135,27 @@ func (a *Acceptance) addLoss(stream string, loss backfill.Loss) {
 		return
 	}
 	a.whole = a.whole.With(&gap)
+}
+
+// findDoubted returns the outboxes whose unpublished rows a gap may miss, because it can only estimate them. cp may be nil.
+func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []*source.Outbox {
+	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return cp != nil && srv.Horizon(cp).XID != 0 && !unsent.IsNew(cp, o) })
+}
+
+// recordDoubts keeps tidegate maintain from deleting the present rows of these outboxes without further proof.
+func (a *Acceptance) recordDoubts(ctx context.Context) error {
+	if len(a.doubted) == 0 {
+		return nil
+	}
+	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	for _, o := range a.doubted {
+		if err := unsent.Doubt(ctx, a.source, a.conn, sql, o); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -94,6 +94,7 @@ type facts struct {
 	slot        *slotmonitor.Report // nil with a polling source, and if PostgreSQL cannot be read
 	backlog     *slotmonitor.Backlog
 	tables      []tableJSON
+	unsent      []slotmonitor.Unsent
 	postgresErr error
 	natsErr     error
 	streamErrs  []error
@@ -134,10 +135,12 @@ func (s *Server) readSource(ctx context.Context, f *facts) {
 	if s.config.Polls() {
 		st := status.ReadPolled(ctx, s.src, s.Options.Bridge)
 		f.bridge, f.bridgeErr, f.backlog, f.postgresErr = st.Bridge, st.BridgeUnknown, st.Backlog, st.Err
+		f.unsent = st.Unsent
 		return
 	}
 	st := status.Read(ctx, s.config, s.Options.Bridge)
 	f.bridge, f.bridgeErr, f.slot, f.postgresErr = st.Bridge, st.BridgeUnknown, st.Slot, st.Err
+	f.unsent = st.Unsent
 	for _, t := range st.Tables {
 		f.tables = append(f.tables, tableJSON{t, t.Copied(), st.TablesSaved})
 	}

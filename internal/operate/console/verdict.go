@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -77,7 +78,7 @@ func (s *Server) judge(f *facts) verdict {
 	} else {
 		all = append(all, s.bridgeFindings(f)...)
 	}
-	all = append(all, tableFindings(f)...)
+	all = slices.Concat(all, tableFindings(f), unsentFindings(f))
 	slices.SortStableFunc(all, func(a, b finding) int { return cmp.Compare(a.Level, b.Level) }) // bad is before warn
 	switch {
 	case len(all) > 0:
@@ -133,6 +134,21 @@ func tableFindings(f *facts) (all []finding) {
 	return all
 }
 
+// unsentFindings reports rows that nothing will publish.
+func unsentFindings(f *facts) (all []finding) {
+	for _, u := range f.unsent {
+		found := finding{warn, sentence(u.What), sentence(u.Why), []fix{}}
+		if u.Command != "" {
+			found.Fixes = hints("", u.Command)
+		}
+		if status.UnsentLevel(u).Bad() {
+			found.Level = bad
+		}
+		all = append(all, found)
+	}
+	return all
+}
+
 // sentence returns a text that begins with a capital letter.
 func sentence(text string) string {
 	first, n := utf8.DecodeRuneInString(text)
@@ -164,7 +180,7 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 			all = append(all, finding{bad, "The bridge cannot publish: " + p.What, p.Why, hints("", runDoctor)})
 		}
 		for _, p := range b.Degraded {
-			if p.What == instance.ProblemParked || p.What == pipeline.ProblemTables { // they have findings of their own
+			if p.What == instance.ProblemParked || p.What == pipeline.ProblemTables || p.What == relay.ProblemUnsent { // they have findings of their own
 				continue
 			}
 			next := runDoctor

@@ -1,5 +1,5 @@
-// Package maintain deletes old rows from outbox tables, and creates and drops partitions. A row is deleted only if it is older
-// than retention.keep and the bridge has no more work with it: it is published, discarded, or was never to be published.
+// Package maintain deletes old rows from outbox tables, and creates and drops partitions. A row is deleted only if it is older than
+// retention.keep, and if there is proof that it was published, was done before the takeover, or was left out by a person.
 package maintain
 
 import (
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -32,11 +33,12 @@ type Maintainer struct {
 
 // Result is what a run has done with one outbox, or would do, and what the outbox looks like afterwards.
 type Result struct {
-	Table   string   `json:"table"`
-	Deleted int64    `json:"deleted_rows"`
-	Created []string `json:"created_partitions"`
-	Dropped []string `json:"dropped_partitions"`
-	Kept    string   `json:"kept,omitempty"` // why no row is deleted
+	Table    string     `json:"table"`
+	Deleted  int64      `json:"deleted_rows"`
+	Created  []string   `json:"created_partitions"`
+	Dropped  []string   `json:"dropped_partitions"`
+	Kept     string     `json:"kept,omitempty"` // why no row is deleted
+	KeptRows []KeptRows `json:"kept_rows"`      // rows that are old enough, and stay
 
 	Ahead      *int  `json:"partitions_ahead,omitempty"` // that begin in the future; nil: the table is not partitioned by time
 	Bytes      int64 `json:"table_bytes"`
@@ -46,7 +48,7 @@ type Result struct {
 
 // Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
-	defer func() { err = errorpolicy.ToExit(err) }()
+	defer func() { err = errorpolicy.ToExit(m.adviseRole(err)) }()
 	if len(m.Outboxes) == 0 {
 		return []*Result{}, nil
 	}
@@ -89,12 +91,15 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 	if len(due) == 0 {
 		return nil
 	}
-	p, err := m.prove(ctx)
+	p, err := m.prove(ctx, due)
 	if err != nil {
 		return fmt.Errorf("no row is deleted: %w", err)
 	}
-	var failed []error
+	failed := p.failed
 	for _, t := range due {
+		if t.reasons == nil {
+			continue
+		}
 		var expired []string
 		for _, part := range t.partitions {
 			if part.Name == t.needed || part.To != nil && part.To.After(m.cutoff()) {
@@ -116,6 +121,20 @@ func (m *Maintainer) clean(ctx context.Context, tables []*outbox) error {
 	return errors.Join(failed...)
 }
 
+// adviseRole names the role of tidegate maintain if a privilege is missing.
+func (m *Maintainer) adviseRole(err error) error {
+	if sqlState(err) != insufficientPrivilege || errorpolicy.IsCoded(err) || m.change == nil {
+		return err
+	}
+	role := m.change.Config().User
+	hint := "run the SQL that tidegate init --sql prints; it grants the privileges to " + role
+	if !strings.HasSuffix(role, "_maintain") {
+		hint = fmt.Sprintf("role %[1]s may not delete rows. With retention.keep, tidegate init --sql creates the role %[1]s_maintain for that: "+
+			"give it a password, and pass its URL with --postgres-url. If postgres.password_file is set, pass its own with TIDEGATE_POSTGRES_PASSWORD_FILE", role)
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
+}
+
 // cutoff returns the time before which a row must have been created to be deleted.
 func (m *Maintainer) cutoff() time.Time { return m.now.Add(-m.Config.Retention.Keep) }
 
@@ -129,9 +148,14 @@ func (m *Maintainer) showProgress(doing string, far any) {
 type outbox struct {
 	Result
 	name       string // quoted for SQL
+	source     *source.Outbox
 	sql        *table.Table
 	partitions []partition
 	needed     string // the partition from which pg_partman continues; it is not dropped
+
+	boundary table.Boundary
+	attached []table.Attachment
+	reasons  []reason // why a row may have to stay
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.
@@ -150,8 +174,8 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	if err != nil {
 		return nil, err
 	}
-	t := &outbox{name: sql.Quoted(), sql: sql}
-	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}}
+	t := &outbox{name: sql.Quoted(), sql: sql, source: o}
+	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}, KeptRows: []KeptRows{}}
 	switch {
 	case m.Config.Retention.Keep == 0:
 		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"

@@ -158,7 +158,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		}
 		quick := *m // writers of old rows wait for this
 		quick.Timeout = min(m.Timeout, lockedFor)
-		p, err := quick.prove(ctx)
+		p, err := quick.prove(ctx, nil)
 		if err != nil {
 			return err
 		}
@@ -179,23 +179,17 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 	return nil
 }
 
-// querier is a connection or a transaction.
-type querier interface {
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
-}
-
-// allPublished returns the partitions without a row that is parked, has no id, is not ours, or is not published.
-func (m *Maintainer) allPublished(ctx context.Context, sql querier, t *outbox, names []string, p *proof) (published []string, err error) {
-	const query = `SELECT EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[2]s IS NULL) OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[3]s)
-		OR EXISTS (SELECT FROM ONLY %[1]s AS t WHERE %[4]s)
-		OR cardinality($1::text[]) > 0 AND EXISTS (SELECT FROM ONLY %[1]s AS t WHERE format('%%s', %[2]s) = ANY ($1::text[]))`
+// allPublished returns the partitions whose rows may all be deleted, and counts the rows that keep the others.
+func (m *Maintainer) allPublished(ctx context.Context, sql table.Querier, t *outbox, names []string, p *proof) (published []string, err error) {
 	for _, name := range names {
-		var stays bool
-		err := sql.QueryRow(ctx, fmt.Sprintf(query, name, t.sql.ID(), p.missing, m.stays(t)), append([]string{}, p.parked[t.Table]...)).Scan(&stays)
-		if err != nil {
+		var reasons []int
+		var rows []int64
+		query := "SELECT array_agg(reason), array_agg(n) FROM (SELECT " + m.reasonOf(t, "NOT ("+p.missing+")") + " AS reason, count(*) AS n FROM ONLY " + name +
+			" AS t GROUP BY 1) AS counted WHERE reason IS NOT NULL"
+		if err := sql.QueryRow(ctx, query, p.parkedIn(t)).Scan(&reasons, &rows); err != nil {
 			return nil, err
 		}
-		if !stays {
+		if t.keep(reasons, rows); len(reasons) == 0 {
 			published = append(published, name)
 		}
 	}

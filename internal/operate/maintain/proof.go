@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/stray"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -31,12 +32,17 @@ type proof struct {
 	missing string
 	// parked holds the ids of the rows that are still to be published from the bucket of parked rows, by table.
 	parked map[string][]string
+	// failed holds the errors of outboxes whose reasons could not be found.
+	failed []error
 }
 
 // prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
-// longer than m.Timeout.
-func (m *Maintainer) prove(ctx context.Context) (*proof, error) {
+// longer than m.Timeout. It sets the reasons of some outboxes.
+func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Polls() {
+		for _, t := range tables {
+			t.reasons = commonReasons(t.sql)
+		}
 		return &proof{published: "true", missing: "false"}, nil // each row shows it: see table.Stays
 	}
 	if _, err := m.inspectSlot(ctx); err != nil {
@@ -68,11 +74,17 @@ func (m *Maintainer) prove(ctx context.Context) (*proof, error) {
 	}
 	// A pooler may lead to another server after a failover, where the same ids can belong to other transactions.
 	p := &proof{missing: fmt.Sprintf("pg_postmaster_start_time() <> '%s'", server)}
-	// xmin has 32 bits. It is extended to the latest transaction id with these bits that the statement can see. An old row whose
-	// xmin has been used again since may seem recent for a while, and then waits for a later run.
-	const latest = "(SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint)"
-	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %[2]s - ((%[2]s - t.xmin::text::bigint) & 4294967295) < %[3]d", server, latest, horizon)
-	p.parked, err = m.readNATS(ctx, conn, srv, upto)
+	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", server, table.RowXID, horizon)
+	cp, err := m.readCheckpoint(ctx, conn, srv, upto)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range tables {
+		if err := m.findReasons(ctx, conn, cp, t); err != nil {
+			p.failed = append(p.failed, fmt.Errorf("no row of %s is deleted: %w", t.Table, err))
+		}
+	}
+	p.parked, err = m.readParked(ctx, conn, cp) // after the streams, which count a parked row as stored
 	return p, err
 }
 
@@ -123,9 +135,9 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 	}
 }
 
-// readNATS checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
-// rows before it may not be published yet. It returns the ids of unresolved parked rows, by table.
-func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (map[string][]string, error) {
+// readCheckpoint checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
+// rows before it may not be published yet.
+func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (*publish.Checkpoint, error) {
 	name := m.Config.Source.Name
 	cp, err := conn.ReadCheckpoint(ctx, name)
 	if err != nil {
@@ -134,11 +146,8 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 	if err := format1.RequireUpgraded(cp); err != nil {
 		return nil, err
 	}
-	unproven := func(why, hint string) error {
-		return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", name, why), Hint: hint}
-	}
 	if cp == nil {
-		return nil, unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
+		return nil, m.unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
 	}
 	here := publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: m.Slot.Slot}
 	if here.SystemID == "" { // the role may not read it
@@ -148,25 +157,25 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 	case !cp.Identity.SameSlot(here):
 		return nil, history.OfAnother(cp, here)
 	case cp.Phase != "":
-		return nil, unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
+		return nil, m.unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
 	case m.now.Sub(cp.AcceptedAt) < m.Config.Retention.Keep:
-		return nil, unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
+		return nil, m.unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
 			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
 	case cp.Confirmable < upto:
-		return nil, unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), recovery.SlotAhead.Advice())
+		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), recovery.SlotAhead.Advice())
 	}
 	if gap, err := m.ReadGap(ctx, conn); err != nil {
 		return nil, err
 	} else if gap != nil {
-		return nil, unproven("a gap is open: "+gap.String(), source.GapHint)
+		return nil, m.unproven("a gap is open: "+gap.String(), source.GapHint)
 	}
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
-		return nil, unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
+		return nil, m.unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
 	}
 	for _, o := range m.Outboxes {
 		if !slices.Contains(verified.Names(), o.Table.Name) {
-			return nil, unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
+			return nil, m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
 		}
 		const margin = 24 * time.Hour // as in the configuration, which may name another max_age than an existing stream has
 		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Config.Retention.Keep < age+margin {
@@ -176,7 +185,16 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 			}
 		}
 	}
-	rows, err := parkedRows(ctx, conn, name, cp)
+	return cp, nil
+}
+
+func (m *Maintainer) unproven(why, hint string) error {
+	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", m.Config.Source.Name, why), Hint: hint}
+}
+
+// readParked returns the ids of unresolved parked rows, by table.
+func (m *Maintainer) readParked(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (map[string][]string, error) {
+	rows, err := parkedRows(ctx, conn, m.Config.Source.Name, cp)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -185,7 +203,7 @@ func (m *Maintainer) readNATS(ctx context.Context, conn *publish.Conn, srv *slot
 		switch {
 		case !r.State.Unresolved():
 		case r.Key == "" && r.ID != "":
-			return nil, unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
+			return nil, m.unproven(fmt.Sprintf("the id of parked row %d is too long to be recognized", r.Queue), "retry or discard it: tidegate parked")
 		default:
 			if id := event.KeyID(r.Key); !stray.In([]byte(id)) { // no retry can publish such a row, and the bucket has all of it
 				parked[r.Table] = append(parked[r.Table], id)

@@ -2,16 +2,12 @@ package maintain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // deletePage reads the next page of rows in the table's order, and deletes those that are published and old enough. It deletes
@@ -19,12 +15,15 @@ import (
 // next page begins after that value.
 const deletePage = `
 WITH page AS MATERIALIZED (
-	SELECT t.ctid AS at, t.%[2]s AS place, %[3]s AS old, %[4]s IS NOT NULL AND format('%%s', %[4]s) <> ALL ($1::text[]) AND %[5]s AS published
-	  FROM ONLY %[1]s AS t %[6]s ORDER BY t.%[2]s FETCH FIRST (%[7]d) ROWS WITH TIES
+	SELECT t.ctid AS at, t.%[2]s AS place, %[3]s AS old, %[4]s AS reason
+	  FROM ONLY %[1]s AS t %[5]s ORDER BY t.%[2]s FETCH FIRST (%[6]d) ROWS WITH TIES
 ), gone AS (
-	%[8]s
+	%[7]s
+), kept AS (
+	SELECT reason, count(*) AS n FROM page WHERE old AND reason IS NOT NULL GROUP BY 1
 )
-SELECT (SELECT count(*) FROM gone), count(*) FILTER (WHERE old IS NOT FALSE), (array_agg(place ORDER BY place DESC))[1]::text FROM page`
+SELECT (SELECT count(*) FROM gone), count(*) FILTER (WHERE old IS NOT FALSE), (array_agg(place ORDER BY place DESC))[1]::text,
+       (SELECT array_agg(reason ORDER BY reason) FROM kept), (SELECT array_agg(n ORDER BY reason) FROM kept) FROM page`
 
 // deleteRows deletes the rows of a table that are published and old enough, one page per transaction. After each page it pauses
 // for as long as the page took. It stops at the first page without old rows. Old rows after that page wait for a later run.
@@ -33,26 +32,28 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	if err != nil {
 		return err
 	}
-	gone := "DELETE FROM ONLY " + from + " WHERE ctid = ANY (ARRAY (SELECT at FROM page WHERE old AND published)) RETURNING 1"
+	gone := "DELETE FROM ONLY " + from + " WHERE ctid = ANY (ARRAY (SELECT at FROM page WHERE old AND reason IS NULL)) RETURNING 1"
 	if m.DryRun {
-		gone = "SELECT FROM page WHERE old AND published"
+		gone = "SELECT FROM page WHERE old AND reason IS NULL"
 	}
-	published := table.And(p.published, "NOT ("+m.stays(t)+")")
-	parked := append([]string{}, p.parked[t.Table]...)
+	reason := m.reasonOf(t, p.published)
 	// The planner would compare a constant with the lowest value in the index, and read past all deleted entries for that.
 	behind := fmt.Sprintf("WHERE t.%s > (SELECT $2::%s)", pgquote.Ident(order), typ)
 	for where, last := "", (*string)(nil); ; where = behind {
-		args := []any{parked}
+		args := []any{p.parkedIn(t)}
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), t.sql.ID(), published, where, m.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), reason, where, m.Config.Retention.Batch, gone)
 		var deleted, old int64
+		var reasons []int
+		var kept []int64
 		began := time.Now()
-		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last); err != nil {
+		if err := m.change.QueryRow(ctx, query, args...).Scan(&deleted, &old, &last, &reasons, &kept); err != nil {
 			return fmt.Errorf("delete rows of %s: %w", from, err)
 		}
 		t.Deleted += deleted
+		t.keep(reasons, kept)
 		m.showProgress("deleting rows of "+t.Table, t.Deleted)
 		if old == 0 || last == nil {
 			return nil
@@ -64,25 +65,11 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 	}
 }
 
-// stays returns the condition for rows that are kept although they were created long enough ago. A row that had to wait for its time is
-// kept as long after that as others are after they were created.
-func (m *Maintainer) stays(t *outbox) string {
-	if t.sql.Due == "" {
-		return t.sql.Stays()
-	}
-	return "(" + t.sql.Stays() + " OR (" + t.sql.Ready(">=", m.cutoff()) + ") IS TRUE)"
-}
-
 // orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else
 // created_at.
 func (m *Maintainer) orderOf(ctx context.Context, t *outbox, from string) (column, typ string, err error) {
-	const query = `SELECT a.attname, format_type(a.atttypid, a.atttypmod) FROM pg_index i
-		JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
-		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
-		WHERE i.indrelid = $1::text::regclass AND i.indisvalid AND i.indpred IS NULL AND a.attname = ANY ($2::text[])
-		ORDER BY array_position($2::text[], a.attname::text) LIMIT 1`
-	err = m.look.QueryRow(ctx, query, from, t.sql.Growing()).Scan(&column, &typ)
-	if errors.Is(err, pgx.ErrNoRows) {
+	column, typ, err = t.sql.IndexedColumn(ctx, m.look, from)
+	if err == nil && column == "" {
 		const how = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'CONCURRENTLY ' END FROM pg_class WHERE oid = $1::text::regclass"
 		var concurrently string // a partitioned table refuses it
 		if err := m.look.QueryRow(ctx, how, from).Scan(&concurrently); err != nil {

@@ -129,7 +129,7 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 // restore publishes the missing rows unless they are replayed, compares, and closes the gap.
 func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) error {
 	repaired, err := r.verifier.Restore(ctx, verify.RepairOptions{
-		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate,
+		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
 		OnPublished: func(p verify.Published) {
 			r.o.Progress(backfill.Progress{Doing: "publishing rows", Done: p.Rows, Of: p.Given})
 		},

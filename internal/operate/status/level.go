@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -13,8 +14,9 @@ import (
 
 // Summary is the worst level of all parts, and the reasons why it is not ok.
 type Summary struct {
-	Level   slotmonitor.Level `json:"level"`
-	Reasons []string          `json:"reasons,omitempty"`
+	Level   slotmonitor.Level    `json:"level"`
+	Reasons []string             `json:"reasons,omitempty"`
+	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`
 }
 
 // raise adds reasons, and sets the level unless it is worse already.
@@ -33,6 +35,7 @@ func (st *Status) summarize() {
 		st.addUnreadable(st.Bridge)
 	}
 	st.addBridge(st.Bridge)
+	st.raiseUnsent()
 	st.addTables()
 }
 
@@ -56,6 +59,7 @@ func (st *Polled) summarize(cfg *config.Config) {
 		st.raise(level, "the oldest unpublished row is "+b.Age.Span("")+" old")
 	}
 	st.addBridge(st.Bridge)
+	st.raiseUnsent()
 }
 
 // BacklogLevel returns the level of polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
@@ -94,7 +98,7 @@ func (s *Summary) addBridge(b *slotmonitor.Bridge) {
 		s.raise(slotmonitor.Critical, "the bridge is not connected to NATS")
 	}
 	for _, p := range b.Degraded {
-		if p.What != pipeline.ProblemTables && (p.What != instance.ProblemParked || b.Parked == 0) {
+		if p.What != pipeline.ProblemTables && p.What != relay.ProblemUnsent && (p.What != instance.ProblemParked || b.Parked == 0) {
 			s.raise(slotmonitor.Warn, "the bridge works with a restriction: "+p.What)
 		}
 	}

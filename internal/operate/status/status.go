@@ -43,7 +43,9 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	if err != nil {
 		st.BridgeUnknown = err.Error()
 		st.addGap(ctx, cfg)
+		st.countUnsent(ctx, cfg)
 	} else {
+		st.addUnsent(ctx, cfg, answer)
 		st.Bridge, st.Tables = &answer.Bridge, answer.Tables
 		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
 			st.Slot = r
@@ -96,7 +98,9 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	if answer, err := Ask(ctx, src.Config, listen); err != nil {
 		st.BridgeUnknown = err.Error()
 		st.addGap(ctx, src.Config)
+		st.countUnsent(ctx, src.Config)
 	} else {
+		st.addUnsent(ctx, src.Config, answer)
 		st.Bridge = &answer.Bridge
 	}
 	backlog, err := poller.Unpublished(ctx, src)

@@ -3,6 +3,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -29,6 +30,8 @@ type Verifier struct {
 	*source.Source
 	conn *publish.Conn // nil until needed
 	gap  *source.OpenGap
+	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
+	settlements []table.Settlement
 }
 
 // Gap returns the open gap that the last comparison has found, or nil. A repair that closes it resets it.
@@ -240,7 +243,14 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 			}
 		}
 	}
-	return backfill.Compare(ctx, c)
+	found, err := backfill.Compare(ctx, c)
+	if err != nil || v.o.attend == nil || v.Polls() {
+		return found, err
+	}
+	if v.settlements, err = found.Settlements(ctx, tx, source.MostIDs(v.conn)); err != nil {
+		return nil, errors.Join(err, found.Close())
+	}
+	return found, nil
 }
 
 // Missing returns the rows that a replay would publish, as the tables are now. Errors are *exitcode.Error.

@@ -21,6 +21,8 @@ type RepairOptions struct {
 	Late        string  // value of Tidegate-Late in the messages
 	Rate        float64 // rows a second at most; 0 is unlimited
 	OnPublished func(Published)
+	// Dismiss is for Restore: the rows that it does not publish are left out for good.
+	Dismiss bool
 }
 
 // Repaired is the result of a repair. The caller closes it.
@@ -31,7 +33,8 @@ type Repaired struct {
 	// ClosedGap is set if the repair has closed a gap: its rows are stored, except those before the start that the window names.
 	ClosedGap bool
 
-	firstGap *source.OpenGap // the gap that Before has examined; the second comparison reads it again
+	firstGap    *source.OpenGap    // the gap that Before has examined; the second comparison reads it again
+	settlements []table.Settlement // likewise, the boundaries
 }
 
 // Close removes the temporary files of the comparisons.
@@ -57,6 +60,9 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 	if r, err = v.fillIn(ctx, p, o, true); err != nil {
 		return nil, err
 	}
+	if err := v.settle(ctx, r, false, false); err != nil {
+		return nil, err
+	}
 	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
 		return v.closeRepaired(ctx, r, v.gap)
 	}
@@ -70,7 +76,7 @@ func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, pu
 	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, err
 	}
-	r.firstGap = v.gap
+	r.firstGap, r.settlements = v.gap, v.settlements
 	if r.After = r.Before; !publish || r.Before.Missing() == 0 {
 		return r, nil
 	}
@@ -82,6 +88,19 @@ func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, pu
 		return nil, errors.Join(err, r.Before.Close())
 	}
 	return r, nil
+}
+
+// settle removes from the boundaries the rows that are stored now. unsent and unproven say that such rows are accounted for even without a
+// message. After an error, r is closed.
+func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven bool) error {
+	for i, s := range r.settlements {
+		after := &r.After.Tables[i]
+		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
+		if err := v.ChangeBoundary(ctx, v.conn, v.Kept()[i], s.Apply); err != nil {
+			return errors.Join(errorpolicy.ToExit(err), r.Close())
+		}
+	}
+	return nil
 }
 
 // closeRepaired closes a gap and records that in r. After an error, r is closed.

@@ -18,7 +18,13 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 	if r, err = v.fillIn(ctx, p, o, !replayed); err != nil {
 		return nil, err
 	}
-	if r.firstGap != nil && (len(r.Published.Refused) == 0 || r.After.Missing() == 0) { // a refused row that is parked is not missing
+	complete := len(r.Published.Refused) == 0 || r.After.Missing() == 0 // a refused row that is parked is not missing
+	// After a replay, the comparison may have found rows that were requeued since.
+	decided := complete && (!replayed || r.After.Missing() == 0)
+	if err := v.settle(ctx, r, decided, decided && (o.Dismiss || o.Window.All)); err != nil {
+		return nil, err
+	}
+	if r.firstGap != nil && complete {
 		return v.closeRepaired(ctx, r, r.firstGap)
 	}
 	return r, nil

@@ -1,0 +1,65 @@
+package relay
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// rounds lets a request for /status start the next round of a background check early, and wait for it.
+type rounds struct {
+	again chan struct{} // requests a round; has room for one request
+
+	mu   sync.Mutex
+	at   time.Time     // when the last round ended
+	next chan struct{} // closed when the next one ends
+}
+
+func newRounds() rounds { return rounds{next: make(chan struct{}), again: make(chan struct{}, 1)} }
+
+// refreshAfter is the age at which refresh requests a new round, and how long it waits for that.
+const refreshAfter = time.Second
+
+// refresh requests a new round if the last one is old, and waits for it.
+func (r *rounds) refresh(ctx context.Context) {
+	r.mu.Lock()
+	next, old := r.next, time.Since(r.at) >= refreshAfter
+	r.mu.Unlock()
+	if !old {
+		return
+	}
+	r.outdated()
+	ctx, cancel := context.WithTimeout(ctx, refreshAfter)
+	defer cancel()
+	select {
+	case <-next:
+	case <-ctx.Done():
+	}
+}
+
+// outdated requests a new round at once.
+func (r *rounds) outdated() {
+	select {
+	case r.again <- struct{}{}:
+	default: // already requested
+	}
+}
+
+// await returns true when a round is requested or the interval has passed, and false when ctx ends.
+func (r *rounds) await(ctx context.Context, interval time.Duration) bool {
+	select {
+	case <-r.again:
+	case <-time.After(interval):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// finish ends a round.
+func (r *rounds) finish() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.at = time.Now()
+	close(r.next)
+	r.next = make(chan struct{})
+}

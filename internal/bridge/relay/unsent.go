@@ -1,0 +1,97 @@
+package relay
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/unsent"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ProblemUnsent is the restriction of a bridge whose outboxes have rows that it will not publish by itself.
+const ProblemUnsent = "unsent"
+
+const (
+	unsentInterval = 10 * time.Second
+	unsentTimeout  = 30 * time.Second
+)
+
+// unsentWatch is what the sessions and the count of unsent rows tell each other.
+type unsentWatch struct {
+	rounds
+	began      atomic.Uint64 // the LSN at which the walsender of the last session has begun
+	staleUntil atomic.Uint64 // see unsent.Counter
+}
+
+// restartAfter returns the LSN after whose confirmation the session has to be restarted, or 0.
+func (w *unsentWatch) restartAfter() decoder.LSN {
+	if lsn := w.staleUntil.Load(); lsn > w.began.Load() {
+		return decoder.LSN(lsn)
+	}
+	return 0
+}
+
+// recordBoundaries records which rows the slot does not send, before a session begins.
+func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) error {
+	start := unsent.Start{Source: b.Source, NATS: b.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
+	if isFirst(o.Mode) {
+		start.Checkpoint = nil
+	}
+	if o.Mode == pipeline.ModeCopy {
+		start.Snapshot = o.Created.Snapshot
+	}
+	if o.RestartAfter = b.unsent.restartAfter; o.Created != nil {
+		b.unsent.began.Store(uint64(o.Created.ConsistentPoint))
+	} else {
+		b.unsent.began.Store(uint64(o.Found.Confirmed))
+	}
+	return start.RecordBoundaries(ctx)
+}
+
+// watchUnsent counts and reports the rows that nothing will publish, while this instance is active and until ctx ends.
+func (b *Relay) watchUnsent(ctx context.Context) {
+	src, err := source.New(b.Config, b.Log) // a session changes its own
+	if err != nil {
+		return
+	}
+	counter := unsent.Counter{Source: src, Timeout: unsentTimeout, Records: true}
+	var found []slotmonitor.Unsent
+	for b.unsent.await(ctx, unsentInterval) {
+		before := found
+		if b.Health.Readiness().Role != health.RoleActive {
+			found = nil
+		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
+			counter.Began = decoder.LSN(b.unsent.began.Load())
+			if found, err = counter.Count(ctx, sql, b.Conn); err != nil {
+				b.Log.Debug("unsent rows not counted", "error", err)
+			}
+			source.CloseSQL(ctx, sql)
+			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
+		}
+		b.showUnsent(before, found)
+		b.unsent.finish()
+	}
+}
+
+func (b *Relay) showUnsent(before, found []slotmonitor.Unsent) {
+	var all []string
+	for _, u := range found {
+		all = append(all, u.String())
+		if !slices.ContainsFunc(before, func(was slotmonitor.Unsent) bool { return was.Table == u.Table && was.Reason == u.Reason }) {
+			b.Log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
+		}
+	}
+	b.Metrics.Unsent.Set(found)
+	b.Health.Degrade(ProblemUnsent, strings.Join(all, "; "))
+}

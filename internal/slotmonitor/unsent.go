@@ -1,0 +1,21 @@
+package slotmonitor
+
+// Unsent counts rows of an outbox that the bridge will not publish by itself.
+type Unsent struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+	Rows   int    `json:"rows"`
+	More   bool   `json:"more,omitempty"` // there may be more than Rows
+
+	What    string `json:"what"`
+	Why     string `json:"why"`
+	Command string `json:"command,omitempty"` // publishes them
+}
+
+// String returns what is wrong, and what to do.
+func (u Unsent) String() string {
+	if u.Command == "" {
+		return u.What + ": " + u.Why
+	}
+	return u.What + ": " + u.Why + "; " + u.Command + " publishes them"
+}

@@ -1,0 +1,70 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/exactjson"
+	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// ReadBoundary returns the stored boundary of an outbox. It is zero if there is none, as with polling.
+func (s *Source) ReadBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (table.Boundary, error) {
+	if s.Polls() {
+		return table.Boundary{}, nil
+	}
+	b, _, err := s.readBoundary(ctx, conn, o)
+	return b, err
+}
+
+func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (b table.Boundary, revision uint64, err error) {
+	stored, err := conn.Get(ctx, parking.BoundaryKey(s.Config.Source.Name, o.Table.Name))
+	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
+		return b, 0, nil
+	}
+	if err != nil {
+		return b, 0, errorpolicy.FromNATS(err)
+	}
+	if len(stored.Data) > 0 {
+		if err := exactjson.Unmarshal(stored.Data, &b); err != nil {
+			return b, 0, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
+		}
+	}
+	return b, stored.Seq, nil
+}
+
+// ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
+// boundary in the meantime. change must not modify the maps of its argument.
+func (s *Source) ChangeBoundary(ctx context.Context, conn *publish.Conn, o *Outbox, change func(table.Boundary) table.Boundary) error {
+	for {
+		was, revision, err := s.readBoundary(ctx, conn, o)
+		if err != nil {
+			return err
+		}
+		next := change(was)
+		if next.Unknown.All {
+			return nil // that is what a missing boundary means
+		}
+		before, err := exactjson.Marshal(was)
+		if err != nil {
+			return err
+		}
+		data, err := exactjson.Marshal(next)
+		if err != nil || bytes.Equal(data, before) {
+			return err
+		}
+		if _, err = conn.Put(ctx, parking.BoundaryKey(s.Config.Source.Name, o.Table.Name), data, revision); !errors.Is(err, publish.ErrChanged) {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+}
+
+// MostIDs returns how many ids each set of a boundary may list, so that the boundary fits into a message.
+func MostIDs(conn *publish.Conn) int { return min(2000, conn.MaxPayload()/512) }
