@@ -45,6 +45,9 @@ func (l *loader) set(path string, field reflect.Value) {
 	if path == passwordCommand {
 		given.raw = asArguments(given.raw)
 	}
+	if key.Path == pending {
+		given.raw = withNulls(given.raw)
+	}
 	if literalPath.MatchString(path) {
 		given.raw = asText(given.raw)
 	}

@@ -35,6 +35,7 @@ const (
 	fileSuffix = "_file" // suffix of a key that names the file with a secret
 
 	orderBy = "outboxes[].order_by"
+	pending = "outboxes[].published.pending"
 
 	eventSubject   = "outbox.{aggregate_type}.{aggregate_id}"
 	featureSubject = "geo.{collection}.{event_type}.{h3}"
@@ -145,7 +146,7 @@ func Keys() []Key {
 		{Path: "outboxes[].published.column", Doc: "" +
 			"The column that says whether a row is published, for polling and the first copy. A timestamp, boolean or nullable bigint (epoch milliseconds) needs no values. " +
 			"`published: name` is short for this key. Default with polling: `published_at`."},
-		{Path: "outboxes[].published.pending", Default: "[]", Doc: "The value, or values, of rows that are not yet published."},
+		{Path: pending, Default: "[]", Doc: "The value, or values, of rows that are not yet published. In a list, `null` stands for NULL: `[null]`, `[null, NEW]`."},
 		{Path: "outboxes[].published.done", Doc: "The value that polling sets."},
 		{Path: "outboxes[].published.at", Doc: "A timestamp column that polling sets too."},
 

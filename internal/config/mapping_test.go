@@ -137,3 +137,22 @@ func TestDueNeedsPollingAndComesFirstInTheOrder(t *testing.T) {
 		t.Errorf("due is %q", cfg.Outboxes[0].Due)
 	}
 }
+
+func TestPendingCanHoldNull(t *testing.T) {
+	for text, want := range map[string][]string{"[null]": {event.Null}, "[null, NEW, 0]": {event.Null, "NEW", "0"}, `["null"]`: {"null"}, "null": nil} {
+		cfg, origins := mustLoad(t, outboxHead+"published: {column: status, done: SENT, pending: "+text+"}")
+		var shown bytes.Buffer
+		if err := config.WriteYAML(&shown, cfg, origins); err != nil {
+			t.Fatal(err)
+		}
+		again, _ := mustLoad(t, shown.String())
+		for _, c := range []*config.Config{cfg, again} {
+			if got := c.Outboxes[0].Published.Pending; !reflect.DeepEqual(got, want) {
+				t.Errorf("pending: %s is read as %q, want %q", text, got, want)
+			}
+		}
+		if warned := len(origins.Doubts()) > 0; warned != (want == nil) {
+			t.Errorf("pending: %s has the warnings %v", text, origins.Doubts())
+		}
+	}
+}

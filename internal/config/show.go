@@ -68,6 +68,9 @@ func shown(c *Config, o *Origins, typed bool) *yaml.Node {
 		if key := keys[general(path)]; key.Secret || path == passwordCommand && v.Len() > 0 {
 			v = reflect.ValueOf(maskSecret(key, v.String()))
 		}
+		if general(path) == pending && v.Len() == 1 && v.Index(0).String() == event.Null { // without brackets, it would be no value
+			v = reflect.ValueOf([]any{event.Null})
+		}
 		n := yamlValue(v, typed)
 		n.LineComment = o.Of(path)
 		t.add(path, n)

@@ -53,6 +53,8 @@ func (o *outline) read(path string, n *yaml.Node, depth int) error {
 		o.open, n.Tag, n.Value = append(o.open, path), "!!null", ""
 	case n.Tag == "!!null" && n.Value == "" && onlyPath.MatchString(path): // as billing in {queue: orders, billing}, which must not select NULL
 		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
+	case n.Tag == "!!null" && n.Value != "" && general(path) == pending:
+		o.doubts = append(o.doubts, Problem{Key: path, Reason: "is null, which is read as if the key was missing", Hint: "write [null] for NULL, or remove the key"})
 	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == yaml.TaggedStyle && !strings.HasPrefix(n.Tag, "!!"):
 		return fmt.Errorf("line %d: a value that begins with ! needs quotes", n.Line)
 	case n.Style == 0 && depth == 1 && strings.Contains(n.Value, ":\u00a0"):

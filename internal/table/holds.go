@@ -25,7 +25,12 @@ func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	if m.Column == "" || t.flagged() {
 		return nil
 	}
-	values := slices.Clone(m.Pending)
+	values := notNull(m.Pending)
+	if len(values) == 0 && len(m.Pending) > 0 { // only NULL
+		if err := t.holds(ctx, tx, "published", m.Column, nil); err != nil {
+			return err
+		}
+	}
 	if m.Done != "" {
 		values = append(values, m.Done)
 	}

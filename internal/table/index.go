@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -49,7 +50,7 @@ func (s Spec) indexWhere(flag bool) string {
 	if s.MarkColumn() == "" {
 		return ""
 	}
-	return " WHERE " + markName(s.MarkColumn()) + s.Published.isPending(flag)
+	return " WHERE " + s.Published.isPending(markName(s.MarkColumn()), flag)
 }
 
 // hasIndex returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
@@ -57,7 +58,15 @@ func (s Spec) indexWhere(flag bool) string {
 func (s Spec) hasIndex(table, id, null, order string) string {
 	rows := "i.indpred IS NULL"
 	if mark := s.MarkColumn(); mark != "" {
-		rows = "coalesce(position(quote_ident(" + Literal(mark) + ") IN pg_get_expr(i.indpred, i.indrelid)) > 0, k = 1)"
+		printed := "quote_ident(" + Literal(mark) + ")"
+		switch pending := s.Published.Pending; { // an index from before NULL was added lacks rows, so PostgreSQL cannot use it
+		case !slices.Contains(pending, event.Null):
+		case len(notNull(pending)) == 0:
+			printed = "(" + printed + " || ' IS NULL')"
+		default:
+			printed = "(" + printed + " || ' IS NULL) OR ')"
+		}
+		rows = "coalesce(position(" + printed + " IN pg_get_expr(i.indpred, i.indrelid)) > 0, k = 1)"
 	}
 	return "EXISTS (SELECT FROM pg_index i, pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(" + id + `) AS k
       WHERE i.indrelid = ` + table + " AND i.indisvalid AND " + rows + `

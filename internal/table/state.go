@@ -20,8 +20,8 @@ const PublishedAt = "published_at"
 // Mark is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
 type Mark struct {
 	Column, Done string
-	At           string // a timestamp column that is set too
-	Pending      []string
+	At           string   // a timestamp column that is set too
+	Pending      []string // event.Null stands for NULL
 }
 
 func (m Mark) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
@@ -46,7 +46,7 @@ func (t *Table) checkMark() error {
 	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged() && !t.inMillis():
 		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
 	case t.Marks && m.hasValues() && m.Done == "":
-		return wrong(m.Column, "no value to mark rows with: set published.done")
+		return wrong(m.Column, "no value to mark rows with: set published.done, or poll.published: delete")
 	case m.At != "" && (m.At == m.Column || !isTime(t.typeOf(m.At))):
 		return wrong(m.At, "published.at must be a timestamp column other than published.column")
 	}
@@ -66,11 +66,14 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 	if !m.hasValues() {
 		return t.checkMillis(ctx, q)
 	}
-	value := m.Done
+	value, pending := m.Done, notNull(m.Pending)
 	if value == "" {
-		value = m.Pending[0]
+		if len(pending) == 0 {
+			return nil
+		}
+		value = pending[0]
 	}
-	same, err := t.equal(ctx, q, "published", m.Column, value, m.Pending)
+	same, err := t.equal(ctx, q, "published", m.Column, value, pending)
 	if same && m.Done != "" {
 		return &event.SchemaError{Table: t.Name, Column: m.Column, Reason: "published.done is also a value of published.pending"}
 	}
@@ -143,8 +146,10 @@ func (t *Table) Ours() string {
 }
 
 // selected returns the values of a column of outboxes[].only, without NULL.
-func (t *Table) selected(column string) []string {
-	return slices.DeleteFunc(slices.Clone(t.Only[column]), func(value string) bool { return value == event.Null })
+func (t *Table) selected(column string) []string { return notNull(t.Only[column]) }
+
+func notNull(values []string) []string {
+	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return value == event.Null })
 }
 
 func (t *Table) isOneOf(column string, values []string) string {
@@ -158,17 +163,22 @@ func (t *Table) isOneOf(column string, values []string) string {
 
 func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
 
-// isPending returns what follows the mark's column in the condition for pending rows.
-func (m Mark) isPending(flag bool) string {
+// isPending returns the condition for pending rows. column is the mark's column as SQL.
+func (m Mark) isPending(column string, flag bool) string {
+	values := notNull(m.Pending)
+	in := column + " IN (" + list(values, Literal) + ")"
 	switch {
+	case len(values) > 0 && len(values) < len(m.Pending):
+		return "(" + column + " IS NULL OR " + in + ")"
+	case len(values) > 0:
+		return in
 	case len(m.Pending) > 0:
-		return " IN (" + list(m.Pending, Literal) + ")"
 	case m.Done != "":
-		return " IS DISTINCT FROM " + Literal(m.Done)
+		return column + " IS DISTINCT FROM " + Literal(m.Done)
 	case flag:
-		return " IS NOT TRUE"
+		return column + " IS NOT TRUE"
 	}
-	return " IS NULL"
+	return column + " IS NULL"
 }
 
 // Unpublished returns the condition for our rows that are pending. Without a mark, all are.
@@ -176,7 +186,7 @@ func (t *Table) Unpublished() string {
 	if t.MarkColumn() == "" {
 		return t.Ours()
 	}
-	return And(Column(t.MarkColumn())+t.Published.isPending(t.flagged()), t.Ours())
+	return And(t.Published.isPending(Column(t.MarkColumn()), t.flagged()), t.Ours())
 }
 
 // Done returns the condition for our rows that are marked as published. Without a mark, none is.
@@ -188,7 +198,7 @@ func (t *Table) Done() string {
 	case t.Published.Done != "":
 		return And(column+" = "+Literal(t.Published.Done), t.Ours())
 	}
-	return And("NOT ("+column+t.Published.isPending(t.flagged())+")", t.Ours())
+	return And("NOT ("+t.Published.isPending(column, t.flagged())+")", t.Ours())
 }
 
 // Stays returns the condition for rows that must not be deleted, however old: those of others, those in a third state and, if polling

@@ -129,5 +129,21 @@ func (f *Find) item() config.DraftItem {
 	if f.Kind != "event" {
 		item.Values["kind"] = f.Kind
 	}
+	if f.mayLackDone() {
+		item.Notes = append(slices.Clone(f.Notes), "Nothing shows which value means that a row is published. Until published.done is set, tidegate maintain "+
+			"keeps the rows that another relay has finished, because they may have failed.")
+	}
 	return item
+}
+
+// mayLackDone reports whether the table keeps its rows, and has pending values without one for done, now or after an answer.
+func (f *Find) mayLackDone() bool {
+	for _, q := range f.Questions {
+		for _, a := range q.Answers {
+			if m, isMark := a.Value.(mark); isMark && m.Pending != nil && m.Done == "" && !a.Deletes {
+				return true
+			}
+		}
+	}
+	return f.Keys["published.pending"] != nil && f.Keys["published.done"] == nil && !f.Deletes
 }

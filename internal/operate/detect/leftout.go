@@ -41,9 +41,9 @@ func (g *guess) leaveOut() {
 		case c.Generated || g.hasPart(c) || c.Name == g.mark.Column || c.Name == g.mark.At || g.only[c.Name] != nil || g.doubtful[c.Name] != nil:
 		case g.status != nil && c == g.status.column:
 			if s := g.status; s.hasNoDone() {
-				g.restrict(c, s.pending, "its other values show failures or work in progress")
+				g.restrict(c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
 			} else if s.pending != nil && slices.ContainsFunc(s.known, isOtherState) {
-				g.doubt(c, slices.DeleteFunc(slices.Clone(s.known), isOtherState), c.Name+" shows a failure")
+				g.doubt(c, distinct(slices.DeleteFunc(slices.Clone(s.known), isOtherState), nullOf(c)), c.Name+" shows a failure")
 			}
 		case !c.isUnsetTime() && c.Type != "bool" || strings.HasPrefix(c.folded, "last"):
 		case deadName.MatchString(c.folded) && domainName.MatchString(c.folded):

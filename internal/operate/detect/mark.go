@@ -13,10 +13,10 @@ import (
 
 // mark is the value of the key published.
 type mark struct {
-	Column  string   `json:"column,omitempty" yaml:"column,omitempty"`
-	Pending []string `json:"pending,omitempty" yaml:"pending,omitempty"`
-	Done    string   `json:"done,omitempty" yaml:"done,omitempty"`
-	At      string   `json:"at,omitempty" yaml:"at,omitempty"`
+	Column  string `json:"column,omitempty" yaml:"column,omitempty"`
+	Pending labels `json:"pending,omitempty" yaml:"pending,omitempty"`
+	Done    string `json:"done,omitempty" yaml:"done,omitempty"`
+	At      string `json:"at,omitempty" yaml:"at,omitempty"`
 
 	others []string // values that are neither pending nor done
 	open   *status  // the table does not show what all of its values mean
@@ -152,6 +152,8 @@ func (g *guess) finish(all []*relation) {
 	switch {
 	case g.mark.open != nil:
 		g.askStatus(g.mark.open)
+	case g.mark.Pending != nil:
+		g.setValues()
 	case g.mark.Column != "":
 		g.setMark(g.mark)
 		g.askRival()
@@ -232,11 +234,11 @@ func (g *guess) setMark(m mark) {
 	if others := without(m.others, among(m.others, doneLabels)...); len(others) > 0 && (m.Done != "" || g.Deletes) {
 		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(others) + ". To publish them, add the value to published.pending.")
 	}
-	if m.Pending != nil && !c.NotNull && c.Default == "" {
-		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL.")
+	if m.Pending != nil && c.startsAsNull() && !slices.Contains(m.Pending, event.Null) {
+		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL. To publish them, add null to the list published.pending.")
 	}
 	if s := g.status; s != nil && s.Name == m.Column && s.isInteger() && s.initial == nil && len(s.terms) == 0 {
-		g.note(m.Column + " has no default. " + list(m.Pending) + " was taken for pending, because it is the first state or its rows were not sent.")
+		g.note(m.Column + " has no default. " + list(without(m.Pending, event.Null)) + " was taken for pending, because it is the first state or its rows were not sent.")
 	}
 }
 
@@ -253,9 +255,10 @@ func (f *Find) putMark(m mark) {
 	}
 }
 
-// nextNumber returns the lowest integer above the first value that is none of the values.
+// nextNumber returns the lowest integer above the first value that is none of the values. NULL counts as 0.
 func nextNumber(values []string) string {
 	n, _ := strconv.Atoi(values[0])
+	n++
 	for slices.Contains(values, strconv.Itoa(n)) {
 		n++
 	}

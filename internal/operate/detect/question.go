@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/table"
 )
@@ -45,9 +46,10 @@ func (f *Find) forget(key string) {
 
 // askStatus asks what the values of a status mean. A slot writes nothing, so it needs only the pending values.
 func (g *guess) askStatus(s *status) {
-	pendings := [][]string{s.pending}
-	if s.pending == nil {
-		pendings = nil
+	var pendings [][]string
+	if s.pending != nil {
+		pendings = g.readings(s.column, s.at, s.pending)
+	} else {
 		for _, v := range s.likelyPending() {
 			pendings = append(pendings, []string{v})
 		}
@@ -55,7 +57,7 @@ func (g *guess) askStatus(s *status) {
 	reads, writes := config.Question{Key: "published"}, config.Question{Key: "published"}
 	for _, pending := range pendings {
 		m := mark{Column: s.Name, Pending: pending, Done: s.done, At: s.at.name()}
-		means := fmt.Sprintf("a row waits if %s is %s (%s that)", s.Name, list(pending), rowsHave(g.count(isOneOf(s.column, pending))))
+		means := g.waitsIf(s.column, pending)
 		reads.Answers = append(reads.Answers, config.Answer{Value: m, Meaning: means})
 		for _, m.Done = range s.likelyDone(pending, len(pendings) > 1) {
 			writes.Answers = append(writes.Answers, config.Answer{
@@ -80,7 +82,10 @@ func (g *guess) askStatus(s *status) {
 		reads.Text = "Which column shows that a row is published? " + s.Name + " and " + s.at.Name + " contradict each other."
 	case s.isUnused():
 		reads.Text = "Which column shows that a row is published? There are rows with " + s.at.Name + ", but " + s.Name + " shows none as published."
+	case len(pendings) > 1:
+		reads.Text = nullQuestion(s.column)
 	default:
+		g.mark.Pending = pendings[0]
 		writes.Text = "What becomes of a row after it is published? Nothing shows which value of " + s.Name + " means that."
 		g.setMark(g.mark)
 		g.forPolling = append(g.forPolling, writes)
@@ -88,6 +93,11 @@ func (g *guess) askStatus(s *status) {
 	}
 	writes.Text = reads.Text
 	g.forSlot, g.forPolling = append(g.forSlot, reads), append(g.forPolling, writes)
+}
+
+// waitsIf describes the answer that some values are the pending ones.
+func (g *guess) waitsIf(c *column, pending []string) string {
+	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(pending), rowsHave(g.count(isOneOf(c, pending))))
 }
 
 // likelyPending returns the values to offer for pending rows: those that the table has, and else usual ones in its style.
@@ -100,7 +110,13 @@ func (s *status) likelyPending() []string {
 	default:
 		values = distinct(values, []string{s.styled("pending"), s.styled("new")})
 	}
-	return values[:min(len(values), mostAnswers)]
+	values = values[:min(len(values), mostAnswers)]
+	if null := s.group(event.Null); null.timed < null.rows {
+		return distinct([]string{event.Null}, values)
+	} else if s.startsAsNull() {
+		return distinct(values, []string{event.Null})
+	}
+	return values
 }
 
 // likelyDone returns the values to offer for published rows.
@@ -109,7 +125,7 @@ func (s *status) likelyDone(pending []string, onlyOne bool) []string {
 		return []string{s.done}
 	}
 	values := slices.DeleteFunc(without(s.known, pending...), isOtherState)
-	if _, err := strconv.Atoi(pending[0]); s.allowed == nil && err == nil {
+	if _, err := strconv.Atoi(pending[0]); s.allowed == nil && (err == nil || s.isInteger()) {
 		values = append(values, nextNumber(distinct(pending, s.known)))
 	} else if s.allowed == nil {
 		values = append(values, s.styled("sent"))
@@ -154,10 +170,15 @@ func (g *guess) answerColumn(c *column) config.Answer {
 		m.Pending = initial[:1]
 	case c.isInteger():
 		m.Pending = []string{"0"}
+	case c.startsAsNull() && g.count(isOneOf(c, []string{event.Null})) > 0:
+		m.Pending = []string{event.Null}
 	case values != nil: // the most frequent one is first, and most rows are published
 		m.Pending = values[len(values)-1:]
 	}
-	means := "a row waits if " + c.Name + " is " + m.Pending[0]
+	if c.startsAsNull() {
+		m.Pending = distinct(m.Pending, []string{event.Null})
+	}
+	means := "a row waits if " + c.Name + " is " + list(m.Pending)
 	if rest := without(values, m.Pending[0]); len(rest) == 1 && len(rest[0]) < len("1000000000") {
 		m.Done = rest[0]
 		return config.Answer{Value: m, Meaning: means + ", and is published if it is " + m.Done}

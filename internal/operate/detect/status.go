@@ -77,6 +77,9 @@ func (s *status) group(value string) group {
 }
 
 func (s *status) findPending(delays bool) []string {
+	if indexed := s.indexedWithNull(); indexed != nil {
+		return indexed
+	}
 	pending := without(distinct(s.initial, among(s.known, pendingLabels)), among(s.initial, doneLabels)...)
 	if s.holdsNew() {
 		pending = without(pending, s.initial...)

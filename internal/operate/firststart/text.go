@@ -35,6 +35,11 @@ func (p *Plan) Doubts() (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s and %s disagree on %s that will be published: %[1]s says pending, but %[2]s is set", p.mark, c.Column, p.rows(c.Rows, false)))
 		}
 	}
+	for _, c := range p.Others {
+		if c.Value == "NULL" {
+			lines = append(lines, c.Column+" is NULL in "+p.rows(c.Rows, false)+" that will be skipped: if new rows have NULL, add null to the list published.pending")
+		}
+	}
 	if p.Untimed > 0 {
 		lines = append(lines, fmt.Sprintf("%s and %s disagree on %s that will be skipped: %[1]s says done, but %[2]s is not set", p.mark, p.at, p.rows(p.Untimed, false)))
 	}
