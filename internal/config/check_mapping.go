@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
@@ -20,6 +21,13 @@ func (l *loader) checkMapping(path string, o Outbox) {
 		seen[lower] = true
 	}
 	l.checkPublished(path+"published.", o)
+	l.require(o.TimeZone == "" || isZone(o.TimeZone), path+"time_zone", "is not the name of a time zone", "write UTC, or a name such as Europe/Berlin")
+}
+
+// isZone reports whether name is UTC or has the form Area/Location. PostgreSQL reads CET as a fixed offset, and +02 as west of UTC.
+func isZone(name string) bool {
+	_, err := time.LoadLocation(name)
+	return strings.EqualFold(name, "UTC") || err == nil && strings.Contains(name, "/")
 }
 
 func (l *loader) checkDue(c *Config, path string, o Outbox) {

@@ -103,6 +103,7 @@ type Outbox struct {
 	Columns      Columns  `key:"columns"`
 	OrderBy      []string `key:"order_by"`
 	Due          string   `key:"due"` // the column with the time before which a row is not published
+	TimeZone     string   `key:"time_zone"`
 	Rows         string   `key:"rows"`
 	Feature      Feature  `key:"feature"`
 	Geometry     string   `key:"geometry"`

@@ -101,6 +101,9 @@ func Keys() []Key {
 		{Path: "outboxes[].due", Doc: "" +
 			"Polling only: the column with the time before which a row is not published. NULL means at once. " +
 			"It must be the first column of `order_by`, whose default then begins with it."},
+		{Path: "outboxes[].time_zone", Doc: "" +
+			"The zone in which the application writes times that have none, such as `UTC` or `Europe/Berlin`. It applies to `due`, to the age of a row and " +
+			"to the marks that polling writes, but not to messages. Default: the `TimeZone` of tidegate's role or server."},
 		{Path: "outboxes[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages. `cloudevents` is CloudEvents in binary mode."},
 		{Path: "outboxes[].headers", Default: "{}", Doc: "" +
 			"Headers to add, each a field: `{Tenant: tenant_id, Content-Type: {value: application/json}}`. NULL or a missing member leaves the header out."},

@@ -156,3 +156,12 @@ func TestPendingCanHoldNull(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeZoneMustBeANameThatPostgresReadsAsIANADoes(t *testing.T) {
+	for name, valid := range map[string]bool{"UTC": true, "Asia/Tokyo": true, "CET": false, "+02": false, "Local": false, "Asia/Tokio": false} {
+		_, _, err := config.Load(config.Options{Text: outboxHead + `time_zone: "` + name + `"`, Environ: []string{"TIDEGATE_POSTGRES_URL=postgres://localhost/app"}})
+		if (err == nil) != valid {
+			t.Errorf("time_zone: %s gives %v", name, err)
+		}
+	}
+}

@@ -9,8 +9,9 @@ import (
 func SpecOf(cfg *config.Config, c *config.Outbox) table.Spec {
 	p := c.Published
 	return table.Spec{
-		Table: c.EventTable(), OrderBy: c.OrderBy, Due: c.Due, Published: table.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
-		Marks: cfg.Polls() && cfg.Poll.Published == "mark", Deletes: cfg.Polls() && cfg.Poll.Published == "delete",
+		Table: c.EventTable(), OrderBy: c.OrderBy, Due: c.Due, TimeZone: c.TimeZone,
+		Published: table.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
+		Marks:     cfg.Polls() && cfg.Poll.Published == "mark", Deletes: cfg.Polls() && cfg.Poll.Published == "delete",
 	}
 }
 

@@ -1,19 +1,50 @@
 package table
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// inServerZone converts between timestamp and timestamptz in the server's default zone, as events do.
-const inServerZone = " AT TIME ZONE (SELECT reset_val FROM pg_settings WHERE name = 'TimeZone')"
+// ServerZone is SQL for the name of the default time zone of the session's role, database or server.
+const ServerZone = "(SELECT reset_val FROM pg_settings WHERE name = 'TimeZone')"
+
+// inZone converts between timestamp and timestamptz in the table's zone. Messages always use ServerZone, so that their bytes stay the same
+// when a zone is configured.
+func (s Spec) inZone() string {
+	if s.TimeZone == "" {
+		return " AT TIME ZONE " + ServerZone
+	}
+	return " AT TIME ZONE " + Literal(s.TimeZone)
+}
+
+// checkZone refuses a configured zone that the server does not know.
+func (t *Table) checkZone(ctx context.Context, q Querier) error {
+	if t.TimeZone == "" {
+		return nil
+	}
+	var at time.Time
+	err := q.QueryRow(ctx, "SELECT now()"+t.inZone()).Scan(&at)
+	if NotOfType(err) {
+		reason := "PostgreSQL does not know the time_zone " + t.TimeZone + ": write a name from pg_timezone_names"
+		return &event.SchemaError{Table: t.Name, Column: cmp.Or(t.Due, t.CreatedName()), Reason: reason}
+	}
+	if err != nil {
+		return fmt.Errorf("check time_zone of %s: %w", t.Name, err)
+	}
+	return nil
+}
 
 // now returns the present time as a value for a column. Without a zone, it is written as created_at is read.
 func (t *Table) now(column string) string {
 	if t.typeOf(column) == pgtype.TimestampOID {
-		return "now()" + inServerZone
+		return "now()" + t.inZone()
 	}
 	return "now()"
 }
@@ -52,7 +83,7 @@ func (t *Table) asTime(value string) string {
 	case t.CreatedInMillis(): // to_timestamp fails for a value out of range
 		return "CASE WHEN " + value + " BETWEEN -62135596800000 AND 253402300799999 THEN to_timestamp(" + value + " / 1000.0) END"
 	case t.CreatedWithoutZone():
-		return "(" + value + inServerZone + ")"
+		return "(" + value + t.inZone() + ")"
 	}
 	return value + "::timestamptz"
 }
@@ -64,7 +95,7 @@ func (t *Table) Created(operator string, at time.Time) string {
 	case t.CreatedInMillis():
 		value = strconv.FormatInt(at.UnixMilli(), 10)
 	case t.CreatedWithoutZone():
-		value = "(" + value + inServerZone + ")"
+		value = "(" + value + t.inZone() + ")"
 	}
 	return Column(t.CreatedName()) + " " + operator + " " + value
 }

@@ -28,7 +28,7 @@ func (t *Table) reached() string {
 	if t.typeOf(t.Due) == pgtype.TimestamptzOID {
 		return Column(t.Due) + " <= statement_timestamp()"
 	}
-	return Column(t.Due) + " <= (statement_timestamp()" + inServerZone + ")"
+	return Column(t.Due) + " <= (statement_timestamp()" + t.inZone() + ")"
 }
 
 // IsDue returns the condition for rows that need not wait for their time. It is never NULL.
@@ -55,7 +55,7 @@ func (t *Table) DueAt() string {
 	if t.Due == "" || t.typeOf(t.Due) == pgtype.TimestamptzOID {
 		return Column(t.Due) + "::timestamptz"
 	}
-	return "(" + Column(t.Due) + "::timestamp" + inServerZone + ")"
+	return "(" + Column(t.Due) + "::timestamp" + t.inZone() + ")"
 }
 
 // notBefore returns the time for which a row waits, as text in the form of RFC 3339, or NULL.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -83,6 +84,27 @@ func TestDueTimeWithoutZoneIsInTheServersZone(t *testing.T) {
 		if ids != "135" || due != 3 || waiting != 2 || age < 0 || age > 60 {
 			t.Errorf("%s: rows %s are due, %d are counted, for %f s, and %d wait", typ, ids, due, age, waiting)
 		}
+	}
+}
+
+func TestConfiguredZoneAppliesToAllTimesButNotToTheMapping(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, fmt.Sprintf(delayed, "timestamp")+"ALTER TABLE outbox ALTER created_at TYPE timestamp, ALTER published_at TYPE timestamp")
+	conn, s := testkit.Connect(t, url), delayedSpec("due")
+	mapping := openDelayed(t, conn, s).Polling(true).Mapping()
+	for _, s.TimeZone = range []string{"America/New_York", "Asia/Tokyo"} {
+		now, opened := "(now() AT TIME ZONE '"+s.TimeZone+"')", openDelayed(t, conn, s)
+		testkit.Exec(t, url, "TRUNCATE outbox; INSERT INTO outbox (id, created_at, due) VALUES (1, "+now+", "+now+"), (2, "+now+", "+now+" + '1 min')")
+		testkit.Exec(t, url, opened.Finish()+" WHERE "+opened.IsDue())
+		recent := table.And(opened.Created(">", time.Now().Add(-time.Minute)), opened.Ready("<", time.Now().Add(2*time.Minute)))
+		got := testkit.Value[string](t, url, "SELECT string_agg(concat(id, "+now+" - published_at BETWEEN '0' AND '1 min', "+recent+"), ' ' ORDER BY id)"+opened.From())
+		if got != "1tt 2t" || opened.Polling(true).Mapping() != mapping {
+			t.Errorf("%s: rows %s, mapping %s", s.TimeZone, got, opened.Polling(true).Mapping())
+		}
+	}
+	s.TimeZone = "Europe/Nowhere"
+	if _, err := table.Open(t.Context(), conn, s); err == nil || !strings.Contains(err.Error(), "does not know the time_zone") {
+		t.Errorf("an unknown zone gives %v", err)
 	}
 }
 

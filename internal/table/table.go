@@ -22,6 +22,7 @@ type Spec struct {
 	*event.Table
 	OrderBy   []string // empty: Due, and then seq or an integer id
 	Due       string   // the column with the time before which polling leaves a row alone, or ""
+	TimeZone  string   // of the times that have none; "": the default of the session
 	Published Mark     // outboxes[].published; see MarkColumn
 	Marks     bool     // polling marks published rows
 	Deletes   bool     // polling deletes them. With a slot, neither is set.
@@ -63,6 +64,9 @@ func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Tabl
 	t, err := Describe(s, columns)
 	if err == nil {
 		err = t.checkValues(ctx, q)
+	}
+	if err == nil {
+		err = t.checkZone(ctx, q)
 	}
 	if err == nil {
 		err = t.order.readConstraints(ctx, q)

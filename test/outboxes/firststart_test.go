@@ -64,10 +64,7 @@ func TestPollingWritesNoGuessedNumberBeforeTheUserHasChosen(t *testing.T) {
 		t.Fatalf("run ended with %d:\n%s", code, out)
 	}
 	const answer = `published: {column: status, pending: ["0"], done: "2"}`
-	chosen := strings.NewReplacer("published: !choose", "", "#"+answer, answer).Replace(read(t, s.file))
-	if err := os.WriteFile(s.file, []byte(chosen), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	s.edit("published: !choose", "", "#"+answer, answer)
 	s.start()
 	s.messages(2)
 	testkit.Eventually(t, patience, func() bool { return s.count("outbox", "status = 2") == 4 }, "the rows are marked")
@@ -78,4 +75,25 @@ func TestInitWritesAFileForADatabaseOfPostgresURLThatIsAway(t *testing.T) {
 	out := s.command("init", "--postgres-url", "postgres:///app?host="+t.TempDir(), "-o", s.file)
 	s.wantText("init", out, "was not searched", "--url")
 	s.command("config", "check")
+}
+
+func TestRowsAreDueInTheZoneThatDoctorAsksFor(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "symfony-messenger")
+	testkit.Exec(t, s.url, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = %L', current_database(), 'America/New_York'); END $$`)
+	s.wantText("init", s.draft("poll"), "Set time_zone")
+	testkit.Exec(t, s.url, "UPDATE messenger_messages SET created_at = now() AT TIME ZONE 'UTC', available_at = now() AT TIME ZONE 'UTC' WHERE id = 1")
+	s.grant()
+	s.wantText("doctor", s.command("doctor"), "created_at is then in the future", "outboxes[0].time_zone: UTC")
+	s.edit("    due:", "    time_zone: UTC\n    due:")
+	s.start()
+	s.messages(1)
+}
+
+// edit replaces texts in the configuration.
+func (s *system) edit(pairs ...string) {
+	s.Helper()
+	if err := os.WriteFile(s.file, []byte(strings.NewReplacer(pairs...).Replace(read(s.T, s.file))), 0o600); err != nil {
+		s.Fatal(err)
+	}
 }

@@ -37,6 +37,7 @@ type Find struct {
 	// Questions are what the table does not show, and the user has to decide. For sets them.
 	Questions           []config.Question
 	forSlot, forPolling []config.Question
+	dueNote             string // applies only where Due does
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
@@ -55,6 +56,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 		g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
 		switch {
 		case g.recognize(all, len(named) > 0):
+			g.findZone(ctx, conn)
 			finds = append(finds, g.Find)
 		case len(named) > 0, !g.isOther() && (t.holdsEvents() || g.Framework != ""):
 			skipped = append(skipped, g.skip(all))

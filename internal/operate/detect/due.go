@@ -72,7 +72,9 @@ func (f Find) For(polls bool) Find {
 	case f.Waits != "" && !polls:
 		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them.")
 	case f.Due != "" && polls:
-		f.Keys["due"] = f.Due
+		if f.Keys["due"] = f.Due; f.dueNote != "" {
+			f.note(f.dueNote)
+		}
 		switch order := f.Keys["order_by"].(type) {
 		case string:
 			f.Keys["order_by"] = distinct([]string{f.Due, order})

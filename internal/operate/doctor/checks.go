@@ -196,6 +196,13 @@ func tableChecks() []check {
 			checkDue,
 		},
 		{
+			"time-zone", "whether a default or the newest rows contradict the zone in which times without one are read, or `due` has no zone on a server that is not in UTC",
+			"rows are published hours early or late, and their age is wrong",
+			"`outboxes[].time_zone`",
+			[]need{sql, server},
+			checkTimeZone,
+		},
+		{
 			"publication", "whether it publishes every insert, with every column, under the table's name, and nothing else", "rows that it leaves out are lost without an error; PostgreSQL 18 only warns if the publication is missing",
 			"the SQL in the finding",
 			[]need{withSlot(), sql, server},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 )
 
@@ -82,6 +83,27 @@ func checkDue(_ context.Context, f *Facts) (all []Finding) {
 		for _, column := range firststart.Delays(t.outbox) {
 			seen := fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column)
 			all = append(all, found(Warn, seen, fix...).of(o.Table.Name))
+		}
+	}
+	return all
+}
+
+// checkTimeZone warns if the application may write times in another zone than they are read in.
+func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
+	for i, o := range f.bridge.Outboxes {
+		t := f.tables[o.Table.Name]
+		if t == nil || t.outbox == nil {
+			continue
+		}
+		times := detect.Times{Table: o.Table.Name, Due: t.outbox.Due, Created: t.outbox.CreatedName(), Zone: t.outbox.TimeZone}
+		switch d, err := times.Doubt(ctx, f.sql); {
+		case err != nil:
+			all = append(all, unseen("the zone of its times", err).of(o.Table.Name))
+		case d == nil:
+		case d.Zone != "":
+			all = append(all, found(Warn, d.Seen, step(Config, "outboxes[%d].time_zone: %s", i, d.Zone)).of(o.Table.Name))
+		default:
+			all = append(all, found(Warn, d.Seen, step(Do, "set outboxes[%d].time_zone to %s", i, d.Value())).of(o.Table.Name))
 		}
 	}
 	return all

@@ -1,0 +1,154 @@
+package detect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/table"
+)
+
+// Times names the columns of an outbox that may hold a time without a zone. Each may be "".
+type Times struct {
+	Table, Due, Created string
+	Zone                string // outboxes[].time_zone
+}
+
+// ZoneDoubt is a reason to think that the application writes its times in another zone than tidegate reads them in.
+type ZoneDoubt struct {
+	Seen    string
+	Zone    string // the one that the table shows; "" if it shows none
+	Unclear bool   // the table shows nothing, but the server's zone is not UTC
+}
+
+// Value describes what time_zone should be set to.
+func (d *ZoneDoubt) Value() string {
+	return cmp.Or(d.Zone, "the zone in which the application writes times, such as UTC")
+}
+
+// zoneOfDefault finds the zone in a default such as now() AT TIME ZONE 'utc', in both forms that PostgreSQL prints.
+var zoneOfDefault = regexp.MustCompile(`(?:timezone\(|AT TIME ZONE )'((?i:utc)|\w+/[\w/+-]+)'`)
+
+// timeFacts is what the catalog shows about Times.
+type timeFacts struct {
+	zone                 string // in which tidegate reads them
+	dueType, createdType string
+	defaults             string // of those without a zone
+	counter              string // an integer primary key, or ""
+}
+
+// Doubt returns why the zone of the times may be wrong, or nil. It reads a bounded sample of rows, if the role may.
+func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
+	const query = `WITH c AS (SELECT a.attname::text AS name, b.typname::text AS type, coalesce(pg_get_expr(d.adbin, 0), '') AS given,
+		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = r.oid AND i.indisprimary AND i.indkey[0] = a.attnum) AS key
+		FROM pg_class r JOIN pg_namespace n ON n.oid = r.relnamespace JOIN pg_attribute a ON a.attrelid = r.oid
+		JOIN pg_type y ON y.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(y.typbasetype, 0), y.oid)
+		LEFT JOIN pg_attrdef d ON d.adrelid = r.oid AND d.adnum = a.attnum WHERE n.nspname || '.' || r.relname = $1)
+	SELECT coalesce(nullif($4, ''), ` + table.ServerZone + `), coalesce(min(type) FILTER (WHERE name = $2), ''), coalesce(min(type) FILTER (WHERE name = $3), ''),
+		coalesce(string_agg(given, ' ' ORDER BY name <> $2) FILTER (WHERE name IN ($2, $3) AND type = 'timestamp'), ''),
+		coalesce(min(name) FILTER (WHERE key AND type IN ('int4', 'int8')), '') FROM c`
+	var f timeFacts
+	if err := conn.QueryRow(ctx, query, t.Table, t.Due, t.Created, t.Zone).Scan(&f.zone, &f.dueType, &f.createdType, &f.defaults, &f.counter); err != nil {
+		return nil, fmt.Errorf("read the time columns of %s: %w", t.Table, err)
+	}
+	delays := f.dueType == "timestamp" || f.dueType == "date"
+	if !delays && f.createdType != "timestamp" {
+		return nil, nil
+	}
+	read := "times without a time zone are read in " + f.zone + ", but "
+	if m := zoneOfDefault.FindStringSubmatch(f.defaults); m != nil {
+		zone := m[1]
+		if strings.EqualFold(zone, "UTC") {
+			zone = "UTC"
+		}
+		if sameZone(zone, f.zone) {
+			return nil, nil
+		}
+		return &ZoneDoubt{Seen: read + "a column's default writes them in " + zone, Zone: zone}, nil
+	}
+	if d := t.judgeRows(ctx, conn, f); d != nil {
+		d.Seen = read + d.Seen
+		return d, nil
+	}
+	if delays && t.Zone == "" && !sameZone(f.zone, "UTC") {
+		seen := t.Due + " has no time zone, and is read in the server's, " + f.zone + ": if the application writes another, rows are published hours early or late"
+		return &ZoneDoubt{Seen: seen, Unclear: true}, nil
+	}
+	return nil, nil
+}
+
+// judgeRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
+func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *ZoneDoubt) {
+	in := func(column, zone string) string {
+		return "(" + table.Column(column) + " AT TIME ZONE " + table.Literal(zone) + ")"
+	}
+	var contradicts, fitsUTC, seen string
+	switch {
+	case f.createdType == "timestamp": // no two zones are more than 26 hours apart
+		ahead := func(zone string) string {
+			return "bool_or(" + in(t.Created, zone) + " BETWEEN now() + interval '10 minutes' AND now() + interval '27 hours')"
+		}
+		contradicts, fitsUTC, seen = ahead(f.zone), "NOT "+ahead("UTC"), t.Created+" is then in the future"
+	case f.createdType == "timestamptz" && f.dueType == "timestamp": // most rows are due when they are written
+		near := func(zone string) string {
+			return "count(*) FILTER (WHERE " + in(t.Due, zone) + " BETWEEN " + table.Column(t.Created) + " - interval '1 minute' AND " +
+				table.Column(t.Created) + " + interval '1 minute')"
+		}
+		contradicts, fitsUTC, seen = near("UTC")+" > "+near(f.zone), "true", t.Due+" agrees with "+t.Created+" in UTC"
+	default:
+		return nil
+	}
+	rows := fmt.Sprintf("LIMIT %d", labelRows)
+	if f.counter != "" {
+		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", table.Column(f.counter), documentRows)
+	}
+	sql := "SELECT " + contradicts + ", " + fitsUTC + " FROM (SELECT * FROM " + table.Quote(t.Table) + " AS t " + rows + ") AS t"
+	_ = readRows(ctx, conn, sql, func(row decoder.Tuple) {
+		if !table.IsTrue(row[0]) {
+			return
+		}
+		if d = (&ZoneDoubt{Seen: seen}); table.IsTrue(row[1]) {
+			d.Zone = "UTC"
+		}
+	})
+	return d
+}
+
+// sameZone reports whether two zones have the same offsets in winter and in summer.
+func sameZone(a, b string) bool {
+	x, errA := time.LoadLocation(a)
+	y, errB := time.LoadLocation(b)
+	if errA != nil || errB != nil {
+		return a == b
+	}
+	for months := range 12 {
+		at := time.Now().AddDate(0, months, 0)
+		if at.In(x).Format("-0700") != at.In(y).Format("-0700") {
+			return false
+		}
+	}
+	return true
+}
+
+// findZone sets time_zone if the table shows another zone than the server's, and otherwise notes a doubt.
+func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
+	d, err := Times{Table: g.Table, Due: g.Due, Created: g.created.name()}.Doubt(ctx, conn)
+	switch {
+	case err != nil:
+		g.note("Its time zone was not checked: " + err.Error())
+	case d == nil:
+	case d.Zone != "":
+		g.Keys["time_zone"] = d.Zone
+		g.note("Check time_zone: without it, " + d.Seen + ".")
+	case d.Unclear:
+		g.dueNote = d.Seen + ". Set time_zone to " + d.Value() + "."
+	default:
+		g.note("Set time_zone to " + d.Value() + ": " + d.Seen + ".")
+	}
+}
