@@ -156,7 +156,7 @@ func (p *draftPage) question(indent string, q Question) {
 	fmt.Fprintf(p, "%s%s: %s\n", indent, q.Key, questionTag)
 	for _, a := range q.Answers {
 		if a.Deletes {
-			a.Meaning += "; with polling, also set poll: {published: delete}"
+			a.Meaning += "; with polling, also add the line poll: {published: delete} at the end of the file"
 		}
 		p.comment(indent, "- "+a.Meaning+":")
 		fmt.Fprintf(p, "%s#%s: %s\n", indent, q.Key, InlineYAML(a.Value))

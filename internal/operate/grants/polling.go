@@ -3,6 +3,7 @@ package grants
 import (
 	"github.com/tidegate-cdc/tidegate/internal/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
@@ -20,7 +21,7 @@ func (s *script) polling() {
 	for i := range s.cfg.Outboxes {
 		spec := source.SpecOf(s.cfg, &s.cfg.Outboxes[i])
 		if marks && spec.Published.Column == "" {
-			s.comment("If the column is missing, add it first: ALTER TABLE " + pgquote.Printable(spec.Quoted()) + " ADD COLUMN " + spec.MarkColumn() + " timestamptz;")
+			s.requireMark(spec)
 		}
 		for _, grant := range spec.Rights(s.role) {
 			s.sql("%s", grant)
@@ -36,6 +37,17 @@ func (s *script) polling() {
 	for i := range s.cfg.Outboxes {
 		s.do("%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
 	}
+}
+
+// requireMark stops the script if a table lacks the default mark, which the user has never named.
+func (s *script) requireMark(spec table.Spec) {
+	s.do(`BEGIN
+  IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = %[1]s::regclass AND attname = '%[2]s') THEN
+    RAISE EXCEPTION 'tidegate cannot poll %%: it has no column in which to mark published rows', %[1]s::regclass
+      USING HINT = format('Set poll.published: delete to delete published rows, or name your column in outboxes[].published, and run tidegate init --sql again. '
+        'Or add a column: ALTER TABLE %%s ADD COLUMN %[2]s timestamptz', %[1]s::regclass);
+  END IF;
+END`, pgquote.Literal(spec.Quoted()), spec.MarkColumn())
 }
 
 // createRole creates a role that may log in and connect to the database, and nothing else.
