@@ -24,8 +24,8 @@ type initFlags struct {
 	url, output, provider, role, format, kind, passwordFile string
 	outboxes, tables                                        []string
 	force, sql, nats, namesSlot, annotated                  bool
-	// mayBeAway is set if url is that of --postgres-url, with which a file can also be written for a database that cannot be searched.
-	mayBeAway bool
+	// former is the source kind of the file that --force overwrites, or "".
+	former string
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -54,9 +54,9 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
 	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox; may be repeated")
-	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default wal, unless the provider allows no slot)")
+	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default that of the file; else wal, unless the provider allows no slot or rows are due later)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
-	flags.BoolVar(&f.force, "force", false, "overwrite an existing file")
+	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind")
 	flags.BoolVar(&f.annotated, "annotated", false, "write every key with its explanation and default, not only what was decided")
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
 	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default self; with --url detected)")
@@ -66,8 +66,8 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats {
-			f.url, f.mayBeAway = given.Value.String(), len(f.outboxes)+len(f.tables) == 0
+		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats && len(f.outboxes)+len(f.tables) > 0 {
+			f.url = given.Value.String()
 		}
 		if err := f.check(*asJSON); err != nil {
 			return err
@@ -134,13 +134,18 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	_, missing := os.Lstat(r.File)
 	refused := missing == nil && r.File != "-" && !f.force // no answer is asked for a file that will not be written
 	ask := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), asJSON || refused)
-	d, err := f.draft(cmd.Context(), ask, r)
-	if err != nil && f.mayBeAway && cmd.Context().Err() == nil {
-		given.Notes = append(given.Notes, "The database of --postgres-url was not searched for outboxes: "+oneLine(err).Error()+
-			". To search it, run init again with --force --url URL.")
-		f.url, *r = "", initReport{File: r.File, Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
-		d, err = f.draft(cmd.Context(), ask, r)
+	if f.force && f.kind == "" && r.File != "-" {
+		f.former = config.SourceKindIn(r.File)
 	}
+	if f.former == "poll" {
+		f.kind = f.former
+		given.Notes = append(given.Notes, "The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
+	}
+	if f.url == "" && given.Values["postgres.url"] != "" {
+		given.Notes = append(given.Notes, "The database of --postgres-url was not searched, so the file is for the table public.outbox of tidegate migrate up. "+
+			"To find your own outboxes, run init again with --force --url URL.")
+	}
+	d, err := f.draft(cmd.Context(), ask, r)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,8 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	f.provider = cmp.Or(f.provider, seen.signs.Provider())
 	polls, why := f.withoutSlot(seen.signs)
 	if !polls && f.kind == "" {
-		polls, why = seen.holdRows(why)
+		f.keepSlot(seen.finds)
+		polls, why = seen.holdRows(why, f.former == "")
 	}
 	for i := range seen.finds {
 		seen.finds[i] = seen.finds[i].For(polls)
@@ -121,10 +122,22 @@ func (s *seen) addTables(d *config.Draft, polls bool) error {
 	return nil
 }
 
-// holdRows chooses polling for outboxes whose rows have to wait. If other tables need a slot, it skips these outboxes instead. why is the
-// note about the source kind so far.
-func (s *seen) holdRows(why string) (polls bool, note string) {
-	if waits := detect.NeedPolling(s.finds); waits != "" && len(s.tables) == 0 {
+// keepSlot counts the outboxes as streamed if init runs with --force, unless they are polled already. A script may write its file at each
+// start, and must not begin to mark or delete rows by itself.
+func (f *initFlags) keepSlot(finds []detect.Find) {
+	polled := func(o detect.Find) bool { return o.Polled && o.Waits != "" }
+	if !f.force || f.former == "" && slices.ContainsFunc(finds, polled) {
+		return
+	}
+	for i, o := range finds {
+		finds[i].Streamed = !polled(o)
+	}
+}
+
+// holdRows chooses polling for outboxes whose rows have to wait, if mayPoll is set. If the source needs a slot, it skips these outboxes
+// instead, unless they are streamed. why is the note about the source kind so far.
+func (s *seen) holdRows(why string, mayPoll bool) (polls bool, note string) {
+	if waits := detect.NeedPolling(s.finds); waits != "" && len(s.tables) == 0 && mayPoll {
 		return true, waits
 	}
 	var waiting []detect.Skipped

@@ -33,7 +33,7 @@ func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSystem(t, "attempts")
-			out := s.command(append([]string{"init", "--postgres-url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "-o", s.file}, c.flags...)...)
+			out := s.command(append([]string{"init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "-o", s.file}, c.flags...)...)
 			s.wantText("init", out, slices.Concat(common, c.plan, []string{"Tidegate-Id: " + c.ids[len(c.ids)-1]})...)
 			if file := read(t, s.file); strings.Count(file, "\n") > 50 {
 				t.Errorf("the file is long:\n%s", file)

@@ -14,14 +14,15 @@ import (
 
 // relation is an ordinary or partitioned table.
 type relation struct {
-	Name            string // schema.table
-	Unlogged        bool
-	HasRows         bool
-	Predicates      string // the conditions of its partial indexes, one a line
-	unread          error  // why its rows could not be read
-	columns         []*column
-	capturedTo      string // the outbox of features that its capture triggers write
-	capturedVersion string // the version column that they read
+	Name             string // schema.table
+	Unlogged         bool
+	HasRows          bool
+	Predicates       string // the conditions of its partial indexes, one a line
+	streamed, polled bool   // see Find
+	unread           error  // why its rows could not be read
+	columns          []*column
+	capturedTo       string // the outbox of features that its capture triggers write
+	capturedVersion  string // the version column that they read
 }
 
 // column is a column of a table.
@@ -150,6 +151,24 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
    AND position('.' IN n.nspname) = 0 AND position('.' IN c.relname) = 0
    AND NOT EXISTS (SELECT FROM pg_depend x WHERE x.classid = 'pg_class'::regclass AND x.objid = c.oid AND x.deptype = 'e')
  ORDER BY 1, a.attnum`
+
+// readPublished records which tables were set up for tidegate. Its publications have only inserts, and its indexes show polling. After a
+// switch of the source kind a table has both, and the slot decides.
+func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) error {
+	const query = `SELECT name, listed AND (NOT indexed OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput')), indexed
+  FROM (SELECT n.nspname || '.' || c.relname AS name,
+    EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND (p.pubname = 'tidegate' OR NOT p.pubupdate)) AS listed,
+    EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid
+      AND (x.relname ~ '_polling_idx$' OR x.relname ~ '_unpublished_idx$' AND i.indkey[0] = 0)) AS indexed
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')) AS s WHERE listed OR indexed`
+	var seen relation
+	return charset.ForEachRow(ctx, conn, query, nil, []any{&seen.Name, &seen.streamed, &seen.polled}, func() error {
+		if i := slices.IndexFunc(tables, func(t *relation) bool { return t.Name == seen.Name }); i >= 0 {
+			tables[i].streamed, tables[i].polled = seen.streamed, seen.polled && !seen.streamed
+		}
+		return nil
+	})
+}
 
 func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	var (

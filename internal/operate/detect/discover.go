@@ -26,6 +26,8 @@ type Find struct {
 	HasRows  bool
 	Marks    bool // a column marks published rows
 	Deletes  bool // the table shows that its own relay deletes published rows
+	// Streamed and Polled show how tidegate publishes the table already, as far as a publication or an index tells.
+	Streamed, Polled bool
 	// NotPolled is why the table cannot be polled; "" if it can.
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
@@ -44,6 +46,9 @@ type Find struct {
 // tables are named, it takes exactly those, or returns an *exitcode.Error.
 func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Find, skipped []Skipped, err error) {
 	all, err := read(ctx, conn)
+	if err == nil {
+		err = readPublished(ctx, conn, all)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("look for outboxes: %w", err)
 	}
@@ -51,17 +56,30 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	if err != nil {
 		return nil, nil, err
 	}
+	var taken, queues []*guess
 	for _, t := range tables {
 		g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
 		g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
+		g.Streamed, g.Polled = t.streamed, t.polled
 		switch {
 		case g.recognize(all, len(named) > 0):
-			g.findZone(ctx, conn)
-			finds = append(finds, g.Find)
+			taken = append(taken, g)
 		case len(named) > 0, !g.isOther() && (t.holdsEvents() || g.Framework != ""):
 			skipped = append(skipped, g.skip(all))
 		}
 	}
+	if len(named) == 0 {
+		taken, queues = withoutQueues(taken)
+	}
+	for _, g := range queues {
+		g.reject, g.Notes = jobQueue, nil
+		skipped = append(skipped, g.skip(all))
+	}
+	for _, g := range taken {
+		g.findZone(ctx, conn)
+		finds = append(finds, g.Find)
+	}
+	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
 	return finds, skipped, ctx.Err()
 }
 

@@ -31,24 +31,25 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 	return usable, skipped
 }
 
-// NeedPolling returns why the finds should be polled although a slot is possible, or "": one of them has rows that must wait, and polling
-// can publish all of them.
+// NeedPolling returns why the finds should be polled although a slot is possible, or "": one of them has rows that must wait, polling
+// can publish all of them, and none is Streamed.
 func NeedPolling(finds []Find) string {
 	polled := make([]Find, len(finds))
 	for i, f := range finds {
 		polled[i] = f.For(true)
 	}
 	i := slices.IndexFunc(finds, func(f Find) bool { return f.Waits != "" })
-	if _, skipped := Usable(polled, true); i < 0 || len(skipped) > 0 {
+	if _, skipped := Usable(polled, true); i < 0 || len(skipped) > 0 || slices.ContainsFunc(finds, func(f Find) bool { return f.Streamed }) {
 		return ""
 	}
 	return "Table " + finds[i].Table + " can have " + finds[i].Waits + ". A slot would publish them at once, so the outboxes are polled (source.kind: poll)."
 }
 
 // WithoutWaiting skips the finds whose rows a slot would publish early, and that polling could publish with a configuration of their own.
+// Those that are Streamed stay.
 func WithoutWaiting(finds []Find) (rest []Find, skipped []Skipped) {
 	for _, f := range finds {
-		if f.Waits != "" && f.NotPolled == "" {
+		if f.Waits != "" && f.NotPolled == "" && !f.Streamed {
 			skipped = append(skipped, Skipped{f, "it can have " + f.Waits + ", which only polling holds, and the other tables need a slot: write a second " +
 				"file with --outbox " + shquote.Word(f.Table) + " and give it its own source.name, or publish them at once with --source-kind wal"})
 		} else {

@@ -70,7 +70,7 @@ func (f Find) For(polls bool) Find {
 	}
 	switch {
 	case f.Waits != "" && !polls:
-		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them.")
+		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them (--source-kind poll).")
 	case f.Due != "" && polls:
 		if f.Keys["due"] = f.Due; f.dueNote != "" {
 			f.note(f.dueNote)

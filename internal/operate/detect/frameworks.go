@@ -130,7 +130,11 @@ func symfony(g *guess) {
 	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
 	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
 	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
-	g.share("queuename", "outbox|event", "")
+	own := ""
+	if g.Streamed { // a question would stop a source that runs
+		own = "outbox"
+	}
+	g.share("queuename", "outbox|event", own)
 }
 
 func watermill(g *guess) {
@@ -162,7 +166,7 @@ func (g *guess) share(folded, pattern, own string) {
 	case ours != nil:
 	case own != "":
 		ours = []string{own}
-		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so " + g.Framework + "'s own was taken. No other row is published.")
+		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so the usual one was taken. No other row is published.")
 	default:
 		q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
 		for _, v := range append(others[:min(len(others), mostAnswers)], "outbox") {

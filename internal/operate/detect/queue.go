@@ -1,0 +1,43 @@
+package detect
+
+import (
+	"regexp"
+	"slices"
+)
+
+// jobQueue is the reason to skip a table that the application's own workers read.
+const jobQueue = "it looks like a job queue, whose jobs must stay for the application's workers"
+
+var (
+	queueTable  = regexp.MustCompile(`\b(queues?|jobs?|tasks?|work)\b`)
+	relayedName = regexp.MustCompile(`publish|relay|forward`) // of a mark. Jobs are dispatched and sent too.
+)
+
+// isQueue reports whether a table that has the columns of an outbox may as well hold the application's jobs.
+func (g *guess) isQueue() bool {
+	if g.t.isNamedOutbox() || g.native || g.hasAggregate() || relayedName.MatchString(fold(g.mark.Column+g.mark.Done+g.mark.At)) {
+		return false
+	}
+	return g.t.called("queue queuename jobtype jobname tasktype taskname handler") != nil || queueTable.MatchString(words(g.t.bareName()))
+}
+
+// hasOutboxQueue reports whether only selects nothing but queues that are named outbox.
+func (g *guess) hasOutboxQueue() bool {
+	queues := g.only[g.nameOf("queuename")]
+	return queues != nil && every(queues, func(name string) bool { return outboxTable.MatchString(words(name)) })
+}
+
+// withoutQueues separates the job queues that tidegate does not publish yet from the other guesses. If a database has no other outbox, a
+// queue that is named outbox is taken for it.
+func withoutQueues(taken []*guess) (rest, queues []*guess) {
+	isQueue := func(g *guess) bool { return g.isQueue() && !g.Streamed && !g.Polled }
+	alone := !slices.ContainsFunc(taken, func(g *guess) bool { return !isQueue(g) })
+	for _, g := range taken {
+		if isQueue(g) && (!alone || !g.hasOutboxQueue()) {
+			queues = append(queues, g)
+		} else {
+			rest = append(rest, g)
+		}
+	}
+	return rest, queues
+}
