@@ -35,6 +35,7 @@ const (
 	fileSuffix = "_file" // suffix of a key that names the file with a secret
 
 	orderBy = "outboxes[].order_by"
+	pending = "outboxes[].published.pending"
 
 	eventSubject   = "outbox.{aggregate_type}.{aggregate_id}"
 	featureSubject = "geo.{collection}.{event_type}.{h3}"
@@ -100,6 +101,9 @@ func Keys() []Key {
 		{Path: "outboxes[].due", Doc: "" +
 			"Polling only: the column with the time before which a row is not published. NULL means at once. " +
 			"It must be the first column of `order_by`, whose default then begins with it."},
+		{Path: "outboxes[].time_zone", Doc: "" +
+			"The zone in which the application writes times that have none, such as `UTC` or `Europe/Berlin`. It applies to `due`, to the age of a row and " +
+			"to the marks that polling writes, but not to messages. Default: the `TimeZone` of tidegate's role or server."},
 		{Path: "outboxes[].format", Default: "tidegate", Values: []string{"tidegate", "cloudevents"}, Doc: "The headers of messages. `cloudevents` is CloudEvents in binary mode."},
 		{Path: "outboxes[].headers", Default: "{}", Doc: "" +
 			"Headers to add, each a field: `{Tenant: tenant_id, Content-Type: {value: application/json}}`. NULL or a missing member leaves the header out."},
@@ -145,7 +149,7 @@ func Keys() []Key {
 		{Path: "outboxes[].published.column", Doc: "" +
 			"The column that says whether a row is published, for polling and the first copy. A timestamp, boolean or nullable bigint (epoch milliseconds) needs no values. " +
 			"`published: name` is short for this key. Default with polling: `published_at`."},
-		{Path: "outboxes[].published.pending", Default: "[]", Doc: "The value, or values, of rows that are not yet published."},
+		{Path: pending, Default: "[]", Doc: "The value, or values, of rows that are not yet published. In a list, `null` stands for NULL: `[null]`, `[null, NEW]`."},
 		{Path: "outboxes[].published.done", Doc: "The value that polling sets."},
 		{Path: "outboxes[].published.at", Doc: "A timestamp column that polling sets too."},
 
