@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -46,7 +46,7 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 GOTEST = TEST_PROGRAMS=$(CURDIR)/bin/test go test $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 packages = $$(go list ./... | grep -v /examples$$ | grep $(1) '/($(2))$$')
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own.
-SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|upgrade)|internal/(slotmonitor|lookup|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
+SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|retention|upgrade)|internal/(slotmonitor|lookup|unsent|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(sim|pipeline|bucket|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)
 # It compiles the bridge a second time.
@@ -111,6 +111,13 @@ incidents: setup ## cause every incident in docs/incidents, and follow its guide
 recoveries: programs ## cause every pair of incidents, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost); logs of failures go to bin/recoveries
 	RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel 2 -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
+
+retention: programs bin/released/70b98081/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
+	$(RETENTION)
+	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION)
+	UPGRADE_FROM=$(CURDIR)/bin/released/70b98081/tidegate $(RETENTION)
+
+RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 $(FLAGS) ./test/retention
 
 faults: setup ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \

@@ -61,6 +61,7 @@ test_postgres() {
 	fi
 	run internal/pgcatalog
 	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
+	run internal/unsent
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults

@@ -24,6 +24,8 @@ type initFlags struct {
 	url, output, provider, role, format, kind, passwordFile string
 	outboxes, tables                                        []string
 	force, sql, nats, namesSlot, annotated                  bool
+	// mayBeAway is set if url is that of --postgres-url, with which a file can also be written for a database that cannot be searched.
+	mayBeAway bool
 	// former is the source kind of the file that --force overwrites, or "".
 	former string
 }
@@ -66,8 +68,8 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.format, "format", "server", "with --nats: server (for nats-server's configuration) or nsc (for its JWT tool)")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats && len(f.outboxes)+len(f.tables) > 0 {
-			f.url = given.Value.String()
+		if given := cmd.Flag("postgres-url"); f.url == "" && given.Changed && !f.sql && !f.nats {
+			f.url, f.mayBeAway = given.Value.String(), len(f.outboxes)+len(f.tables) == 0
 		}
 		if err := f.check(*asJSON); err != nil {
 			return err
@@ -141,11 +143,13 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 		f.kind = f.former
 		given.Notes = append(given.Notes, "The file had source.kind: poll, which was kept. For a slot, add --source-kind wal.")
 	}
-	if f.url == "" && given.Values["postgres.url"] != "" {
-		given.Notes = append(given.Notes, "The database of --postgres-url was not searched, so the file is for the table public.outbox of tidegate migrate up. "+
-			"To find your own outboxes, run init again with --force --url URL.")
-	}
 	d, err := f.draft(cmd.Context(), ask, r)
+	if err != nil && f.mayBeAway && cmd.Context().Err() == nil {
+		given.Notes = append(given.Notes, "The database of --postgres-url was not searched for outboxes: "+oneLine(err).Error()+
+			". To search it, run init again with --force --url URL.")
+		f.url, *r = "", initReport{File: r.File, Outboxes: []foundOutbox{}, Skipped: []skippedTable{}}
+		d, err = f.draft(cmd.Context(), ask, r)
+	}
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,10 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	if err != nil {
 		return config.Draft{}, err
 	}
+	// Scripts of 0.2.0 pass --postgres-url before they create public.outbox.
+	if i := slices.IndexFunc(seen.finds, func(o detect.Find) bool { return o.Queue }); i >= 0 && f.mayBeAway {
+		return config.Draft{}, fmt.Errorf("%s is a job queue", seen.finds[i].Table)
+	}
 	f.provider = cmp.Or(f.provider, seen.signs.Provider())
 	polls, why := f.withoutSlot(seen.signs)
 	if !polls && f.kind == "" {

@@ -8,10 +8,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-func TestPostgresURLWritesTheFileForTheDefaultOutbox(t *testing.T) {
+func TestPostgresURLTakesNoJobQueue(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "symfony-messenger")
-	s.wantText("init", s.command("init", "--postgres-url", s.url, "-o", s.file), "was not searched", "--url")
+	s.wantText("init", s.command("init", "--postgres-url", s.url, "-o", s.file), "job queue")
 	if file := read(t, s.file); !strings.Contains(file, "table: public.outbox") || strings.Contains(file, "messenger") {
 		t.Errorf("the file is:\n%s", file)
 	}

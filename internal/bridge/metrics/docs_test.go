@@ -98,6 +98,7 @@ func sampled() *Metrics {
 		v.WithLabelValues("x")
 	}
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
+	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
 	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)

@@ -22,17 +22,7 @@ tables: [{table: public.piers, columns: [name, cost]}]
 func TestConsoleShowsALayer(t *testing.T) {
 	db := testkit.Postgres(t).Database(t)
 	testkit.Exec(t, db, "CREATE TABLE piers (id int PRIMARY KEY, name text, cost bigint, geom geometry); ALTER TABLE piers REPLICA IDENTITY FULL")
-	file := testkit.ConfigFile(t, layerSettings, map[string]string{"postgres": db, "nats": testkit.NATS(t).URL()})
-	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	port, err := pgcluster.FreePort()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg.HTTP.Listen = fmt.Sprintf("127.0.0.1:%d", port)
-	runBridge(t, cfg)
+	cfg := startBridge(t, layerSettings, db)
 	b := open(t, cfg, console.Options{})
 	p := b.watch(t)
 	p.awaitHealthy(t)
@@ -60,4 +50,21 @@ func TestConsoleShowsALayer(t *testing.T) {
 	}
 	testkit.Exec(t, db, "DROP TABLE piers")
 	p.finding(t, "Changes of table public.piers are not published")
+}
+
+// startBridge runs a bridge for a database in this process, and returns its configuration.
+func startBridge(t *testing.T, settings, db string) *config.Config {
+	t.Helper()
+	file := testkit.ConfigFile(t, settings, map[string]string{"postgres": db, "nats": testkit.NATS(t).URL()})
+	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, err := pgcluster.FreePort()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.HTTP.Listen = fmt.Sprintf("127.0.0.1:%d", port)
+	runBridge(t, cfg)
+	return cfg
 }

@@ -28,6 +28,8 @@ type Find struct {
 	Deletes  bool // the table shows that its own relay deletes published rows
 	// Streamed and Polled show how tidegate publishes the table already, as far as a publication or an index tells.
 	Streamed, Polled bool
+	// Queue means that the table is a job queue, and was taken only because one of its queues is named outbox.
+	Queue bool
 	// NotPolled is why the table cannot be polled; "" if it can.
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.

@@ -36,7 +36,7 @@ func withoutQueues(taken []*guess) (rest, queues []*guess) {
 		if isQueue(g) && (!alone || !g.hasOutboxQueue()) {
 			queues = append(queues, g)
 		} else {
-			rest = append(rest, g)
+			g.Queue, rest = isQueue(g), append(rest, g)
 		}
 	}
 	return rest, queues
