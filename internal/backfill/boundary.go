@@ -44,7 +44,7 @@ func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []tab
 	all = make([]table.Settlement, len(f.sides))
 	for i, s := range f.sides {
 		all[i].Examined = s.Boundary
-		if all[i].Withheld, err = s.t.StillWithheld(ctx, tx, s.Boundary, most); err != nil {
+		if err := all[i].Prepare(ctx, tx, s.t, most); err != nil {
 			return nil, err
 		}
 	}

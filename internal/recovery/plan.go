@@ -49,7 +49,8 @@ func Make(s *State) *Plan {
 		p.Happened = p.Happened[:0]
 		return p
 	}
-	if len(p.Happened) > 0 || !s.Counted { // only a comparison shows that nothing is missing
+	settles := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Settles })
+	if len(p.Happened) > 0 || settles || !s.Counted { // only a comparison shows that nothing is missing
 		p.prepare(s)
 		p.restore(s)
 	}

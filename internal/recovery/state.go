@@ -97,6 +97,7 @@ type Outbox struct {
 	Unsent   int64 // rows without a message that the slot has not sent; they are among the missing and the doubtful ones
 	Unproven int64 // rows without a message that are older than the record of what was published
 	Extra    int64 // messages without a row
+	Settles  bool  // rows that count as unsent or unproven have been found in the stream, which a repair records
 }
 
 // CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -32,10 +31,8 @@ func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox
 	if err != nil {
 		return b, 0, errorpolicy.FromNATS(err)
 	}
-	if len(stored.Data) > 0 {
-		if err := exactjson.Unmarshal(stored.Data, &b); err != nil {
-			return b, 0, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
-		}
+	if exactjson.Unmarshal(stored.Data, &b) != nil { // without a boundary, nothing counts as proven
+		return table.Boundary{}, stored.Seq, nil //nolint:nilerr // see above
 	}
 	return b, stored.Seq, nil
 }

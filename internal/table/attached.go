@@ -91,5 +91,11 @@ func (t *Table) Examine(ctx context.Context, q Querier, a Attachment, stale bool
 	return unsent, nil
 }
 
+// IsEmpty reports whether the partition has never had a row. It needs no privilege.
+func (a Attachment) IsEmpty(ctx context.Context, q Querier) (empty bool, err error) {
+	err = q.QueryRow(ctx, "SELECT coalesce(pg_relation_size($1::oid), 0) = 0", a.OID).Scan(&empty)
+	return empty, err
+}
+
 // IgnoresAttach reports whether the server's walsenders may go on treating an attached table as they did before.
 func IgnoresAttach(sql *pgx.Conn) bool { return Major(sql) < 15 }

@@ -139,21 +139,30 @@ func (t *Table) Undecided(b Boundary) string {
 	return And(t.Neither(), Or(t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)))
 }
 
-// StillWithheld describes the rows from before the boundary that are not pending in the snapshot of tx.
-func (t *Table) StillWithheld(ctx context.Context, tx pgx.Tx, b Boundary, most int) (RowSet, error) {
-	old := Or(t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown))
-	if !t.Withholds() || old == "false" {
-		return RowSet{}, nil
-	}
-	return t.ReadRowSet(ctx, tx, And(t.NotPending(), old), most)
-}
-
 // Settlement says which rows of a boundary are accounted for, because they are stored or dismissed.
 type Settlement struct {
 	Examined Boundary
-	Withheld RowSet // see StillWithheld
-	Unsent   bool   // those of Table.Unsent
+	Unsent   bool // those of Table.Unsent
 	Unknown  bool
+
+	withheld RowSet // the rows from before the boundary that were not pending when they were examined
+	horizon  uint64 // every transaction below this id had ended then
+}
+
+// Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
+func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
+	b := s.Examined
+	old := []string{t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)}
+	for oid, part := range b.Parts {
+		if part.Unsent {
+			old = append(old, fmt.Sprint("t.tableoid = ", oid))
+		}
+	}
+	now, err := OldRows(ctx, tx)
+	if s.horizon = now.XID; err == nil && t.Withholds() && Or(old...) != "false" {
+		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
+	}
+	return err
 }
 
 // Apply returns b without the rows that are accounted for. What was recorded after they were examined stays.
@@ -165,7 +174,9 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	if b.Of != was.Of || !reflect.DeepEqual(b.Withheld, was.Withheld) || !reflect.DeepEqual(b.Joined, was.Joined) || !s.Unsent {
 		return b
 	}
-	b.Withheld, b.Joined = s.Withheld, RowSet{}
+	if b.Withheld = s.withheld; s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
+		b.Joined = RowSet{}
+	}
 	if s.Unknown && reflect.DeepEqual(b.Unknown, was.Unknown) {
 		b.Unknown = RowSet{}
 	}

@@ -110,14 +110,10 @@ func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (b
 	return err == nil && later.Values == nil, err
 }
 
-// WithheldAt returns the rows that were not pending at a takeover, and whether its record shows them. since is a transaction id from before it.
-func (t *Table) WithheldAt(k Takeover, since uint64) (RowSet, bool) {
+// PendingSince returns the condition for the pending rows that may not have been pending at a takeover.
+func (t *Table) PendingSince(k Takeover) string {
 	if !k.Rows {
-		return RowSet{}, k.Recorded
+		return "false"
 	}
-	column := t.CreatedName()
-	if t.sequenced() && k.UpTo[t.order.Columns[0]] != "" {
-		column = t.order.Columns[0]
-	}
-	return RowSet{IDs: k.Others, XID: since, Column: column, UpTo: k.UpTo[column]}, k.UpTo[column] != ""
+	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
 }

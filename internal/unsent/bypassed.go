@@ -78,7 +78,7 @@ func (c *Counter) compare(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	keys := &backfill.Keys{}
 	err := c.read(ctx, sql, func(tx pgx.Tx) (err error) {
 		if err = readKeys(ctx, tx, t, s.Examined, s.Unknown, keys); err == nil && settle {
-			s.Withheld, err = t.StillWithheld(ctx, tx, s.Examined, source.MostIDs(conn))
+			err = s.Prepare(ctx, tx, t, source.MostIDs(conn))
 		}
 		return err
 	})

@@ -6,6 +6,7 @@ package unsent
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -19,8 +20,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Start is the start of a session with a slot.
-type Start struct {
+// Recorder makes the boundaries of a source with a slot.
+type Recorder struct {
 	Source *source.Source
 	NATS   *publish.Conn
 	SQL    *pgx.Conn
@@ -39,7 +40,7 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 }
 
 // RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies.
-func (s *Start) RecordBoundaries(ctx context.Context) error {
+func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 	for _, o := range s.Source.Kept() {
 		t, err := o.Fitting(ctx, s.SQL)
 		if err != nil {
@@ -50,8 +51,8 @@ func (s *Start) RecordBoundaries(ctx context.Context) error {
 		}
 		if s.Checkpoint == nil || IsNew(s.Checkpoint, o) {
 			err = s.join(ctx, o, t)
-		} else if err := s.resume(ctx, o, t); err != nil { // without a boundary, every row is kept
-			s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
+		} else {
+			err = s.resume(ctx, o, t)
 		}
 		if err != nil {
 			return fmt.Errorf("record which rows of %s are older than the slot: %w", o.Table.Name, err)
@@ -61,10 +62,14 @@ func (s *Start) RecordBoundaries(ctx context.Context) error {
 }
 
 // join stores the boundary of an outbox that the slot publishes from now on.
-func (s *Start) join(ctx context.Context, o *source.Outbox, t *table.Table) error {
-	b, err := s.begin(ctx, t, false)
-	if err == nil && s.Checkpoint != nil && s.Source.Config.Slot.Snapshot != "skip" {
-		b.Joined, err = s.describe(ctx, t, t.Unpublished())
+func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *table.Table) error {
+	unsent := t.Unpublished()
+	if s.Checkpoint == nil || s.Source.Config.Slot.Snapshot == "skip" {
+		unsent = "false"
+	}
+	b, joined, err := s.read(ctx, t, unsent, false)
+	if b.Joined = joined; err == nil && unsent != "false" {
+		err = s.addOpenTransactions(ctx, &b)
 	}
 	if err != nil {
 		return err
@@ -72,8 +77,22 @@ func (s *Start) join(ctx context.Context, o *source.Outbox, t *table.Table) erro
 	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(table.Boundary) table.Boundary { return b })
 }
 
+// addOpenTransactions widens b.Joined if a transaction is still open that may have inserted a row before the table was in the publication.
+func (s *Recorder) addOpenTransactions(ctx context.Context, b *table.Boundary) error {
+	const query = `SELECT ` + table.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
+	var all table.RowSet
+	err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&all.XID, &all.Until)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	all.IDs = b.Joined.IDs
+	b.Joined = all
+	return err
+}
+
 // resume brings the boundary of an outbox up to date with its table and its settings.
-func (s *Start) resume(ctx context.Context, o *source.Outbox, t *table.Table) error {
+func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *table.Table) error {
 	stored, err := s.Source.ReadBoundary(ctx, s.NATS, o)
 	if err != nil {
 		return err
@@ -88,75 +107,110 @@ func (s *Start) resume(ctx context.Context, o *source.Outbox, t *table.Table) er
 			return now
 		})
 	}
-	proven := false
-	if stored.Of == (table.Identity{}) && !s.Replay {
-		if b, proven, err = Infer(ctx, s.Source, s.NATS, s.SQL, s.Checkpoint, o, t); err != nil {
-			return err
-		}
+	if b, err = s.Derive(ctx, o, t, stored); err == nil {
+		err = s.Source.ChangeBoundary(ctx, s.NATS, o, func(table.Boundary) table.Boundary { return b })
 	}
-	if !proven {
-		if b, err = s.begin(ctx, t, true); err != nil {
-			return err
-		}
-		if b.Unknown, err = s.describe(ctx, t, t.Unpublished()); err != nil {
-			return err
-		}
+	if err != nil { // while no boundary applies, every row is kept
+		s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
 	}
-	if stored.Of == b.Of { // only the settings select more rows now
-		b.Joined, b.Parts = stored.Joined, stored.Parts
-	}
-	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(table.Boundary) table.Boundary { return b })
+	return nil
 }
 
-// begin returns a boundary with the rows that are not pending now, and with the partitions that are attached now.
-func (s *Start) begin(ctx context.Context, t *table.Table, early bool) (table.Boundary, error) {
-	b, err := t.NewBoundary(ctx, s.SQL)
-	if err != nil {
-		return b, err
+// Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
+func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *table.Table, stored table.Boundary) (b table.Boundary, err error) {
+	unproven, takeover := t.Unpublished(), table.Takeover{}
+	if stored.Of == (table.Identity{}) && !s.Replay {
+		if unproven, takeover, err = s.unprovenByOldRecords(ctx, o, t); err != nil {
+			return b, err
+		}
 	}
-	attached, err := t.Attachments(ctx, s.SQL)
-	if b.Parts = listParts(attached, early); err == nil && t.Withholds() {
-		b.Withheld, err = s.describe(ctx, t, t.NotPending())
+	b, unknown, err := s.read(ctx, t, unproven, true)
+	b.Unknown = unknown
+	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
+	if stored.Of == b.Of { // only the settings select more rows now
+		b.Joined, b.Parts = stored.Joined, stored.Parts
 	}
 	return b, err
 }
 
-func listParts(attached []table.Attachment, early bool) map[uint32]table.Attached {
-	parts := map[uint32]table.Attached{}
-	for _, a := range attached {
-		parts[a.OID] = table.Attached{Mark: a.Mark, Early: early}
+// unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
+func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *table.Table) (where string, k table.Takeover, err error) {
+	all := t.Unpublished()
+	if k, err = s.Source.Takeover(ctx, s.NATS, o); err != nil || !s.Checkpoint.AcceptedAt.IsZero() || len(t.Only) > 0 || t.Withholds() && !k.Recorded {
+		return all, k, err
 	}
-	return parts
+	attached, err := t.Attachments(ctx, s.SQL)
+	if err != nil || table.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, func(a table.Attachment) bool { return !a.Fresh }) {
+		return all, k, err
+	}
+	b, err := t.NewBoundary(ctx, s.SQL)
+	if err != nil {
+		return all, k, err
+	}
+	// A publication that was created with this table alone cannot have served a first start without it.
+	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
+		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
+	var alone bool
+	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&alone); err != nil || !alone && s.Source.Config.Slot.Snapshot != "skip" {
+		return all, k, err
+	}
+	return t.PendingSince(k), k, nil
 }
 
-func (s *Start) describe(ctx context.Context, t *table.Table, where string) (table.RowSet, error) {
-	return describe(ctx, s.SQL, s.Snapshot, t, where, source.MostIDs(s.NATS))
+// read returns a boundary with the partitions that are attached now and the rows that are not pending now, and the rows that meet a condition.
+func (s *Recorder) read(ctx context.Context, t *table.Table, where string, early bool) (b table.Boundary, rows table.RowSet, err error) {
+	if b, err = t.NewBoundary(ctx, s.SQL); err != nil {
+		return b, rows, err
+	}
+	attached, err := t.Attachments(ctx, s.SQL)
+	if err != nil {
+		return b, rows, err
+	}
+	b.Parts = map[uint32]table.Attached{}
+	for _, a := range attached {
+		b.Parts[a.OID] = table.Attached{Mark: a.Mark, Early: early}
+	}
+	withheld := "false"
+	if t.Withholds() {
+		withheld = t.NotPending()
+	}
+	sets, err := s.describe(ctx, t, withheld, where)
+	b.Withheld = sets[0]
+	return b, sets[1], err
 }
 
 // describeFor is how long a start may read a table.
 const describeFor = 10 * time.Second
 
-// describe returns the rows that meet a condition, in an exported snapshot or else now. A slot needs no privilege on the table, and must not
-// wait for it. So if the rows cannot be read, describe returns all that exist.
-func describe(ctx context.Context, sql *pgx.Conn, snapshot string, t *table.Table, where string, most int) (table.RowSet, error) {
-	may, err := t.MayRead(ctx, sql)
-	if err != nil {
-		return table.RowSet{}, err
+// describe returns the rows that meet each of some conditions, in one snapshot. A slot needs no privilege on the table, and must not wait for
+// it. So if the rows cannot be read, a set has all that exist.
+func (s *Recorder) describe(ctx context.Context, t *table.Table, conditions ...string) ([]table.RowSet, error) {
+	sets := make([]table.RowSet, len(conditions))
+	if table.Or(conditions...) == "false" {
+		return sets, nil
 	}
-	tx, err := beginRead(ctx, sql, snapshot, describeFor)
+	may, err := t.MayRead(ctx, s.SQL)
 	if err != nil {
-		return table.RowSet{}, err
+		return sets, err
+	}
+	tx, err := beginRead(ctx, s.SQL, s.Snapshot, describeFor)
+	if err != nil {
+		return sets, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	all, err := table.OldRows(ctx, tx)
-	if err != nil || !may {
-		return all, err
+	for i, where := range conditions {
+		if where == "false" || err != nil {
+			continue
+		}
+		if may {
+			sets[i], err = t.ReadRowSet(ctx, tx, where, source.MostIDs(s.NATS))
+		}
+		if !may || table.TimedOut(err) {
+			sets[i], may, err = all, false, nil
+		}
 	}
-	rows, err := t.ReadRowSet(ctx, tx, where, most)
-	if table.TimedOut(err) {
-		return all, nil
-	}
-	return rows, err
+	return sets, err
 }
 
 // beginRead opens a transaction whose statements end after a time, and hardly wait for locks.
@@ -177,54 +231,25 @@ func beginRead(ctx context.Context, sql *pgx.Conn, snapshot string, limit time.D
 	return tx, nil
 }
 
-// Infer derives the boundary of an outbox from what releases without boundaries have recorded. proven is false unless the records show that
-// the first start has copied or skipped its pending rows, and which rows were not pending then.
-func Infer(ctx context.Context, src *source.Source, conn *publish.Conn, sql *pgx.Conn, cp *publish.Checkpoint, o *source.Outbox, t *table.Table) (b table.Boundary, proven bool, err error) {
-	if b, err = t.NewBoundary(ctx, sql); err != nil || !cp.AcceptedAt.IsZero() || len(t.Only) > 0 {
-		return b, false, err
-	}
-	attached, err := t.Attachments(ctx, sql)
-	if err != nil || table.IgnoresAttach(sql) && slices.ContainsFunc(attached, func(a table.Attachment) bool { return !a.Fresh }) {
-		return b, false, err
-	}
-	b.Parts = listParts(attached, true)
-	// A publication that was created with this table alone cannot have served a first start without it.
-	query := `SELECT p.xmin::text::bigint, ` + table.NextXID + `, EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = $2 AND xmin = p.xmin)
-		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2) AND NOT p.puballtables FROM pg_publication p WHERE pubname = $1`
-	var created, next uint64
-	var alone bool
-	if err := sql.QueryRow(ctx, query, src.Slot.Publication, b.Of.Table).Scan(&created, &next, &alone); err != nil {
-		return b, false, fmt.Errorf("read publication %s: %w", src.Slot.Publication, err)
-	}
-	if !alone && src.Config.Slot.Snapshot != "skip" {
-		return b, false, nil
-	}
-	if !t.Withholds() {
-		return b, true, nil
-	}
-	takeover, err := src.Takeover(ctx, conn, o)
-	if err != nil {
-		return b, false, err
-	}
-	b.Withheld, proven = t.WithheldAt(takeover, next-uint64(uint32(next-created)))
-	return b, proven, nil
-}
-
 // Doubt records that the rows that an outbox has now may not all be published. It is for incidents after which no transaction id shows
 // which rows the slot has sent.
-func Doubt(ctx context.Context, src *source.Source, conn *publish.Conn, sql *pgx.Conn, o *source.Outbox) error {
-	t, err := o.Fitting(ctx, sql)
+func (s *Recorder) Doubt(ctx context.Context, o *source.Outbox) error {
+	t, err := o.Fitting(ctx, s.SQL)
 	if t == nil {
 		return err
 	}
-	rows, err := describe(ctx, sql, "", t, t.Unfinished(), source.MostIDs(conn))
+	now, err := table.OldRows(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	sets, err := s.describe(ctx, t, t.Unfinished())
 	if err != nil {
 		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
 	}
-	return src.ChangeBoundary(ctx, conn, o, func(b table.Boundary) table.Boundary {
+	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(b table.Boundary) table.Boundary {
 		if b.Of != (table.Identity{}) { // otherwise the next start records them
-			b.Unknown = rows
-			b.Withheld.XID = min(b.Withheld.XID, 1) // after a restore, lower transaction ids are used again
+			b.Unknown = sets[0]
+			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again
 		}
 		return b
 	})

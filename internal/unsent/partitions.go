@@ -41,10 +41,12 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *table.Table, b table.Bounda
 		part := b.Parts[a.OID]
 		isNew := part.Mark != a.Mark
 		switch {
-		case isNew && !may && (!ignores || a.Fresh): // tidegate maintain examines it
-			continue
 		case isNew && !may:
-			part = table.Attached{Mark: a.Mark, Unsent: true, PassedOver: true}
+			var empty bool
+			if empty, err = a.IsEmpty(ctx, tx); err == nil && !empty && (!ignores || a.Fresh) { // tidegate maintain examines it
+				continue
+			}
+			part = table.Attached{Mark: a.Mark, Unsent: !empty, PassedOver: !empty}
 		case part.StaleUntil != 0 && part.StaleUntil <= began:
 			if part.StaleUntil = 0; may {
 				part.Unsent, err = t.Examine(ctx, tx, a, true)

@@ -203,3 +203,39 @@ func TestRowsThatAWiderFilterSelectsAreKept(t *testing.T) {
 		t.Errorf("the rows %q are left, want the one that the slot has filtered out", left)
 	}
 }
+
+func TestRowOfATransactionThatWasOpenWhenItsOutboxWasAddedIsCounted(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Setup: "CREATE TABLE second (LIKE outbox INCLUDING ALL)"})
+	env.Stop(t, s.Start(t))
+	tx, err := testkit.Connect(t, s.URL).Begin(t.Context())
+	if err == nil {
+		_, err = tx.Exec(t.Context(), "INSERT INTO second (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'made')")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Config = strings.Replace(s.Config, "outboxes: [", "outboxes: [{table: public.second, kind: event, stream: OUTBOX}, ", 1)
+	s.Role.Grant(t, s.Config, nil)
+	bridge := s.Start(t)
+	awaitCounted(t, s, bridge, "ok")
+	if err := tx.Commit(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitCounted(t, s, bridge, "warn added_outbox 1")
+}
+
+func TestFailedRowOfAnAttachedPartitionIsCountedWhenItIsRequeued(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Config: mapped, Setup: takenOver("serial", 3) +
+		"; ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING DEFAULTS) PARTITION BY RANGE (created_at)"})
+	bridge := s.Start(t)
+	testkit.Exec(t, s.URL, "ALTER TABLE outbox ATTACH PARTITION old DEFAULT")
+	testkit.Eventually(t, timeout, func() bool { return strings.Contains(counted(t, s, bridge), " 2") }, "the failed rows are counted")
+	testkit.Eventually(t, timeout, func() bool {
+		run(t, s, "recover", "--yes", "--dismiss")
+		return counted(t, s, bridge) == "ok"
+	}, "they are dismissed")
+	testkit.Exec(t, s.URL, "UPDATE outbox SET status = 'NEW' WHERE id = 1")
+	awaitCounted(t, s, bridge, "warn requeued 1")
+}

@@ -44,7 +44,7 @@ func (w *unsentWatch) restartAfter() decoder.LSN {
 
 // recordBoundaries records which rows the slot does not send, before a session begins.
 func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) error {
-	start := unsent.Start{Source: b.Source, NATS: b.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
+	start := unsent.Recorder{Source: b.Source, NATS: b.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
 		start.Checkpoint = nil
 	}
@@ -67,14 +67,16 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	}
 	counter := unsent.Counter{Source: src, Timeout: unsentTimeout, Records: true}
 	var found []slotmonitor.Unsent
+	var warned time.Time
 	for b.unsent.await(ctx, unsentInterval) {
 		before := found
 		if b.Health.Readiness().Role != health.RoleActive {
 			found = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
-			if found, err = counter.Count(ctx, sql, b.Conn); err != nil {
-				b.Log.Debug("unsent rows not counted", "error", err)
+			if found, err = counter.Count(ctx, sql, b.Conn); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
+				warned = time.Now()
+				b.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}
 			source.CloseSQL(ctx, sql)
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))

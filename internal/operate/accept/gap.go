@@ -153,7 +153,7 @@ func (a *Acceptance) recordDoubts(ctx context.Context) error {
 	}
 	defer source.CloseSQL(ctx, sql)
 	for _, o := range a.doubted {
-		if err := unsent.Doubt(ctx, a.source, a.conn, sql, o); err != nil {
+		if err := (&unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql}).Doubt(ctx, o); err != nil {
 			return err
 		}
 	}

@@ -119,9 +119,7 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 		return stored, err
 	}
 	if stored.Of == (table.Identity{}) {
-		if b, proven, err := unsent.Infer(ctx, m.Source, conn, m.look, cp, t.source, t.sql); proven || err != nil {
-			return b, err
-		}
+		return (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.look, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
 	}
 	return t.sql.Applicable(ctx, m.look, stored)
 }

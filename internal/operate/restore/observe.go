@@ -95,7 +95,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 		c := &found.Tables[i]
 		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o recovery.Outbox) bool { return o.Table == c.Table })]
 		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
-		out.Unsent, out.Unproven = c.Unsent, c.Unproven
+		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, c.Settles()
 	}
 	s.Counted = true
 	r.Plan = recovery.Make(s)
