@@ -46,9 +46,9 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 GOTEST = TEST_PROGRAMS=$(CURDIR)/bin/test go test $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 packages = $$(go list ./... | grep -v /examples$$ | grep $(1) '/($(2))$$')
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own.
-SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|retention|upgrade)|internal/(slotmonitor|lookup|unsent|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|drift|format1)|operate/(doctor|console|maintain))
+SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|retention|upgrade)|internal/(slotmonitor|geo/lookup|bridge/unsent|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|wal/drift|wal/format1)|operate/(doctor|console|maintain))
 # The race detector watches the packages whose goroutines share memory.
-CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(sim|pipeline|bucket|inflight|liveness)|slotmonitor|lookup|sandbox/reaper|process/health)
+CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(wal/sim|wal/pipeline|bucket|inflight|liveness)|slotmonitor|geo/lookup|sandbox/reaper|process/health)
 # It compiles the bridge a second time.
 MUTANTS := TestTheSimulationNeedsEveryRule
 
@@ -61,11 +61,11 @@ test: programs ## run the quick tests, and publish from end to end with a slot a
 test-all: programs $(PROMTOOL) ## run the tests that make test leaves out, and the race detector
 	$(GOTEST) -race -skip $(MUTANTS) $(FLAGS) $(call packages,-E,$(CONCURRENT))
 	$(GOTEST) $(FLAGS) ./internal/bridge/relay ./test/acceptance $$(echo "$(call packages,-E,$(SLOW))" | grep -vE '/($(CONCURRENT))$$')
-	$(GOTEST) -run $(MUTANTS) ./internal/bridge/sim
+	$(GOTEST) -run $(MUTANTS) ./internal/bridge/wal/sim
 
 test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 simulated histories
 	$(GOTEST) -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) ./internal/bridge/relay $(call packages,-E,$(CONCURRENT))
-	$(GOTEST) $(FLAGS) ./internal/bridge/sim ./test/acceptance ./internal/bridge/relay $(call packages,-vE,$(CONCURRENT))
+	$(GOTEST) $(FLAGS) ./internal/bridge/wal/sim ./test/acceptance ./internal/bridge/relay $(call packages,-vE,$(CONCURRENT))
 
 # Without these, each package's tests would link their own.
 programs: setup

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // apply applies the pending migrations that the database supports, each in one transaction. They may run out of order, because those

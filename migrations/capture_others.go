@@ -6,9 +6,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/capture"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // checkOthers compares the capture with those that exist. An outbox of features does not name their table, so it can serve only one.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 //go:embed capture.sql

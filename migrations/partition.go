@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 )
 
 //go:embed partition.sql

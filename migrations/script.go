@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 const scriptHead = `-- The tables of tidegate. Run this as a role that may create them. It can run again.

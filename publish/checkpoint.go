@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/exactjson"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 )
 
 // Checkpoint records how far the rows of one source are stored. It is saved before its LSN is confirmed to PostgreSQL, so the slot

@@ -17,7 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/natscontext"
 
-	"github.com/tidegate-cdc/tidegate/internal/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 )
 
 // Config holds how to connect to NATS. Set at most one way to authenticate, and none with a context, which brings its own.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 )
 
 // dialer opens connections whose writes must pass the fence, and fail when they make no progress, however large the message is.

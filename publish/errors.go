@@ -7,8 +7,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // hinted is an error with a hint for the operator, which is not part of its text.
@@ -81,7 +81,7 @@ func (e *LostError) Error() string {
 
 // Hint returns how to recover the messages, or continue without them.
 func (e *LostError) Hint() string {
-	return "restore the stream with every message that it has acknowledged, and start again. Otherwise " + recovery.StreamLost.Advice()
+	return "restore the stream with every message that it has acknowledged, and start again. Otherwise " + incident.StreamLost.Advice()
 }
 
 // LostCheckpointError means that the checkpoint was deleted, or is older than the one that was last read or written.
@@ -105,7 +105,7 @@ func (e *LostCheckpointError) Error() string {
 
 // Hint returns what to check, and how to continue.
 func (e *LostCheckpointError) Hint() string {
-	return "check whether bucket " + Bucket + " was deleted or restored, and whether the streams were too; " + recovery.CheckpointLost.Advice()
+	return "check whether bucket " + Bucket + " was deleted or restored, and whether the streams were too; " + incident.CheckpointLost.Advice()
 }
 
 // ConflictError means that another process has written this source's checkpoint.

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/exactjson"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 )
 
 // Message is a message that a stream holds.

@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/geometry"
 )
 
-// The event of a table's change is defined by package internal/changes. Its payload holds members of the body, and is NULL in a marker.
+// The event of a table's change is defined by package internal/tables/changes. Its payload holds members of the body, and is NULL in a marker.
 const (
 	previousProperties = "previous_properties"
 	previousGeometry   = "previous_geometry"

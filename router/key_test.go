@@ -8,8 +8,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/internal/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
 // subjectOfKey returns the subject of a new row of a table that has only these columns, all in its key.

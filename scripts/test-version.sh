@@ -57,11 +57,11 @@ test_postgres() {
 	run internal/slotmonitor -test.skip "$not"
 	run internal/operate/grants -test.run 'TestScriptAdds|TestScriptNever|TestScriptNeeds|TestEveryProvider'
 	if [ -e "$place/share/extension/postgis.control" ]; then
-		run internal/lookup
+		run internal/geo/lookup
 	fi
-	run internal/pgcatalog
+	run internal/pg/pgcatalog
 	run internal/bridge/relay -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
-	run internal/unsent
+	run internal/bridge/unsent
 	run test/versions
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults

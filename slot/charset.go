@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
-	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // keptText is the size in bytes above which the buffer for converted values is not reused.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/invalidation"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 )
 
 // ErrSilent ends a stream whose server neither sends anything nor answers, as on a half-open connection. It is transient.
@@ -55,7 +55,7 @@ func (e *MissingSlotError) Unwrap() error { return e.Err }
 
 // Hint returns how to recover the events.
 func (e *MissingSlotError) Hint() string {
-	return recovery.SlotMissing.Advice()
+	return incident.SlotMissing.Advice()
 }
 
 // LostError means that the server no longer has WAL that the slot needs. The gap begins at Confirmed.
@@ -75,7 +75,7 @@ func (e *LostError) Unwrap() error { return e.Err }
 
 // Hint returns how to remove the cause, and how to recover the events.
 func (e *LostError) Hint() string {
-	return recovery.SlotLost.Advice() + ". So that it does not happen again, " + invalidation.Advice(e.Reason, e.Err)
+	return incident.SlotLost.Advice() + ". So that it does not happen again, " + invalidation.Advice(e.Reason, e.Err)
 }
 
 // DriftError means that the publication or a table no longer yields every row that is configured.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // hinted is an error that carries its fix.

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // Server is what Inspect has read about a server and the slot on it.

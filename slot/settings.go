@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // sessionSettings are the settings that this program relies on. The role, the database or the server may have other values

@@ -16,8 +16,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
@@ -77,7 +77,7 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}
-	if err := p.fillPolled(ctx, p.rows, table.Index("public.polled", "aggregate_id", "seq", true)); err != nil {
+	if err := p.fillPolled(ctx, p.rows, outboxsql.Index("public.polled", "aggregate_id", "seq", true)); err != nil {
 		return f, err
 	}
 	port, err := pgcluster.FreePort()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 func newDoctorCmd(s *settings) *cobra.Command {

@@ -15,9 +15,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // initReport is what init has found and written.
@@ -111,9 +111,9 @@ func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
 		if len(o.Questions) > 0 {
 			continue
 		}
-		var t *table.Table
+		var t *outboxsql.Table
 		if err == nil {
-			t, err = table.Open(ctx, conn, src.Outbox(o.Table).Spec())
+			t, err = outboxsql.Open(ctx, conn, src.Outbox(o.Table).Spec())
 		}
 		if err == nil {
 			o.Plan, err = firststart.Read(ctx, conn, t, !src.Config.Polls() && src.Config.Slot.Snapshot == "skip")

@@ -14,7 +14,7 @@ import (
 	_ "time/tzdata" // container images may lack time zone data, which the server's TimeZone setting needs
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 )
 
 // progress prints how far a long operation is. On a terminal it rewrites a single line. Elsewhere it prints a line for each new
@@ -49,7 +49,7 @@ func (p *progress) show(doing, far string) {
 	fmt.Fprintf(p.w, "%s: %s\n", doing, far)
 }
 
-func (p *progress) compare(far backfill.Progress) { p.show(far.Doing, far.String()) }
+func (p *progress) compare(far missing.Progress) { p.show(far.Doing, far.String()) }
 
 // showElapsed shows on a terminal what the command is doing and for how long, from the first second on. It is for work whose
 // progress is unknown. The returned function clears the line. Elsewhere nothing is printed.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/operate/restore"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 )
 
 func newRecoverCmd(s *settings) *cobra.Command {
@@ -38,7 +38,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		Args: noArgs,
 	}
 	s.addFlags(cmd)
-	var o restore.Options
+	var o recovery.Options
 	yes := cmd.Flags().Bool("yes", false, "carry out the plan")
 	cmd.Flags().BoolVar(&o.Dismiss, "dismiss", false, "leave out rows that may have been published before")
 	cmd.Flags().BoolVar(&o.All, "all", false, "publish every row that the streams lack, also those whose messages have expired or were consumed")
@@ -58,25 +58,25 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if *asJSON {
 			text = io.Discard
 		}
-		var r *restore.Recovery
+		var r *recovery.Recovery
 		o.Progress = prog.compare
-		o.OnStep = func(step recovery.Step) {
+		o.OnStep = func(step incident.Step) {
 			prog.end()
 			fmt.Fprintf(text, "step %d of %d\n", slices.Index(r.Steps, step)+1, len(r.Steps))
 		}
-		o.OnPlan = func(p *recovery.Plan) {
+		o.OnPlan = func(p *incident.Plan) {
 			prog.end()
 			fmt.Fprint(text, "\nThat has shown more, so the plan changes.\n")
 			printPlan(text, p)
 		}
-		r, err = restore.Observe(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log), o)
+		r, err = recovery.Observe(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log), o)
 		prog.end()
 		if err != nil {
 			return err
 		}
 		defer r.Close()
 		printFound(text, r)
-		var done restore.Result
+		var done recovery.Result
 		if *yes {
 			done, err = r.Apply(cmd.Context())
 			prog.end()
@@ -88,8 +88,8 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if *asJSON {
 			if err := printJSON(cmd.OutOrStdout(), struct {
 				Source string `json:"source"`
-				*recovery.Plan
-				restore.Result
+				*incident.Plan
+				recovery.Result
 			}{cfg.Source.Name, r.Plan, done}); err != nil {
 				return err
 			}
@@ -99,7 +99,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
-func printFound(w io.Writer, r *restore.Recovery) {
+func printFound(w io.Writer, r *recovery.Recovery) {
 	switch {
 	case r.State.Unused:
 		fmt.Fprintln(w, "There is nothing to recover: this source has no slot, no checkpoint and no message. tidegate run starts it.")
@@ -112,7 +112,7 @@ func printFound(w io.Writer, r *restore.Recovery) {
 	printPlan(w, r.Plan)
 }
 
-func printPlan(w io.Writer, p *recovery.Plan) {
+func printPlan(w io.Writer, p *incident.Plan) {
 	section := func(title string, lines int) {
 		if lines > 0 {
 			fmt.Fprintln(w, title)
@@ -135,7 +135,7 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 	}
 	for _, costs := range []struct {
 		title string
-		all   []recovery.Cost
+		all   []incident.Cost
 	}{{"Not restored:", p.Lost}, {"May arrive twice:", p.Twice}} {
 		section(costs.title, len(costs.all))
 		for _, c := range costs.all {
@@ -144,8 +144,8 @@ func printPlan(w io.Writer, p *recovery.Plan) {
 	}
 }
 
-func printResult(w io.Writer, r *restore.Recovery, done *restore.Result) {
-	if r.Blocked() || !r.Has(recovery.Verify) {
+func printResult(w io.Writer, r *recovery.Recovery, done *recovery.Result) {
+	if r.Blocked() || !r.Has(incident.Verify) {
 		return
 	}
 	printRefused(w, verify.Published{Refused: done.Refused})
@@ -160,16 +160,16 @@ func printResult(w io.Writer, r *restore.Recovery, done *restore.Result) {
 			fmt.Fprintf(w, "  stream %s is not compared, because it removes consumed messages\n", st.Name)
 		}
 	}
-	if r.State.Slot != recovery.Held {
+	if r.State.Slot != incident.Held {
 		fmt.Fprintln(w, "Start the bridge now, unless it is running.")
 	}
 }
 
 // judgeRecovery returns the error that carries the exit code.
-func judgeRecovery(p *recovery.Plan, done *restore.Result) error {
+func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 	found := func(err error, hint string) error { return &exitcode.Error{Code: exitcode.Found, Err: err, Hint: hint} }
 	switch {
-	case p.Blocked(), p.Has(recovery.FixTable):
+	case p.Blocked(), p.Has(incident.FixTable):
 		return found(errors.New("recover: a step needs you"), `do the steps marked "you", and run tidegate recover --yes`)
 	case !done.Done && len(p.Happened) > 0:
 		return found(errors.New("recover: nothing was changed"), "tidegate recover --yes carries out these steps")

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -77,7 +77,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if err != nil {
 		return err
 	}
-	if f.redeliver && window == (backfill.Window{}) {
+	if f.redeliver && window == (missing.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
 	f.leftOut, f.tables, f.gap = append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
@@ -117,9 +117,9 @@ func usage(what, hint string) error {
 }
 
 // replace creates a new slot and publishes the rows that the streams lack.
-func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, window backfill.Window) error {
+func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, window missing.Window) error {
 	prog := newProgress(cmd.ErrOrStderr(), *f.json)
-	replay := &snapshot.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow, Progress: prog.compare}
+	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow, Progress: prog.compare}
 	b.SetReplay(replay)
 	if f.follow {
 		return b.Run(ctx)
@@ -142,7 +142,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 }
 
 // deliverAgain publishes the selected rows once more, even if the streams have them.
-func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
+func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	if !*f.json {
 		f.printLeftOut(cmd.OutOrStdout())
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -80,7 +80,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 }
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
-func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window backfill.Window) error {
+func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	f.polls, f.leftOut, f.tables, f.gap = v.Polls(), append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
 	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
 		if f.repair {
@@ -95,14 +95,14 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 }
 
 // compared returns the result of a comparison without a repair.
-func compared(found *backfill.Found, err error) (*verify.Repaired, error) {
+func compared(found *missing.Found, err error) (*verify.Repaired, error) {
 	return &verify.Repaired{Before: found, After: found}, err
 }
 
 // show runs a comparison and prints its findings. It closes the result, whose counts remain readable.
-func (f *verifyFlags) show(cmd *cobra.Command, window backfill.Window, how func(verify.Options, *progress) (*verify.Repaired, error)) (r *verify.Repaired, err error) {
+func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(verify.Options, *progress) (*verify.Repaired, error)) (r *verify.Repaired, err error) {
 	prog := newProgress(cmd.ErrOrStderr(), *f.json)
-	kept := &findings{all: *f.list, count: map[backfill.Kind]int{}}
+	kept := &findings{all: *f.list, count: map[missing.Kind]int{}}
 	began := time.Now()
 	r, err = how(verify.Options{
 		Window: window, Timeout: f.timeout, Each: kept.keep, Progress: prog.compare,
@@ -164,7 +164,7 @@ func printRefused(w io.Writer, done verify.Published) {
 	}
 }
 
-func judgeFound(found *backfill.Found, repaired bool) error {
+func judgeFound(found *missing.Found, repaired bool) error {
 	if found.Clean() {
 		return nil
 	}
@@ -172,7 +172,7 @@ func judgeFound(found *backfill.Found, repaired bool) error {
 	if found.Missing() > 0 && !repaired {
 		hint = "tidegate verify --repair publishes the missing rows; " + hint
 	}
-	var all backfill.Counts
+	var all missing.Counts
 	for _, t := range found.Tables {
 		all.Missing += t.Missing
 		all.Extra += t.Extra
@@ -189,20 +189,20 @@ func judgeFound(found *backfill.Found, repaired bool) error {
 // findings collects the findings to print.
 type findings struct {
 	all   bool
-	kept  []backfill.Finding
-	count map[backfill.Kind]int
+	kept  []missing.Finding
+	count map[missing.Kind]int
 }
 
 // shownFindings is how many findings of each kind are printed without --list.
 const shownFindings = 20
 
-func (k *findings) keep(f *backfill.Finding) {
+func (k *findings) keep(f *missing.Finding) {
 	if k.count[f.Kind]++; k.all || k.count[f.Kind] <= shownFindings {
 		k.kept = append(k.kept, *f)
 	}
 }
 
-func (k *findings) addMissing(found *backfill.Found) error {
+func (k *findings) addMissing(found *missing.Found) error {
 	for i := range found.Tables {
 		t := &found.Tables[i]
 		shown := 0
@@ -213,10 +213,10 @@ func (k *findings) addMissing(found *backfill.Found) error {
 			if shown++; !k.all && shown > shownFindings {
 				break
 			}
-			k.kept = append(k.kept, backfill.Finding{Kind: backfill.Missing, Table: t.Table, ID: event.KeyID(row.Key), Stream: t.Stream})
+			k.kept = append(k.kept, missing.Finding{Kind: missing.Missing, Table: t.Table, ID: event.KeyID(row.Key), Stream: t.Stream})
 		}
 	}
-	slices.SortStableFunc(k.kept, func(a, b backfill.Finding) int {
+	slices.SortStableFunc(k.kept, func(a, b missing.Finding) int {
 		return cmp.Or(cmp.Compare(a.Table, b.Table), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Seq, b.Seq))
 	})
 	return nil
@@ -273,7 +273,7 @@ func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, too
 	}
 	if r.After.Clean() {
 		rows := "every row"
-		unchecked := func(c backfill.Counts) bool {
+		unchecked := func(c missing.Counts) bool {
 			return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.NotDue+c.DoneBefore+c.Excluded > 0
 		}
 		if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
@@ -306,7 +306,7 @@ type line struct {
 }
 
 // linesOf returns the lines to print for a table: always the four kinds of fault, and other counts that are not zero.
-func linesOf(c *backfill.Counts) []line {
+func linesOf(c *missing.Counts) []line {
 	lines := []line{{"missing", c.Missing, ""}, {"extra", c.Extra, ""}, {"duplicated", c.Duplicated, ""}, {"out of order", c.OutOfOrder, ""}}
 	for _, l := range []line{
 		{"parked", c.Parked, "or discarded: tidegate parked list"},

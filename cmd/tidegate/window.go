@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
@@ -14,7 +14,7 @@ import (
 // windowFlags are the flags that select outbox rows.
 type windowFlags struct {
 	since, until *string
-	window       backfill.Window
+	window       missing.Window
 	unordered    bool
 }
 
@@ -29,7 +29,7 @@ func (f *windowFlags) add(cmd *cobra.Command) {
 }
 
 // chosen returns the selected window. Durations count back from now.
-func (f *windowFlags) chosen(now time.Time) (w backfill.Window, err error) {
+func (f *windowFlags) chosen(now time.Time) (w missing.Window, err error) {
 	w = f.window
 	if w.Since, err = moment("since", *f.since, now); err != nil {
 		return w, err

@@ -82,17 +82,17 @@ var banned = map[string][]ban{
 		{module + "/router", "the caller routes the rows"},
 		{module + "/internal", "the import must go the other way"},
 	},
-	"internal/features": {
+	"internal/geo/features": {
 		{"github.com/nats-io", "it handles only decoded messages"},
 		{"github.com/jackc", "it handles only decoded messages"},
 		{module + "/slot", "it handles only decoded messages"},
 		{module + "/publish", "it handles only decoded messages"},
 	},
 	"internal/bridge/poller": {
-		{module + "/internal/bridge/pipeline", "package instance has what slot and polling share"},
-		{module + "/internal/bridge/parker", "package bucket has what slot and polling share"},
+		{module + "/internal/bridge/wal/pipeline", "package instance has what slot and polling share"},
+		{module + "/internal/bridge/wal/parker", "package bucket has what slot and polling share"},
 	},
-	"internal/table": {
+	"internal/outboxsql": {
 		{"github.com/nats-io", "it knows only a table"},
 		{module + "/internal/config", "it knows only a table"},
 	},
@@ -144,12 +144,12 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 
 // private holds, for a public package, the internal ones that lie below it.
 var private = map[string][]string{
-	"slot":    {"internal/pgsession", "internal/charset", "internal/pgcatalog", "internal/invalidation", "internal/recovery", "internal/pgquote"},
-	"publish": {"internal/exactjson", "internal/natsdial", "internal/recovery", "internal/shquote"},
-	"outbox":  {"internal/pgquote"},
+	"slot":    {"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote"},
+	"publish": {"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote"},
+	"outbox":  {"internal/pg/pgquote"},
 
-	"internal/pgsession": {"internal/pgquote"},
-	"internal/charset":   {"internal/stray"},
+	"internal/pg/pgsession": {"internal/pg/pgquote"},
+	"internal/pg/charset":   {"internal/text/stray"},
 }
 
 // checkFile reports a file's banned imports, and returns the packages of this module that it may import.

@@ -19,7 +19,7 @@ func TestBridgeDoesNotImportOperate(t *testing.T) {
 }
 
 func TestOnlyTableAsksForTheColumnsOfAnEvent(t *testing.T) {
-	onlyIn(t, "internal/table", func(s *ast.SelectorExpr) bool {
+	onlyIn(t, "internal/outboxsql", func(s *ast.SelectorExpr) bool {
 		return slices.Contains([]string{"IDColumn", "AggregateColumns", "CreatedAtColumn"}, s.Sel.Name)
 	})
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // quoteThemselves lists the folders that may quote. The audit shares no code with the bridge.
-var quoteThemselves = append([]string{"internal/pgquote", "internal/shquote", "internal/sandbox"}, outsideTheProgram...)
+var quoteThemselves = append([]string{"internal/pg/pgquote", "internal/text/shquote", "internal/sandbox"}, outsideTheProgram...)
 
 // replacements lists what a copy of the quoting replaces, and by what.
 var replacements = [][2]string{{`'`, `''`}, {`"`, `""`}, {`'`, `'\''`}, {`'`, `'"'"'`}}
@@ -23,7 +23,7 @@ func TestOnlyTwoPackagesQuote(t *testing.T) {
 		}
 		for node := range ast.Preorder(f.tree) {
 			if quotes(node) {
-				t.Errorf("%s: quote with internal/pgquote or internal/shquote", f.at(node))
+				t.Errorf("%s: quote with internal/pg/pgquote or internal/text/shquote", f.at(node))
 			}
 		}
 	}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
-	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
@@ -125,9 +125,9 @@ const transient = -1
 func classifyTable(err error) (code int, hint string, known bool) {
 	var (
 		schema    *event.SchemaError
-		unordered *table.OrderError
-		window    *backfill.WindowError
-		tempFile  *backfill.TempFileError
+		unordered *outboxsql.OrderError
+		window    *missing.WindowError
+		tempFile  *missing.TempFileError
 	)
 	switch {
 	case errors.As(err, &schema):

@@ -14,9 +14,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
@@ -57,8 +57,8 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 		{"slot creation timed out", &slot.CreateTimeoutError{Slot: "s", Blockers: []slot.Blocker{{PID: 42}}}, exitcode.Postgres, "pg_terminate_backend(42)"},
 		{"publication altered", &slot.DriftError{Object: "publication p", Fix: "ALTER PUBLICATION"}, exitcode.Drift, "ALTER PUBLICATION"},
 		{"column missing", &event.SchemaError{Table: "public.outbox", Column: "id", Reason: "missing"}, exitcode.Drift, "outboxes[].columns"},
-		{"no folder for temporary files", FromNATS(&backfill.TempFileError{Err: fs.ErrPermission}), exitcode.Usage, "TMPDIR"},
-		{"table without an ordering column", &table.OrderError{Table: "public.outbox"}, exitcode.Usage, "order_by"},
+		{"no folder for temporary files", FromNATS(&missing.TempFileError{Err: fs.ErrPermission}), exitcode.Usage, "TMPDIR"},
+		{"table without an ordering column", &outboxsql.OrderError{Table: "public.outbox"}, exitcode.Usage, "order_by"},
 
 		{"stream narrowed", FromNATS(&publish.NotCoveredError{Stream: "OUTBOX", Subject: "a.b"}), exitcode.Drift, "nats stream edit"},
 		{"stream purged", FromNATS(&publish.LostError{Stream: "OUTBOX"}), exitcode.NATS, "restore"},

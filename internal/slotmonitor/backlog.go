@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // Backlog is the number and age of outbox rows that are not published. Rows committed shortly before the last confirmed LSN may
@@ -94,7 +94,7 @@ func (m *Marks) Confirm(lsn decoder.LSN) (all bool) {
 
 // backlog counts the unpublished rows of outboxes.
 type backlog struct {
-	outboxes []table.Spec
+	outboxes []outboxsql.Spec
 	marks    Marks
 	plans    map[string]string // the query of each table, once it is planned
 }
@@ -152,7 +152,7 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 
 // countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
 // published.
-func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o table.Spec, s *Slot, all *Backlog) error {
+func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec, s *Slot, all *Backlog) error {
 	query, known := b.plans[o.Name]
 	if !known {
 		var err error
@@ -208,7 +208,7 @@ SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND o
 
 // planCount returns the query for the newest rows of a table. It checks the privileges first: a query that is refused at every
 // look would fill the server's log.
-func planCount(ctx context.Context, conn *pgx.Conn, o table.Spec) (string, error) {
+func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, error) {
 	const query = `
 		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL), '{}'), coalesce(max(pg_relation_size(c.oid)), 0),
 		       coalesce(bool_and(has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)), false)
@@ -229,14 +229,14 @@ func planCount(ctx context.Context, conn *pgx.Conn, o table.Spec) (string, error
 	if !readable {
 		return "", errNotReadable
 	}
-	columns, err := table.Columns(ctx, conn, o.Name)
+	columns, err := outboxsql.Columns(ctx, conn, o.Name)
 	if err != nil {
 		return "", err
 	}
-	t, order := table.Partial(o, columns), ""
+	t, order := outboxsql.Partial(o, columns), ""
 	for _, column := range t.Growing() {
 		if slices.Contains(ordered, column) {
-			order = " ORDER BY " + table.Column(column) + " DESC"
+			order = " ORDER BY " + outboxsql.Column(column) + " DESC"
 			break
 		}
 	}

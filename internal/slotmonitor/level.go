@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 )
 
 // Level rates the state of a slot.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
@@ -19,7 +19,7 @@ func TestSingleReportCountsOnlyUnpublishedRows(t *testing.T) {
 	s.AwaitAll(t, time.Minute)
 	reports, err := slotmonitor.Once(t.Context(), slotmonitor.Options{
 		Connect: connector(s.URL), Slot: "tidegate", Publication: "tidegate", Limits: limits, Log: slog.New(slog.DiscardHandler),
-		Outboxes: []table.Spec{outbox("public.outbox", "id", "created_at")},
+		Outboxes: []outboxsql.Spec{outbox("public.outbox", "id", "created_at")},
 	}, 10*time.Millisecond)
 	if err != nil || len(reports) != 1 || reports[0].Backlog.Rows != 0 {
 		t.Errorf("%+v, %v", reports, err)

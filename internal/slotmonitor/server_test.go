@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -343,7 +343,7 @@ func TestBacklogIsCounted(t *testing.T) {
 	testkit.Exec(t, url, "CREATE TABLE plain (created timestamptz NOT NULL DEFAULT now())")
 	testkit.Exec(t, url, "INSERT INTO outbox SELECT FROM generate_series(1, 3000)")
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('counted', 'test_decoding')")
-	outboxes := []table.Spec{outbox("public.outbox", "id", "created_at"), outbox("public.plain", "id", "created")}
+	outboxes := []outboxsql.Spec{outbox("public.outbox", "id", "created_at"), outbox("public.plain", "id", "created")}
 	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "counted", Outboxes: outboxes}, nil)
 	rows := func(n slotmonitor.Number) func(slotmonitor.Report) bool {
 		return func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == n }
@@ -379,7 +379,7 @@ func TestReasonForAnUnknownBacklogIsReported(t *testing.T) {
 	before, uncounting := len(pg.Log()), strings.Replace(url, "postgres@", "uncounting@", 1)
 	for _, name := range []string{"public.nothing", "public.closed", "public.filtered", "shut.outbox"} {
 		w, stop := start(t, slotmonitor.Options{
-			Connect: connector(uncounting), Slot: "uncounted", Outboxes: []table.Spec{outbox(name, "id", "")},
+			Connect: connector(uncounting), Slot: "uncounted", Outboxes: []outboxsql.Spec{outbox(name, "id", "")},
 		}, nil)
 		testkit.Exec(t, url, "SELECT pg_logical_emit_message(true, 'filler', 'x')")
 		w.await(t, "uncounted", "the reason", func(r slotmonitor.Report) bool {
@@ -453,7 +453,7 @@ func TestPublicationDriftIsReported(t *testing.T) {
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('drifting', 'pgoutput')")
 	w, _ := start(t, slotmonitor.Options{
 		Connect: connector(strings.Replace(url, "postgres@", "onlooker@", 1)),
-		Slot:    "drifting", Publication: "drifting", Outboxes: []table.Spec{outbox("public.outbox", "id", "")},
+		Slot:    "drifting", Publication: "drifting", Outboxes: []outboxsql.Spec{outbox("public.outbox", "id", "")},
 	}, nil)
 	first := func(r slotmonitor.Report) slotmonitor.Cause {
 		if len(r.Causes) == 0 {
@@ -478,7 +478,7 @@ func TestBacklogOfALargeTableIsCountedByItsMappedID(t *testing.T) {
 	testkit.Exec(t, url, "CREATE TABLE outbox (no serial PRIMARY KEY, pad text) WITH (fillfactor = 10)") // a page for each row
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('mapped', 'pgoutput')")
 	testkit.Exec(t, url, "INSERT INTO outbox (pad) SELECT repeat('x', 900) FROM generate_series(1, 4200)")
-	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "mapped", Outboxes: []table.Spec{outbox("public.outbox", "no", "")}}, nil)
+	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "mapped", Outboxes: []outboxsql.Spec{outbox("public.outbox", "no", "")}}, nil)
 	w.await(t, "mapped", "4200 rows", func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == 4200 })
 }
 
@@ -490,12 +490,12 @@ func TestBacklogHasOnlyOurRowsAndTheirAgeInMilliseconds(t *testing.T) {
 		FROM generate_series(1, 2000) n`)
 	o := outbox("public.Out", "Id", "At")
 	o.Only = map[string][]string{"Queue": {"%s0"}}
-	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "ours", Outboxes: []table.Spec{o}}, nil)
+	w, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "ours", Outboxes: []outboxsql.Spec{o}}, nil)
 	w.await(t, "ours", "200 rows, an hour old", func(r slotmonitor.Report) bool {
 		return r.Backlog != nil && r.Backlog.Rows == 200 && r.Backlog.Age > 3600 && r.Backlog.Age < 7200
 	})
 }
 
-func outbox(name, id, created string) table.Spec {
-	return table.Spec{Table: &event.Table{Name: name, Kind: event.KindEvent, Columns: event.Columns{ID: id, CreatedAt: created}}}
+func outbox(name, id, created string) outboxsql.Spec {
+	return outboxsql.Spec{Table: &event.Table{Name: name, Kind: event.KindEvent, Columns: event.Columns{ID: id, CreatedAt: created}}}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/login"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -26,7 +26,7 @@ type Options struct {
 	// Again triggers an extra look at once, because the last report is known to be out of date.
 	Again    <-chan struct{}
 	Limits   Limits
-	Outboxes []table.Spec
+	Outboxes []outboxsql.Spec
 	// Publication is the one through which the bridge reads the outboxes. It is checked if the slot exists.
 	Publication string
 	// Bridge returns what the bridge that reads Slot reports about itself. If Bridge or its result is nil, no bridge answers.

@@ -8,22 +8,22 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/exactjson"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // ReadBoundary returns the stored boundary of an outbox. It is zero if there is none, as with polling.
-func (s *Source) ReadBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (table.Boundary, error) {
+func (s *Source) ReadBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (outboxsql.Boundary, error) {
 	if s.Polls() {
-		return table.Boundary{}, nil
+		return outboxsql.Boundary{}, nil
 	}
 	b, _, err := s.readBoundary(ctx, conn, o)
 	return b, err
 }
 
-func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (b table.Boundary, revision uint64, err error) {
+func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (b outboxsql.Boundary, revision uint64, err error) {
 	stored, err := conn.Get(ctx, parking.BoundaryKey(s.Config.Source.Name, o.Table.Name))
 	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
 		return b, 0, nil
@@ -32,14 +32,14 @@ func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox
 		return b, 0, errorpolicy.FromNATS(err)
 	}
 	if exactjson.Unmarshal(stored.Data, &b) != nil { // without a boundary, nothing counts as proven
-		return table.Boundary{}, stored.Seq, nil //nolint:nilerr // see above
+		return outboxsql.Boundary{}, stored.Seq, nil //nolint:nilerr // see above
 	}
 	return b, stored.Seq, nil
 }
 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument.
-func (s *Source) ChangeBoundary(ctx context.Context, conn *publish.Conn, o *Outbox, change func(table.Boundary) table.Boundary) error {
+func (s *Source) ChangeBoundary(ctx context.Context, conn *publish.Conn, o *Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
 	for {
 		was, revision, err := s.readBoundary(ctx, conn, o)
 		if err != nil {

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -61,7 +61,7 @@ func (s *Source) RequireKeptRows(doing string) error {
 }
 
 // Sides opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, absent ...string) (sides []backfill.Side, err error) {
+func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, absent ...string) (sides []missing.Side, err error) {
 	streams := map[string]*publish.Stream{}
 	for _, o := range s.Kept() {
 		st := streams[o.StreamName]
@@ -88,8 +88,8 @@ func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Chec
 }
 
 // Side returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
-func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side backfill.Side, err error) {
-	side = backfill.Side{Table: o.Spec(), Stream: st}
+func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.Side, err error) {
+	side = missing.Side{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
@@ -130,7 +130,7 @@ func (s *Source) DeletedBefore(now time.Time) time.Time {
 	if s.Config.Retention.Keep == 0 {
 		return time.Time{}
 	}
-	return now.Add(backfill.LookBack - s.Config.Retention.Keep)
+	return now.Add(missing.LookBack - s.Config.Retention.Keep)
 }
 
 // GapStart returns the earliest created_at of rows that a lost slot may not have delivered, or zero if that is not known.
@@ -138,5 +138,5 @@ func GapStart(cp *publish.Checkpoint) time.Time {
 	if cp == nil || cp.CommittedAt.IsZero() {
 		return time.Time{}
 	}
-	return cp.CommittedAt.Add(-backfill.LookBack)
+	return cp.CommittedAt.Add(-missing.LookBack)
 }

@@ -9,20 +9,20 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // GapHint says how an open gap is closed.
-const GapHint = recovery.Command + " counts them, and with --yes publishes them and closes the gap"
+const GapHint = incident.Command + " counts them, and with --yes publishes them and closes the gap"
 
 // OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.
 type OpenGap struct {
-	backfill.Gap
+	missing.Gap
 	revision uint64
 }
 
@@ -54,7 +54,7 @@ func (s *Source) readGap(ctx context.Context, conn *publish.Conn) (*OpenGap, err
 }
 
 // WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
-func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap backfill.Gap) (whole *backfill.Gap, open bool, err error) {
+func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
 	earlier, err := s.ReadGap(ctx, conn)
 	if earlier == nil {
 		return &gap, false, err
@@ -63,7 +63,7 @@ func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap backfi
 }
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
-func (s *Source) RecordGap(ctx context.Context, conn *publish.Conn, gap *backfill.Gap) error {
+func (s *Source) RecordGap(ctx context.Context, conn *publish.Conn, gap *missing.Gap) error {
 	stored, err := s.readGap(ctx, conn)
 	if err != nil {
 		return err
@@ -88,12 +88,12 @@ func (s *Source) CloseGap(ctx context.Context, conn *publish.Conn, gap *OpenGap)
 }
 
 // LostSlotGap returns the gap that a lost or dropped slot leaves after a checkpoint.
-func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) backfill.Gap {
+func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
 	return GapAfter(cp, h, "the slot was lost or dropped")
 }
 
 // GapAfter returns a gap that begins at a checkpoint. h is its horizon, or the unknown one.
-func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) backfill.Gap {
+func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) missing.Gap {
 	// A checkpoint that accept has begun anew has no time of a commit until the next row.
-	return backfill.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
+	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
 }

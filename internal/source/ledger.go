@@ -3,7 +3,7 @@ package source
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/changes"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // TableOIDs returns the outboxes by the OIDs of their tables. A renamed table keeps its OID.

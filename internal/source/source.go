@@ -12,14 +12,14 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/features"
-	"github.com/tidegate-cdc/tidegate/internal/login"
-	"github.com/tidegate-cdc/tidegate/internal/lookup"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/router"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -62,7 +62,7 @@ type Outbox struct {
 	Binding *event.Binding // of Table, for its changes
 	Plain   *router.Route  // for changes that were parked without a geometry, while no Shape tells that the table has none; may be nil
 
-	spec           table.Spec
+	spec           outboxsql.Spec
 	unmappedLogged bool
 	geometry       string   // the value of tables[].geometry that was found for a table that does not set it
 	storedUnder    []string // see RecallSubjects

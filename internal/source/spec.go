@@ -2,21 +2,21 @@ package source
 
 import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // SpecOf returns the table of a configured outbox, for a caller that has no Source.
-func SpecOf(cfg *config.Config, c *config.Outbox) table.Spec {
+func SpecOf(cfg *config.Config, c *config.Outbox) outboxsql.Spec {
 	p := c.Published
-	return table.Spec{
+	return outboxsql.Spec{
 		Table: c.EventTable(), OrderBy: c.OrderBy, Due: c.Due, TimeZone: c.TimeZone,
-		Published: table.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
+		Published: outboxsql.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
 		Marks:     cfg.Polls() && cfg.Poll.Published == "mark", Deletes: cfg.Polls() && cfg.Poll.Published == "delete",
 	}
 }
 
 // Spec returns the outbox's table.
-func (o *Outbox) Spec() table.Spec {
+func (o *Outbox) Spec() outboxsql.Spec {
 	s := o.spec
 	s.Table = o.Table
 	return s

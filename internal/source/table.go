@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -56,8 +56,8 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	for _, o := range s.Outboxes {
-		t, err := table.Open(ctx, sql, o.Spec())
-		if errors.Is(err, table.ErrMissing) {
+		t, err := outboxsql.Open(ctx, sql, o.Spec())
+		if errors.Is(err, outboxsql.ErrMissing) {
 			continue
 		}
 		if err != nil {
@@ -69,7 +69,7 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 		t.Binding.Pin()
 		s.LogUnnamed(o, t.Binding)
 		if order, err := t.Order(); err == nil && order.Doubt() != "" {
-			s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", table.OrderHint)
+			s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", outboxsql.OrderHint)
 		}
 	}
 	return nil
@@ -98,9 +98,9 @@ func (s *Source) RequireOrder(ctx context.Context, sql *pgx.Conn, allowed bool) 
 }
 
 // Fitting opens the outbox's table. It returns nil if the table is missing or does not fit, which other checks report.
-func (o *Outbox) Fitting(ctx context.Context, q table.Querier) (*table.Table, error) {
-	t, err := table.Open(ctx, q, o.Spec())
-	if errorpolicy.IsSchema(err) || errors.Is(err, table.ErrMissing) {
+func (o *Outbox) Fitting(ctx context.Context, q outboxsql.Querier) (*outboxsql.Table, error) {
+	t, err := outboxsql.Open(ctx, q, o.Spec())
+	if errorpolicy.IsSchema(err) || errors.Is(err, outboxsql.ErrMissing) {
 		return nil, nil
 	}
 	return t, err

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -23,7 +23,7 @@ func (s *Source) All() []*Outbox {
 
 // DescribeTables sets Shape, or else Refused, of each published table. If a table turns out to have a geometry or none, its Config,
 // Table, Route, Features and Places are replaced, so no session may be running. The error is never a refusal.
-func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
+func (s *Source) DescribeTables(ctx context.Context, q outboxsql.Querier) error {
 	for _, o := range s.Tables {
 		shape, err := s.ReadShape(ctx, q, o.Changes)
 		if refused := (*slot.RefusedError)(nil); err != nil && !errors.As(err, &refused) {
@@ -41,14 +41,14 @@ func (s *Source) DescribeTables(ctx context.Context, q table.Querier) error {
 
 // ReadShape is table.ReadShape, and also sets the published names of the columns. It refuses a table that those names or its subject do
 // not fit. It may be called during a session.
-func (s *Source) ReadShape(ctx context.Context, q table.Querier, t *config.Table) (*changes.Shape, error) {
+func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.Table) (*changes.Shape, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	others := slices.Clone(s.Slot.Tables)
 	for _, other := range s.Config.Tables {
 		others = append(others, other.Table)
 	}
-	shape, err := table.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
+	shape, err := outboxsql.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func GeometryOf(shape *changes.Shape) string {
 
 // DescribeTablesOf is DescribeTables with the geometry columns that the tables have had according to a checkpoint, which may be nil. A
 // column that was added since is published only if the configuration names it.
-func (s *Source) DescribeTablesOf(ctx context.Context, q table.Querier, cp *publish.Checkpoint) error {
+func (s *Source) DescribeTablesOf(ctx context.Context, q outboxsql.Querier, cp *publish.Checkpoint) error {
 	var ledger changes.Ledger
 	if cp != nil {
 		ledger, _ = changes.DecodeLedger(cp.Tables) // a start reports a ledger that cannot be read

@@ -9,9 +9,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/exactjson"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -61,7 +61,7 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 		return nil, err
 	}
 	defer CloseSQL(ctx, sql)
-	tx, err := table.Look(ctx, sql)
+	tx, err := outboxsql.Look(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, err
 }
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
-func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k table.Takeover, err error) {
+func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k outboxsql.Takeover, err error) {
 	if !s.recordsTakeover(o) {
 		return k, nil
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // UnsentColumn is a mapped column that the slot does not send.
@@ -42,7 +42,7 @@ func UnsentColumns(ctx context.Context, sql *pgx.Conn, publication string, t *ev
 	unsent, err := pgx.CollectRows(rows, pgx.RowToStructByPos[UnsentColumn])
 	var columns []event.Column
 	if err == nil && len(unsent) > 0 {
-		columns, err = table.Columns(ctx, sql, t.Name)
+		columns, err = outboxsql.Columns(ctx, sql, t.Name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read published columns of %s: %w", t.Name, err)

@@ -21,7 +21,7 @@ func TestCachedResultDependsOnTheSourceOfTheProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(opened), "/internal/bridge/pipeline\n") {
+	if !strings.Contains(string(opened), "/internal/bridge/wal/pipeline\n") {
 		t.Errorf("a change of the main loop would leave the result in the cache; the test has opened:\n%s", opened)
 	}
 }

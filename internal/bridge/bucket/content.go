@@ -15,10 +15,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -76,7 +76,7 @@ func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 	if err != nil {
 		return nil, err
 	}
-	columns, err := table.Columns(ctx, conn, t.Name)
+	columns, err := outboxsql.Columns(ctx, conn, t.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	if id == nil {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
 	}
-	row, err := table.One(ctx, conn, o.Spec(), id, p.Key)
+	row, err := outboxsql.One(ctx, conn, o.Spec(), id, p.Key)
 	if err != nil && slot.Transient(err) {
 		return nil, nil, err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // ReadBytes bounds what is read of parked or requested rows at once. The last row may exceed it.

@@ -3,8 +3,8 @@ package inflight
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

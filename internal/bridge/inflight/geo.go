@@ -5,7 +5,7 @@ import (
 	"cmp"
 
 	"github.com/tidegate-cdc/tidegate/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
 // geo is what a row needs to look a geometry up.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
 // Record is what an outbox yields: the values of one row, from the slot, from its table or from the bucket of parked rows.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
 // CheckStray returns a *stray.Error if a mapped column has a byte without a Unicode equivalent.

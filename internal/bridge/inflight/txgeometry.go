@@ -2,7 +2,7 @@ package inflight
 
 import (
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/features"
+	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 )
 
 // TxGeometry finds each event's geometry among the feature changes of its own transaction. If the change comes after the event,

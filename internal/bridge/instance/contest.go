@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
 // ProblemContested is the restriction of a bridge whose source, slot or table another environment has tried to take.

@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // Problem is a reason why an outbox cannot be polled, or, if Mild is set, only slowly or out of order.
@@ -45,8 +45,8 @@ func (p *Problem) refusal(table string) error {
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one with other columns than configured an *event.SchemaError.
-func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.Table, a sqltable.Access, found []*Problem, err error) {
-	if t, err = sqltable.Open(ctx, sql, o.Spec()); errors.Is(err, sqltable.ErrMissing) {
+func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql.Table, a outboxsql.Access, found []*Problem, err error) {
+	if t, err = outboxsql.Open(ctx, sql, o.Spec()); errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", o.Table.Name),
 			Hint: "create it (tidegate migrate up), or correct outboxes[].table",
@@ -65,11 +65,11 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *sqltable.
 		}
 		found = append(found, altered)
 	} else if doubt := order.Doubt(); doubt != "" {
-		found = append(found, &Problem{Seen: doubt, Or: sqltable.OrderHint, Mild: true})
+		found = append(found, &Problem{Seen: doubt, Or: outboxsql.OrderHint, Mild: true})
 	}
 	if t.Marks && !t.Has(t.MarkColumn()) {
 		altered = &Problem{
-			Seen: "it has no column " + sqltable.PublishedAt, SQL: []string{"ALTER TABLE " + t.Quoted() + " ADD COLUMN " + sqltable.PublishedAt + " timestamptz"},
+			Seen: "it has no column " + outboxsql.PublishedAt, SQL: []string{"ALTER TABLE " + t.Quoted() + " ADD COLUMN " + outboxsql.PublishedAt + " timestamptz"},
 			Or: "set outboxes[].published to the column that marks published rows; or poll.published: delete, but never for an event store. " +
 				"Every row without a mark will be published: first mark or delete those already published",
 		}
@@ -109,16 +109,16 @@ func finishes(marks bool) string {
 }
 
 // unnumbered returns the problem of a table without an order column, and the column that its fix adds.
-func unnumbered(t *sqltable.Table) (p *Problem, added string) {
-	added = sqltable.Seq
+func unnumbered(t *outboxsql.Table) (p *Problem, added string) {
+	added = outboxsql.Seq
 	for n := 2; t.Has(added); n++ {
-		added = sqltable.Seq + strconv.Itoa(n)
+		added = outboxsql.Seq + strconv.Itoa(n)
 	}
 	p = &Problem{
-		Seen: "no integer column orders its rows", SQL: []string{sqltable.AddColumn(t.Name, added, t.CreatedName())},
+		Seen: "no integer column orders its rows", SQL: []string{outboxsql.AddColumn(t.Name, added, t.CreatedName())},
 		Or: "set outboxes[].order_by to a column that increases with every insert, such as its time",
 	}
-	if added != sqltable.Seq {
+	if added != outboxsql.Seq {
 		if p.OrderBy = config.InlineYAML(added); t.Due != "" {
 			p.OrderBy = config.InlineYAML([]string{t.Due, added})
 		}

@@ -3,7 +3,7 @@ package poller
 import (
 	"time"
 
-	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // floor is the place from which a poller looks for partitions that have work. It skips dead index entries: with 400,000 of them, which
@@ -18,7 +18,7 @@ type floor struct {
 }
 
 const (
-	lowest = sqltable.Lowest
+	lowest = outboxsql.Lowest
 	// After a search without the floor, it applies for floorFactor times as long as that took, and at most for floorAtMost.
 	floorFactor = 10
 	floorAtMost = 5 * time.Second

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // forget carries out a request to forget discarded rows, once they are marked or deleted in their tables. Any number of instances may

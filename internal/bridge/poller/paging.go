@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // passed describes the blocked rows at the head of a table whose aggregates SQL cannot tell. The server leaves them out of later reads.
@@ -43,7 +43,7 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		began                 = time.Now()
 	)
 	query, args := t.readStatement(everyPartition(), blocked, limit)
-	err = p.query(ctx, t, sqltable.SkipPages(query, known, pageRows), args, func(r *row) bool {
+	err = p.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
 		switch at = r.rank; {
 		case same < known:
 			defer p.Pool.Put(r.Row)

@@ -13,8 +13,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // lockPartitions locks up to limit partitions that have unpublished rows, the oldest first. It leaves out those that another poller has
@@ -50,14 +50,14 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 
 // lockAll locks all free partitions, or none.
 func (p *Poller) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
-	err = p.sql.QueryRow(ctx, sqltable.ClaimAll(), t.Table.Name).Scan(&parts)
+	err = p.sql.QueryRow(ctx, outboxsql.ClaimAll(), t.Table.Name).Scan(&parts)
 	return parts, err
 }
 
 // query runs a statement of t.sql that returns rows, and calls each until that returns false.
 func (p *Poller) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
 	more := true
-	return sqltable.Rows(ctx, p.sql, query, args, func(all decoder.Tuple) error {
+	return outboxsql.Rows(ctx, p.sql, query, args, func(all decoder.Tuple) error {
 		if !more {
 			return nil
 		}
@@ -68,17 +68,17 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 			n, _ := strconv.ParseInt(string(all[i].Data), 10, 64)
 			return n
 		}
-		end := sqltable.ColValues + len(t.described.Binding.Columns())
-		values := all[sqltable.ColValues:end]
+		end := outboxsql.ColValues + len(t.described.Binding.Columns())
+		values := all[outboxsql.ColValues:end]
 		r := &row{
 			Row:  p.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
-			ctid: string(all[sqltable.ColCtid].Data), part: int32(number(sqltable.ColPart)), place: number(sqltable.ColPlace),
-			stamp: number(sqltable.ColStamp), aggregate: number(sqltable.ColAggregate), id: number(sqltable.ColID),
-			relation: number(sqltable.ColRelation), version: number(sqltable.ColVersion), rank: int(number(end)), sum: number(end + 1),
-			xmin: number(sqltable.ColXmin), tie: number(sqltable.ColTie),
+			ctid: string(all[outboxsql.ColCtid].Data), part: int32(number(outboxsql.ColPart)), place: number(outboxsql.ColPlace),
+			stamp: number(outboxsql.ColStamp), aggregate: number(outboxsql.ColAggregate), id: number(outboxsql.ColID),
+			relation: number(outboxsql.ColRelation), version: number(outboxsql.ColVersion), rank: int(number(end)), sum: number(end + 1),
+			xmin: number(outboxsql.ColXmin), tie: number(outboxsql.ColTie),
 		}
 		if r.Owner = r; r.Event.ID == nil {
-			r.Unnamed = ";" + string(all[sqltable.ColStamp].Data) // no key begins like this
+			r.Unnamed = ";" + string(all[outboxsql.ColStamp].Data) // no key begins like this
 		}
 		if t.sql.Paged && r.hasAggregate() {
 			sum := sha256.Sum256([]byte(string(r.Event.AggregateType) + "\x00" + string(r.Event.AggregateID)))
@@ -132,8 +132,8 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	if t == nil || t.described.Due == "" || entry.Key == "" {
 		return "", nil
 	}
-	row, err := sqltable.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
-	if sqltable.NotOfType(err) { // the id's column has changed
+	row, err := outboxsql.One(ctx, p.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
+	if outboxsql.NotOfType(err) { // the id's column has changed
 		return "", nil
 	}
 	return row.NotBefore, err

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	sqltable "github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
-	partitions = sqltable.Partitions
+	partitions = outboxsql.Partitions
 	// batchPartitions is the most partitions that one batch locks. The pollers of four instances find work at the same time.
 	batchPartitions = partitions / (4 * pollers)
 	// indexEvery is how often a poller looks whether the index of unpublished rows was created or dropped.
@@ -22,8 +22,8 @@ const (
 // table is an outbox with what one poller knows about it.
 type table struct {
 	*source.Outbox
-	described *sqltable.Table
-	sql       *sqltable.Polling
+	described *outboxsql.Table
+	sql       *outboxsql.Polling
 	indexAt   time.Time // when sql was chosen
 	mapping   string
 	agreement
@@ -93,5 +93,5 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 func (p *Poller) begin(ctx context.Context) error {
 	return p.sql.PgConn().Exec(ctx, fmt.Sprintf(
 		"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '%ds'; SET LOCAL jit = off; %s",
-		int(idleTimeout.Seconds()), strings.Join(sqltable.AsReplicated, "; "))).Close()
+		int(idleTimeout.Seconds()), strings.Join(outboxsql.AsReplicated, "; "))).Close()
 }

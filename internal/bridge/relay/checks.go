@@ -11,14 +11,14 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -52,7 +52,7 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 				Code: exitcode.NATS,
 				Err: fmt.Errorf("read checkpoint of source %q: not found, but stream %s holds events of the source up to sequence %d (position %s), and slot %s is confirmed up to %s: NATS has lost the checkpoint",
 					b.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Slot.Slot, at.Confirmed),
-				Hint: recovery.CheckpointLost.Advice() + ". Was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
+				Hint: incident.CheckpointLost.Advice() + ". Was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 		if t == nil {
 			continue
 		}
-		var unordered *table.OrderError
+		var unordered *outboxsql.OrderError
 		if _, err := t.Order(); !errors.As(err, &unordered) {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -133,7 +133,7 @@ func (s *featureEnv) repair(t *testing.T) int64 {
 	}
 	defer v.Close()
 	r, err := v.Repair(t.Context(), verify.RepairOptions{
-		Options: verify.Options{Window: backfill.Window{All: true}, Timeout: time.Minute}, Late: "repair",
+		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair",
 	})
 	if err != nil {
 		t.Fatal(err)

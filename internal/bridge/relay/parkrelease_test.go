@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -32,7 +32,7 @@ func TestReplayedRowsDoNotOvertakeAParkedOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.SetReplay(&snapshot.ReplayOptions{Follow: true})
+	r.SetReplay(&oldrows.ReplayOptions{Follow: true})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()

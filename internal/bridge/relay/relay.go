@@ -12,18 +12,18 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/owner"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -38,9 +38,9 @@ type Relay struct {
 	unsent     unsentWatch
 	polled     poller.Streams
 
-	replay       *snapshot.ReplayOptions // nil if this is not a replay
-	replaySeenAt time.Time               // when the replay that this instance stands by for last wrote its checkpoint
-	oneShot      bool                    // set for a command, which does not stand by for a replay
+	replay       *oldrows.ReplayOptions // nil if this is not a replay
+	replaySeenAt time.Time              // when the replay that this instance stands by for last wrote its checkpoint
+	oneShot      bool                   // set for a command, which does not stand by for a replay
 
 	refused    owner.Contest // the last time that this process has found the source published from another server
 	hasHistory bool          // NATS has shown that the slot is this source's

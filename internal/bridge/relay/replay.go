@@ -8,20 +8,20 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // SetReplay has the relay replace a slot that was lost or dropped. It creates a slot of the same name, publishes from its
 // snapshot the rows that the streams lack, marked Tidegate-Late: replay, and continues from there, or returns nil. Until all of
 // these rows are stored no other instance takes over the source, even if this process ends.
-func (b *Relay) SetReplay(r *snapshot.ReplayOptions) { b.replay = r }
+func (b *Relay) SetReplay(r *oldrows.ReplayOptions) { b.replay = r }
 
 // mayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
 func (b *Relay) mayReplaceSlot() bool { return b.replay != nil || b.Config.Slot.OnLost == "replay" }
@@ -29,11 +29,11 @@ func (b *Relay) mayReplaceSlot() bool { return b.replay != nil || b.Config.Slot.
 func (b *Relay) replayOnly() bool { return b.replay != nil && !b.replay.Follow }
 
 // replayOptions returns the options given to SetReplay. A replay because of slot.on_lost uses the defaults.
-func (b *Relay) replayOptions() *snapshot.ReplayOptions {
+func (b *Relay) replayOptions() *oldrows.ReplayOptions {
 	if b.replay != nil {
 		return b.replay
 	}
-	return &snapshot.ReplayOptions{}
+	return &oldrows.ReplayOptions{}
 }
 
 // gapTimeout bounds the counting of rows for an error message.
@@ -60,11 +60,11 @@ func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpo
 // madeSince counts the rows of an outbox by created_at. known is false if the table has no such column or the role cannot count
 // the rows.
 func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.Time) (n int64, known bool) {
-	t, err := table.Open(ctx, sql, o.Spec())
+	t, err := outboxsql.Open(ctx, sql, o.Spec())
 	if err != nil || t.CreatedName() == "" || o.Replayable() != nil {
 		return 0, false
 	}
-	n, err = source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+table.And(t.Created(">", since), t.Ours()))
+	n, err = source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Created(">", since), t.Ours()))
 	return n, err == nil
 }
 
@@ -95,7 +95,7 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if cp == nil {
 		return false, &exitcode.Error{
 			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.Config.Source.Name),
-			Hint: "start a new source with tidegate run; otherwise " + recovery.CheckpointLost.Advice(),
+			Hint: "start a new source with tidegate run; otherwise " + incident.CheckpointLost.Advice(),
 		}
 	}
 	// With an unfinished replay, a slot that looks active may belong to a process that has died. That shows when the slot becomes

@@ -10,19 +10,19 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/parker"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/streamcheck"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/tablecopy"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/parker"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/owner"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -139,7 +139,7 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, sql *pgx.Conn, srv *slot.Server, streams []*publish.Stream, schemaErr error) error {
 	o := pipeline.Options{
 		Mode: next, DatabaseOID: srv.DatabaseOID, Streams: streams, Found: srv.Slot, Unreadable: schemaErr, FeaturesFrom: b.featuresFrom,
-		Parker: parker.New, Copy: snapshot.CopyAll, ReplayOnly: b.replayOnly(),
+		Parker: parker.New, Copy: oldrows.CopyAll, ReplayOnly: b.replayOnly(),
 		Postgres: pipeline.Postgres{Connect: connectSlot, WatchShutdown: slot.Watch, Drift: b.Drift, Tables: b.TableWatcher},
 	}
 	if next == pipeline.ModeReplay {

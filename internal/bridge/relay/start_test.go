@@ -11,7 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -229,7 +229,7 @@ func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	}
 	defer v.Close()
 	r, err := v.Repair(t.Context(), verify.RepairOptions{
-		Options: verify.Options{Window: backfill.Window{All: true}, Timeout: time.Minute}, Late: "repair",
+		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair",
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
-	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -152,7 +152,7 @@ func (s startState) dropped() error {
 	return &exitcode.Error{
 		Code: exitcode.SlotLost,
 		Err:  fmt.Errorf("resume slot %s: it does not exist any more, but the checkpoint refers to it: %s", s.slotName, s.missingSince(cp)),
-		Hint: recovery.SlotMissing.Advice() + ". Find out who dropped it, or whether PostgreSQL was restored",
+		Hint: incident.SlotMissing.Advice() + ". Find out who dropped it, or whether PostgreSQL was restored",
 	}
 }
 

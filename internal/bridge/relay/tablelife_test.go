@@ -12,7 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -39,7 +39,7 @@ type tableLife struct {
 	t       *testing.T
 	natsURL string
 	relay   *relay.Relay
-	replay  *snapshot.ReplayOptions
+	replay  *oldrows.ReplayOptions
 }
 
 func newTableLife(t *testing.T) *tableLife {
@@ -323,7 +323,7 @@ func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 	for name, lose := range map[string]func(*tableLife) error{
 		"slot": func(s *tableLife) error {
 			s.dropSlot()
-			s.replay = &snapshot.ReplayOptions{Follow: true}
+			s.replay = &oldrows.ReplayOptions{Follow: true}
 			return nil
 		},
 		"stream":     func(s *tableLife) error { return s.js.DeleteStream(s.t.Context(), "OUTBOX") },

@@ -3,8 +3,8 @@ package relay
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
-	"github.com/tidegate-cdc/tidegate/internal/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 

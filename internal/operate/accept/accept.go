@@ -11,18 +11,18 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/owner"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -31,7 +31,7 @@ import (
 type Acceptance struct {
 	*history.Plan
 	// State is what was found, without the outboxes.
-	State recovery.State
+	State incident.State
 	// NoSlot is why the slot cannot be used; nil if it can. A replay must then follow.
 	NoSlot error
 
@@ -42,8 +42,8 @@ type Acceptance struct {
 	found   *publish.Checkpoint // nil if there is none
 	refusal error               // why tidegate accept cannot apply the plan by itself
 	discard []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
-	gap     *backfill.Gap       // the rows that the slot has not delivered; nil if there are none
-	whole   *backfill.Gap       // the same with the rows that the streams have lost, and those after a lost slot
+	gap     *missing.Gap        // the rows that the slot has not delivered; nil if there are none
+	whole   *missing.Gap        // the same with the rows that the streams have lost, and those after a lost slot
 	doubted []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
 	notes   *poller.LostNotes   // of a polling source; otherwise nil
 }
@@ -113,7 +113,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if err := a.describeTables(ctx, cp); err != nil {
 		return err
 	}
-	if a.observeCheckpoint(cp, srv); a.State.Slot == recovery.Held {
+	if a.observeCheckpoint(cp, srv); a.State.Slot == incident.Held {
 		return nil
 	}
 	if a.NoSlot != nil && cp != nil && cp.Identity.SameDatabase(srv.Identity) {
@@ -167,7 +167,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if contest.IsCopy(&a.server, cp) {
 		what := "the source was published from " + contest.Owner.String() + " while this server was running too"
 		a.Findings = append(a.Findings, history.Finding{What: what, Lost: "the rows that only that server has"})
-		a.State.Divergences = append(a.State.Divergences, recovery.OtherDatabase.Incident(what+"; if this is another environment, do not go on, and "+owner.Separate))
+		a.State.Divergences = append(a.State.Divergences, incident.OtherDatabase.Incident(what+"; if this is another environment, do not go on, and "+owner.Separate))
 	}
 	if err := a.rebaseTables(ctx, kept, srv); err != nil {
 		return errorpolicy.FromNATS(err)
@@ -251,7 +251,7 @@ func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
 	return errorpolicy.ToExit(a.apply(ctx, a.whole))
 }
 
-func (a *Acceptance) apply(ctx context.Context, gap *backfill.Gap) error {
+func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	if a.notes != nil {
 		if err := a.recordGap(ctx, gap); err != nil {
 			return err

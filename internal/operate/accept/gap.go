@@ -5,21 +5,21 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // gapAfter returns the rows that the slot has not delivered since a checkpoint, which may be nil. It returns nil if there are none.
 // Without a slot, the checkpoint's horizon shows them to the replay.
-func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *backfill.Gap {
+func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missing.Gap {
 	if cp == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (a *Acceptance) Gap() string {
 	return a.gap.String()
 }
 
-func (a *Acceptance) recordGap(ctx context.Context, gap *backfill.Gap) error {
+func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 	if gap == nil {
 		return nil
 	}
@@ -69,12 +69,12 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *backfill.Gap) error {
 }
 
 // WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.
-func (a *Acceptance) WholeGap() *backfill.Gap { return a.whole }
+func (a *Acceptance) WholeGap() *missing.Gap { return a.whole }
 
 // findWholeGap adds to the gap what a lost slot has not delivered, and what the streams have lost. cp may be nil.
 func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
 	a.whole = a.gap
-	if cp != nil && a.State.Phase != recovery.FirstStart && (a.NoSlot != nil || a.State.Phase == recovery.Replaying) {
+	if cp != nil && a.State.Phase != incident.FirstStart && (a.NoSlot != nil || a.State.Phase == incident.Replaying) {
 		a.whole = source.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)
 	}
 	unknown := false // nothing shows which rows were published
@@ -84,7 +84,7 @@ func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, s
 			return err
 		}
 		if unknown = since.IsZero(); !unknown {
-			a.whole = &backfill.Gap{Why: "the slot and the checkpoint were lost", Since: since}
+			a.whole = &missing.Gap{Why: "the slot and the checkpoint were lost", Since: since}
 		}
 	}
 	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
@@ -94,9 +94,9 @@ func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, s
 		case st.Lost != nil:
 			a.addLoss(st.Name, a.lossOf(st.Lost, st.Fingerprint.First <= 1))
 		case unknown, cp == nil && st.Last == 0:
-			a.addLoss(st.Name, backfill.Loss{Whole: true})
+			a.addLoss(st.Name, missing.Loss{Whole: true})
 		case forgot && st.Fingerprint.First <= 1 && a.expectsEveryRow(st.Name): // a row that was parked may be older than the first message
-			a.addLoss(st.Name, backfill.Loss{Whole: true})
+			a.addLoss(st.Name, missing.Loss{Whole: true})
 		}
 	}
 	return nil
@@ -124,12 +124,12 @@ func (a *Acceptance) expectsEveryRow(stream string) bool {
 
 // lossOf returns the rows that a loss concerns. untrimmed means that the stream is missing now, or begins at sequence 1. If such a stream has
 // lost its first message, a later verify expects every row in it.
-func (a *Acceptance) lossOf(lost *publish.LostError, untrimmed bool) backfill.Loss {
-	return backfill.Loss{Since: lost.After, Whole: (lost.From <= 1 || untrimmed) && (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip")}
+func (a *Acceptance) lossOf(lost *publish.LostError, untrimmed bool) missing.Loss {
+	return missing.Loss{Since: lost.After, Whole: (lost.From <= 1 || untrimmed) && (a.source.Polls() || a.source.Config.Slot.Snapshot != "skip")}
 }
 
-func (a *Acceptance) addLoss(stream string, loss backfill.Loss) {
-	gap := backfill.Gap{Why: "NATS has lost messages or records", Losses: map[string]backfill.Loss{stream: loss}}
+func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
+	gap := missing.Gap{Why: "NATS has lost messages or records", Losses: map[string]missing.Loss{stream: loss}}
 	if a.whole == nil {
 		a.whole = &gap
 		return

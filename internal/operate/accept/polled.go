@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -31,7 +31,7 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 		a.Findings = append(a.Findings, history.Finding{
 			What: lost.Error(), Lost: "these messages, except rows that are still in their tables: tidegate verify --repair publishes them again",
 		})
-		a.State.Divergences = append(a.State.Divergences, recovery.StreamLost.Incident(lost.Stream+": "+lost.Reason))
+		a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(lost.Stream+": "+lost.Reason))
 	}
 	return a.findPolledGap(ctx)
 }
@@ -56,12 +56,12 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 		if i := slices.IndexFunc(a.notes.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
 			a.addLoss(sc.Name, a.lossOf(a.notes.Streams[i], state.First <= 1))
 		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
-			a.addLoss(sc.Name, backfill.Loss{Whole: true})
-			a.State.Divergences = append(a.State.Divergences, recovery.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
+			a.addLoss(sc.Name, missing.Loss{Whole: true})
+			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
 		}
 	}
 	if noBucket && used {
-		a.State.Divergences = append(a.State.Divergences, recovery.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen"+neverStarted))
+		a.State.Divergences = append(a.State.Divergences, incident.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen"+neverStarted))
 	}
 	return nil
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/invalidation"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -26,14 +26,14 @@ const neverStarted = "; if this source was never started, use tidegate run inste
 
 func (a *Acceptance) observeSlot(srv *slot.Server) {
 	s, lost := &a.State, (*slot.LostError)(nil)
-	s.Slot, s.SlotName = recovery.Free, a.source.Slot.Slot
+	s.Slot, s.SlotName = incident.Free, a.source.Slot.Slot
 	switch held := a.checkFree(srv); {
 	case errors.As(a.NoSlot, &lost):
-		s.Slot, s.SlotWhy = recovery.Lost, lost.Reason+"; so that it does not happen again, "+invalidation.Advice(lost.Reason, lost.Err)
+		s.Slot, s.SlotWhy = incident.Lost, lost.Reason+"; so that it does not happen again, "+invalidation.Advice(lost.Reason, lost.Err)
 	case a.NoSlot != nil:
-		s.Slot = recovery.Missing
+		s.Slot = incident.Missing
 	case held != nil:
-		s.Slot = recovery.Held
+		s.Slot = incident.Held
 		a.refuse(held)
 	}
 }
@@ -44,13 +44,13 @@ func (a *Acceptance) observeCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 	switch {
 	case cp == nil || cp.Phase == "":
 	case cp.Phase == pipeline.PhaseReplay && cp.Identity.SameDatabase(srv.Identity):
-		s.Phase = recovery.Replaying
+		s.Phase = incident.Replaying
 	case cp.Identity.SameDatabase(srv.Identity) || cp.Identity.SystemID == "": // it has none until the slot exists
-		s.Phase = recovery.FirstStart
+		s.Phase = incident.FirstStart
 	}
 	switch {
-	case s.Slot != recovery.Held:
-	case s.Phase != recovery.Streaming:
+	case s.Slot != incident.Held:
+	case s.Phase != incident.Streaming:
 		s.Rival = "wait for the process that holds slot " + s.SlotName + ": it is publishing rows from the tables"
 	case cp == nil || !cp.Identity.SameSlot(srv.Identity):
 		s.Rival = "a process holds slot " + s.SlotName + ", but source " + a.source.Config.Source.Name + " has no checkpoint of that slot; " +
@@ -60,34 +60,34 @@ func (a *Acceptance) observeCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 
 func (a *Acceptance) observeDivergences(cp *publish.Checkpoint, srv *history.Server, streams []history.Stream, drifted *history.Finding) {
 	s := &a.State
-	add := func(k recovery.Kind, format string, args ...any) {
+	add := func(k incident.Kind, format string, args ...any) {
 		s.Divergences = append(s.Divergences, k.Incident(fmt.Sprintf(format, args...)))
 	}
 	switch {
 	case cp == nil:
-		add(recovery.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted+"; if the slot is another environment's, do not go on")
-	case s.Phase == recovery.FirstStart:
+		add(incident.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted+"; if the slot is another environment's, do not go on")
+	case s.Phase == incident.FirstStart:
 	case cp.Identity != srv.Identity:
-		add(recovery.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)
+		add(incident.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)
 	case srv.Diverged(cp) != nil:
-		add(recovery.HistoryDiverged, "%s", srv.Diverged(cp).Why)
-	case cp.Confirmable < srv.Confirmed && s.Phase == recovery.Streaming:
-		add(recovery.SlotAhead, "it is confirmed up to %s, and the checkpoint ends at %s; NATS was restored, or the slot was replaced", srv.Confirmed, cp.Confirmable)
+		add(incident.HistoryDiverged, "%s", srv.Diverged(cp).Why)
+	case cp.Confirmable < srv.Confirmed && s.Phase == incident.Streaming:
+		add(incident.SlotAhead, "it is confirmed up to %s, and the checkpoint ends at %s; NATS was restored, or the slot was replaced", srv.Confirmed, cp.Confirmable)
 	}
-	s.Unused = cp == nil && s.Slot == recovery.Missing
+	s.Unused = cp == nil && s.Slot == incident.Missing
 	for _, st := range streams {
 		s.Unused = s.Unused && (st.Last == 0 || st.Name == publish.ParkedStream)
 		if st.Lost != nil && st.Name == publish.ParkedStream {
-			add(recovery.BucketLost, "%s", st.Lost.Reason)
+			add(incident.BucketLost, "%s", st.Lost.Reason)
 		} else if st.Lost != nil {
-			add(recovery.StreamLost, "%s: %s", st.Name, st.Lost.Reason)
+			add(incident.StreamLost, "%s: %s", st.Name, st.Lost.Reason)
 		}
 	}
 	if drifted != nil {
-		add(recovery.PublicationAltered, "%s", drifted.What)
+		add(incident.PublicationAltered, "%s", drifted.What)
 	}
-	if len(s.Divergences) == 0 && len(a.Findings) > 0 && s.Phase == recovery.Streaming {
-		add(recovery.HistoryDiverged, "%s", a.Findings[0].What)
+	if len(s.Divergences) == 0 && len(a.Findings) > 0 && s.Phase == incident.Streaming {
+		add(incident.HistoryDiverged, "%s", a.Findings[0].What)
 	}
 	s.ForeignEvents = int64(len(a.Events))
 }
@@ -99,7 +99,7 @@ func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*
 	if !errors.As(err, &unfit) || unfit.Object != "publication "+c.Publication {
 		return found, catalog, err
 	}
-	fix := recovery.Statement{SQL: unfit.Fix, Why: unfit.Error()}
+	fix := incident.Statement{SQL: unfit.Fix, Why: unfit.Error()}
 	if create := slot.CreatePublicationSQL(c.Publication, c.Tables); strings.HasPrefix(fix.SQL, create) {
 		fix.SQL = create
 	} else if !strings.HasPrefix(fix.SQL, "ALTER PUBLICATION") {
@@ -138,7 +138,7 @@ func (a *Acceptance) observeStreams(ctx context.Context) error {
 		a.State.Gap = open.String()
 	}
 	for _, sc := range a.source.Config.Streams {
-		s := recovery.Stream{Name: sc.Name, Subjects: a.source.Subjects(sc.Name), Create: sc.Create}
+		s := incident.Stream{Name: sc.Name, Subjects: a.source.Subjects(sc.Name), Create: sc.Create}
 		if len(s.Subjects) == 0 {
 			continue
 		}

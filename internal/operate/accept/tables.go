@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -70,10 +70,10 @@ func (a *Acceptance) observeTables(ctx context.Context) error {
 	defer source.CloseSQL(ctx, sql)
 	c, created := a.source.Config.Slot, false
 	for _, o := range a.source.Tables {
-		t := recovery.Table{Name: o.Changes.Table, Stream: o.StreamName}
+		t := incident.Table{Name: o.Changes.Table, Stream: o.StreamName}
 		if refused := (*slot.RefusedError)(nil); errors.As(o.Refused, &refused) {
 			t.Problem, t.Fix = refused.Seen, refused.Fix
-		} else if in, err := table.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
+		} else if in, err := outboxsql.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
 			return err
 		} else if may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name}); err != nil {
 			return err

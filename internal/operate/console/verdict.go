@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -100,7 +100,7 @@ func slotFindings(f *facts) (all []finding) {
 	var causes []string
 	for _, c := range r.Causes {
 		if c.Kind == slotmonitor.CauseDrift {
-			all = append(all, finding{bad, "The publication leaves rows out", c.Text, hints(recovery.PublicationAltered.Advice(), recovery.Command)})
+			all = append(all, finding{bad, "The publication leaves rows out", c.Text, hints(incident.PublicationAltered.Advice(), incident.Command)})
 		} else {
 			causes = append(causes, c.Text)
 		}
@@ -108,9 +108,9 @@ func slotFindings(f *facts) (all []finding) {
 	why := strings.Join(append(slices.Clone(r.Reasons), causes...), "; ")
 	switch {
 	case r.Level == slotmonitor.Lost:
-		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{Reason: r.Invalid}).Hint(), recovery.Command)})
+		all = append(all, finding{bad, "The slot is lost", why, hints((&slot.LostError{Reason: r.Invalid}).Hint(), incident.Command)})
 	case !r.Exists && f.bridge != nil && r.Level != slotmonitor.OK:
-		all = append(all, finding{bad, "The slot does not exist", why, hints((&slot.MissingSlotError{}).Hint(), recovery.Command)})
+		all = append(all, finding{bad, "The slot does not exist", why, hints((&slot.MissingSlotError{}).Hint(), incident.Command)})
 	case r.Exists && r.Level != slotmonitor.OK && len(r.Reasons) > 0:
 		found := finding{warn, sentence(r.Reasons[0]), strings.Join(append(slices.Clone(r.Reasons[1:]), causes...), "; "), hints("", runDoctor)}
 		if r.Level.Bad() {
@@ -162,7 +162,7 @@ func noBridge(f *facts) finding {
 			hints("name the address of its HTTP server (http.listen there)", "tidegate console --bridge HOST:9464"),
 		}
 	}
-	hint := "if it has ended with exit code 4, 6 or 7, " + recovery.Command + " shows why"
+	hint := "if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why"
 	if f.slot != nil && !f.slot.Exists {
 		hint = "the slot does not exist. At a first start the bridge creates it; otherwise " + (&slot.MissingSlotError{}).Hint()
 	}
@@ -185,7 +185,7 @@ func (s *Server) bridgeFindings(f *facts) (all []finding) {
 			}
 			next := runDoctor
 			if p.What == instance.ProblemGap {
-				next = recovery.Command
+				next = incident.Command
 			}
 			all = append(all, finding{warn, "The bridge works with a restriction: " + p.What, p.Why, hints("", next)})
 		}

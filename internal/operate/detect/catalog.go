@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/capture"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
 )
 
 // relation is an ordinary or partitioned table.

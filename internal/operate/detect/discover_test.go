@@ -11,8 +11,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -88,7 +88,7 @@ func wantFit(t *testing.T, conn *pgx.Conn, finds []detect.Find) {
 			t.Error("rows are deleted, although tables have a mark")
 		}
 		for i := range cfg.Outboxes {
-			opened, err := table.Open(t.Context(), conn, source.SpecOf(cfg, &cfg.Outboxes[i]))
+			opened, err := outboxsql.Open(t.Context(), conn, source.SpecOf(cfg, &cfg.Outboxes[i]))
 			if err == nil {
 				_, err = opened.Order()
 			}

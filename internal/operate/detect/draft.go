@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // Usable divides finds into those that one configuration can publish, and the others. poll.published applies to all outboxes, so

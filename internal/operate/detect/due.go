@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // IsDelay reports whether a column's name is that of the time at which a row is to be published.
@@ -26,9 +26,9 @@ func MayDelay(column string) bool {
 // IsFarAhead returns the condition that a time is further in the future than a short lease, or the difference of two time zones, explains.
 func IsFarAhead(c event.Column) string {
 	if c.TypeOID == pgtype.TimestamptzOID {
-		return table.Column(c.Name) + " > now() + interval '10 minutes'"
+		return outboxsql.Column(c.Name) + " > now() + interval '10 minutes'"
 	}
-	return table.Column(c.Name) + " > now() + interval '1 day'"
+	return outboxsql.Column(c.Name) + " > now() + interval '1 day'"
 }
 
 // findDue returns the column that holds a row until its time, or nil. The time of the next attempt is one only if the application sets it:
@@ -39,7 +39,7 @@ func (g *guess) findDue() *column {
 	}
 	return g.t.find(func(c *column) bool {
 		waits := IsFarAhead(event.Column{Name: c.Name, TypeOID: c.TypeOID})
-		return c.isTime() && retryName.MatchString(c.folded) && g.count(table.And(waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
+		return c.isTime() && retryName.MatchString(c.folded) && g.count(outboxsql.And(waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
 	})
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // guess holds what the columns of a table appear to mean. A column is nil if the table has none for that part.
@@ -149,7 +149,7 @@ func (g *guess) order() {
 		g.note("No sequence orders its rows, so polling and the first start go by " + g.created.Name +
 			": that order is approximate. A slot publishes new rows in commit order. An identity column makes the order exact.")
 	default:
-		g.Numbering = table.AddColumn(g.Table, table.Seq, "")
+		g.Numbering = outboxsql.AddColumn(g.Table, outboxsql.Seq, "")
 		g.NotPolled = cmp.Or(g.NotPolled, "no column orders its rows: "+g.Numbering)
 		g.note("No column orders its rows: new rows are published in commit order, but rows older than the slot cannot be published. To add one: " +
 			g.Numbering + ";")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // filter is the value of the key only: the values that each column must have.
@@ -50,7 +50,7 @@ func (g *guess) leaveOut() {
 			g.doubt(c, unset(c), c.Name+" is set")
 		case deadName.MatchString(c.folded):
 			g.restrict(c, unset(c), "the old relay appears to give rows up with it")
-		case failedName.MatchString(c.folded) && g.mark.Pending == nil && !g.hasRelayIndex() && g.count(table.And(g.done(), isSet(c))) == 0:
+		case failedName.MatchString(c.folded) && g.mark.Pending == nil && !g.hasRelayIndex() && g.count(outboxsql.And(g.done(), isSet(c))) == 0:
 			g.doubt(c, unset(c), c.Name+" is set")
 		}
 	}
@@ -75,7 +75,7 @@ func (g *guess) leaveOut() {
 // doubt records that perhaps only the rows are to be published in which a column has one of some values. others describes the rest.
 func (g *guess) doubt(c *column, values []string, others string) {
 	g.doubtful[c.Name] = values
-	g.doubts = append(g.doubts, others+" ("+rowsHave(g.count(table.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")))+" that)")
+	g.doubts = append(g.doubts, others+" ("+rowsHave(g.count(outboxsql.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")))+" that)")
 }
 
 // restrict publishes only the rows in which a column has one of some values.
@@ -138,16 +138,16 @@ func (g *guess) exhausted() (c *column, condition string) {
 	switch {
 	case g.Framework != "":
 	case limit != nil && leftName.MatchString(limit.folded):
-		return limit, table.Column(limit.Name) + " <= 0"
+		return limit, outboxsql.Column(limit.Name) + " <= 0"
 	case c != nil && limit != nil:
-		return c, table.Column(c.Name) + " >= greatest(" + table.Column(limit.Name) + ", 1) AND " + table.Column(limit.Name) + " IS NOT NULL"
+		return c, outboxsql.Column(c.Name) + " >= greatest(" + outboxsql.Column(limit.Name) + ", 1) AND " + outboxsql.Column(limit.Name) + " IS NOT NULL"
 	case c != nil && g.status == nil && len(g.only) == 0:
 		at := 3
-		for _, r := range g.tally(table.Column(c.Name), g.pending(), nil) {
+		for _, r := range g.tally(outboxsql.Column(c.Name), g.pending(), nil) {
 			n, _ := strconv.Atoi(r.value)
 			at = max(at, n)
 		}
-		return c, table.Column(c.Name) + " >= " + strconv.Itoa(at)
+		return c, outboxsql.Column(c.Name) + " >= " + strconv.Itoa(at)
 	}
 	return nil, ""
 }
@@ -159,14 +159,14 @@ func (g *guess) doubtExhausted() {
 		return
 	}
 	lowest, rows := mostListed, 0
-	for _, r := range g.tally(table.Column(c.Name), table.And(g.pending(), condition), nil) {
+	for _, r := range g.tally(outboxsql.Column(c.Name), outboxsql.And(g.pending(), condition), nil) {
 		n, _ := strconv.Atoi(r.value)
 		lowest, rows = min(lowest, n), rows+r.rows
 	}
 	values := distinct(below(lowest), nullOf(c))
 	switch {
 	case rows == 0:
-	case lowest > 0 && g.count(table.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")) == rows:
+	case lowest > 0 && g.count(outboxsql.And(g.pending(), isOneOf(c, values)+" IS NOT TRUE")) == rows:
 		g.doubt(c, values, c.Name+" has reached "+strconv.Itoa(lowest))
 	default: // no list of values tells them from the others
 		g.doubts = append(g.doubts, "it has used up its attempts, by "+c.Name+" ("+rowsHave(rows)+" that; to keep such rows back, delete or mark them first)")

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
 // mark is the value of the key published.
@@ -134,7 +134,7 @@ func (g *guess) pending() string {
 	case g.mark.Pending != nil:
 		return isOneOf(c, g.mark.Pending)
 	case c.Type == "bool":
-		return table.Column(c.Name) + " IS NOT TRUE"
+		return outboxsql.Column(c.Name) + " IS NOT TRUE"
 	}
 	return isOneOf(c, []string{event.Null})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // labels are values of a status. event.Null is encoded as null.
@@ -56,7 +56,7 @@ func (g *guess) readings(c, at *column, pending []string) [][]string {
 	}
 	null, both := []string{event.Null}, distinct(pending, []string{event.Null})
 	var nulls group
-	for _, all := range g.tally("1", table.Column(c.Name)+" IS NULL", at) {
+	for _, all := range g.tally("1", outboxsql.Column(c.Name)+" IS NULL", at) {
 		nulls = all
 	}
 	switch {

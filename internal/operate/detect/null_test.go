@@ -6,8 +6,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -48,7 +48,7 @@ func TestNewRowsWithNullAreSelectedOrAskedAbout(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				opened, err := table.Open(t.Context(), conn, source.SpecOf(cfg, &cfg.Outboxes[0]))
+				opened, err := outboxsql.Open(t.Context(), conn, source.SpecOf(cfg, &cfg.Outboxes[0]))
 				if err != nil {
 					t.Fatalf("%v\n%s", err, text)
 				}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // mostAnswers is the number of values that a question offers for one purpose.
@@ -194,7 +194,7 @@ func (g *guess) askRival() {
 	}
 	rival := g.t.find(func(c *column) bool {
 		return c != m && c != g.created && (c.Type == "bool" || c.isUnsetTime()) && markName.MatchString(c.folded) &&
-			g.count(table.And(g.pending(), isSet(c), "("+g.t.failed()+") IS NOT TRUE")) > 0
+			g.count(outboxsql.And(g.pending(), isSet(c), "("+g.t.failed()+") IS NOT TRUE")) > 0
 	})
 	if rival != nil {
 		own := g.answerColumn(m)
@@ -209,7 +209,7 @@ func (g *guess) askRival() {
 // isSet returns the condition that a time or a flag is set.
 func isSet(c *column) string {
 	if c.Type == "bool" {
-		return table.Column(c.Name) + " IS TRUE"
+		return outboxsql.Column(c.Name) + " IS TRUE"
 	}
-	return table.Column(c.Name) + " IS NOT NULL"
+	return outboxsql.Column(c.Name) + " IS NOT NULL"
 }

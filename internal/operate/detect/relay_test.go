@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -168,7 +168,7 @@ func (r *oldRelay) judge(t *testing.T, conn *pgx.Conn, f detect.Find, polls bool
 		t.Fatal(err)
 	}
 	defer tx.Rollback(t.Context())
-	opened, err := table.Open(t.Context(), tx, source.SpecOf(cfg, &cfg.Outboxes[0]))
+	opened, err := outboxsql.Open(t.Context(), tx, source.SpecOf(cfg, &cfg.Outboxes[0]))
 	if err != nil {
 		return err.Error()
 	}
@@ -178,7 +178,7 @@ func (r *oldRelay) judge(t *testing.T, conn *pgx.Conn, f detect.Find, polls bool
 		}
 		return ids
 	}
-	want, due := []int{fresh, retried}, table.And(opened.Unpublished(), opened.IsDue())
+	want, due := []int{fresh, retried}, outboxsql.And(opened.Unpublished(), opened.IsDue())
 	if !polls && r.values[notDue] != nil { // init says so
 		want = append(want, notDue)
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
 // Bounds of a sample.
@@ -32,12 +32,12 @@ func (t *relation) sampler(ctx context.Context, conn *pgx.Conn) sampler {
 		if t.unread != nil {
 			return nil
 		}
-		value := table.Column(c.Name)
+		value := outboxsql.Column(c.Name)
 		if c.Type != "bytea" {
 			value += `::text COLLATE "C"`
 		}
 		sql := fmt.Sprintf(`SELECT v FROM (SELECT %s AS v FROM %s AS t LIMIT %d) s WHERE octet_length(v) <= %d GROUP BY v ORDER BY count(*) DESC, v LIMIT %d`,
-			value, table.Quote(t.Name), limit, maxValue, documentRows)
+			value, outboxsql.Quote(t.Name), limit, maxValue, documentRows)
 		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			v := stray.Replace(row[0].Data)
 			if c.Type == "bytea" {

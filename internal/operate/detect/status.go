@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // status is what a table shows about a column that holds the state of a row.
@@ -52,7 +52,7 @@ func (g *guess) values(c *column) []string {
 
 // readStatus finds out what the values of a status mean, from its default, its allowed values, partial indexes and rows.
 func (g *guess) readStatus(c, at *column) *status {
-	s := &status{column: c, at: at, initial: literals(c.Default), allowed: c.Labels, terms: g.t.terms(c), rows: g.tally(table.Column(c.Name), "true", at)}
+	s := &status{column: c, at: at, initial: literals(c.Default), allowed: c.Labels, terms: g.t.terms(c), rows: g.tally(outboxsql.Column(c.Name), "true", at)}
 	s.showsErrors = g.t.find(func(c *column) bool { return errorName.MatchString(c.folded) }) != nil
 	if s.allowed == nil && strings.Contains(c.Checks, " = ") {
 		s.allowed = literals(c.Checks)

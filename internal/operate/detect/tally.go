@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // group is the sampled rows that have one value.
@@ -28,9 +28,9 @@ type tally func(by, where string, at *column) []group
 // tally returns a tally of the table's newest rows, or of any if no index finds those. After an error it returns no groups, and
 // t.unread is set.
 func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
-	rows := "SELECT * FROM " + table.Quote(t.Name)
+	rows := "SELECT * FROM " + outboxsql.Quote(t.Name)
 	if c := t.find(func(c *column) bool { return c.isCounter() && c.Unique }); c != nil {
-		rows += " AS t ORDER BY " + table.Column(c.Name) + " DESC"
+		rows += " AS t ORDER BY " + outboxsql.Column(c.Name) + " DESC"
 	}
 	return func(by, where string, at *column) (groups []group) {
 		if t.unread != nil {
@@ -38,7 +38,7 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 		}
 		sql := fmt.Sprintf(`SELECT v, count(*), count(*) FILTER (WHERE timed), count(*) FILTER (WHERE failed), count(*) FILTER (WHERE timed AND NOT failed)
  FROM (SELECT left((%s)::text, 200) AS v, %s IS NOT NULL AS timed, (%s) IS TRUE AS failed FROM (%s LIMIT %d) AS t WHERE %s) AS s
- GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, table.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
+ GROUP BY v ORDER BY 2 DESC, v LIMIT %d`, by, outboxsql.Column(at.name()), t.failed(), rows, labelRows, where, documentRows)
 		t.unread = readRows(ctx, conn, sql, func(row decoder.Tuple) {
 			g := group{value: event.Null}
 			if row[0].Data != nil {
@@ -57,7 +57,7 @@ func (t *relation) tally(ctx context.Context, conn *pgx.Conn) tally {
 func (t *relation) failed() string {
 	signs := []string{"false"}
 	for _, c := range t.columns {
-		switch sql := table.Column(c.Name); {
+		switch sql := outboxsql.Column(c.Name); {
 		case limitName.MatchString(c.folded):
 		case c.isInteger() && (errorName.MatchString(c.folded) || strings.Contains(c.folded, "retr")):
 			signs = append(signs, sql+" > 0")
@@ -84,7 +84,7 @@ func readRows(ctx context.Context, conn *pgx.Conn, sql string, each func(decoder
 		if _, err := tx.Exec(ctx, `SET LOCAL statement_timeout = '5s'; SET LOCAL bytea_output = hex`); err != nil {
 			return err
 		}
-		return table.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			each(row)
 			return nil
 		})
@@ -96,9 +96,9 @@ func isOneOf(c *column, values []string) string {
 	terms := []string{"false"}
 	for _, v := range values {
 		if v == event.Null {
-			terms = append(terms, table.Column(c.Name)+" IS NULL")
+			terms = append(terms, outboxsql.Column(c.Name)+" IS NULL")
 		} else {
-			terms = append(terms, table.Column(c.Name)+" = "+table.Literal(v))
+			terms = append(terms, outboxsql.Column(c.Name)+" = "+outboxsql.Literal(v))
 		}
 	}
 	return "(" + strings.Join(terms, " OR ") + ")"

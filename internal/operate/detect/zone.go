@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // Times names the columns of an outbox that may hold a time without a zone. Each may be "".
@@ -50,7 +50,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 		FROM pg_class r JOIN pg_namespace n ON n.oid = r.relnamespace JOIN pg_attribute a ON a.attrelid = r.oid
 		JOIN pg_type y ON y.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(y.typbasetype, 0), y.oid)
 		LEFT JOIN pg_attrdef d ON d.adrelid = r.oid AND d.adnum = a.attnum WHERE n.nspname || '.' || r.relname = $1)
-	SELECT coalesce(nullif($4, ''), ` + table.ServerZone + `), coalesce(min(type) FILTER (WHERE name = $2), ''), coalesce(min(type) FILTER (WHERE name = $3), ''),
+	SELECT coalesce(nullif($4, ''), ` + outboxsql.ServerZone + `), coalesce(min(type) FILTER (WHERE name = $2), ''), coalesce(min(type) FILTER (WHERE name = $3), ''),
 		coalesce(string_agg(given, ' ' ORDER BY name <> $2) FILTER (WHERE name IN ($2, $3) AND type = 'timestamp'), ''),
 		coalesce(min(name) FILTER (WHERE key AND type IN ('int4', 'int8')), '') FROM c`
 	var f timeFacts
@@ -86,7 +86,7 @@ func (t Times) Doubt(ctx context.Context, conn *pgx.Conn) (*ZoneDoubt, error) {
 // judgeRows returns what the newest rows show against the zone, or nil. Rows that cannot be read show nothing.
 func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *ZoneDoubt) {
 	in := func(column, zone string) string {
-		return "(" + table.Column(column) + " AT TIME ZONE " + table.Literal(zone) + ")"
+		return "(" + outboxsql.Column(column) + " AT TIME ZONE " + outboxsql.Literal(zone) + ")"
 	}
 	var contradicts, fitsUTC, seen string
 	switch {
@@ -97,8 +97,8 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 		contradicts, fitsUTC, seen = ahead(f.zone), "NOT "+ahead("UTC"), t.Created+" is then in the future"
 	case f.createdType == "timestamptz" && f.dueType == "timestamp": // most rows are due when they are written
 		near := func(zone string) string {
-			return "count(*) FILTER (WHERE " + in(t.Due, zone) + " BETWEEN " + table.Column(t.Created) + " - interval '1 minute' AND " +
-				table.Column(t.Created) + " + interval '1 minute')"
+			return "count(*) FILTER (WHERE " + in(t.Due, zone) + " BETWEEN " + outboxsql.Column(t.Created) + " - interval '1 minute' AND " +
+				outboxsql.Column(t.Created) + " + interval '1 minute')"
 		}
 		contradicts, fitsUTC, seen = near("UTC")+" > "+near(f.zone), "true", t.Due+" agrees with "+t.Created+" in UTC"
 	default:
@@ -106,14 +106,14 @@ func (t Times) judgeRows(ctx context.Context, conn *pgx.Conn, f timeFacts) (d *Z
 	}
 	rows := fmt.Sprintf("LIMIT %d", labelRows)
 	if f.counter != "" {
-		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", table.Column(f.counter), documentRows)
+		rows = fmt.Sprintf("ORDER BY %s DESC LIMIT %d", outboxsql.Column(f.counter), documentRows)
 	}
-	sql := "SELECT " + contradicts + ", " + fitsUTC + " FROM (SELECT * FROM " + table.Quote(t.Table) + " AS t " + rows + ") AS t"
+	sql := "SELECT " + contradicts + ", " + fitsUTC + " FROM (SELECT * FROM " + outboxsql.Quote(t.Table) + " AS t " + rows + ") AS t"
 	_ = readRows(ctx, conn, sql, func(row decoder.Tuple) {
-		if !table.IsTrue(row[0]) {
+		if !outboxsql.IsTrue(row[0]) {
 			return
 		}
-		if d = (&ZoneDoubt{Seen: seen}); table.IsTrue(row[1]) {
+		if d = (&ZoneDoubt{Seen: seen}); outboxsql.IsTrue(row[1]) {
 			d.Zone = "UTC"
 		}
 	})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 )
 
 // exposedSQL selects, for each outbox in $1 and each of tidegate's own tables, the relations that are open to anybody, and through which

@@ -3,7 +3,7 @@ package doctor
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 

@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // sqlInAdvice matches from the first statement in a sentence to its end, or to a command for the shell.

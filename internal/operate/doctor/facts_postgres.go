@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -203,7 +203,7 @@ type tableFacts struct {
 	columns             []event.Column
 	leading             []string // the first column of each index that covers all rows
 
-	outbox    *table.Table // nil for a table of features, and if outboxErr is set
+	outbox    *outboxsql.Table // nil for a table of features, and if outboxErr is set
 	outboxErr error
 }
 
@@ -233,7 +233,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 	}
 	for _, o := range f.bridge.Outboxes {
 		t := f.tables[o.Table.Name]
-		t.outbox, t.outboxErr = table.Open(ctx, f.sql, o.Spec())
+		t.outbox, t.outboxErr = outboxsql.Open(ctx, f.sql, o.Spec())
 	}
 	for _, c := range f.config.Tables {
 		t, err := readTable(ctx, f.sql, c.Table)
@@ -266,6 +266,6 @@ func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, er
 	}); err != nil {
 		return nil, err
 	}
-	t.columns, err = table.Columns(ctx, sql, name)
+	t.columns, err = outboxsql.Columns(ctx, sql, name)
 	return t, err
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -72,9 +72,9 @@ func (f *Facts) orderRows() (fix []Step) {
 func (f *Facts) recover() []Step {
 	if f.checkpoint != nil && !f.ownsSlot() {
 		return []Step{step(Do, "find out whether this database and slot have replaced those of the checkpoint (%s). If so, %s prints a plan; "+
-			"if not, set another source.name and slot.name", f.checkpoint.Identity, recovery.Command)}
+			"if not, set another source.name and slot.name", f.checkpoint.Identity, incident.Command)}
 	}
-	return []Step{step(Command, "%s --yes", recovery.Command)}
+	return []Step{step(Command, "%s --yes", incident.Command)}
 }
 
 // openGap reports a gap that is open.
@@ -90,5 +90,5 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 	if err != nil || gap == nil { // other checks report a bucket that cannot be read
 		return nil
 	}
-	return one(found(Warn, recovery.GapOpen.Incident(gap.String()).What, f.recover()...))
+	return one(found(Warn, incident.GapOpen.Incident(gap.String()).What, f.recover()...))
 }

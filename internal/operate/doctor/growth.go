@@ -8,10 +8,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
@@ -55,7 +55,7 @@ func checkGrowth(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-func readGrowth(ctx context.Context, sql *pgx.Conn, t *table.Table) (g growth, err error) {
+func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growth, err error) {
 	oldest := "NULL::timestamptz"
 	if name := t.CreatedName(); name != "" {
 		typ := "timestamptz"
@@ -81,7 +81,7 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *table.Table) (g growth, e
 	return g, err
 }
 
-func (f *Facts) judgeGrowth(o *source.Outbox, t *table.Table, g growth) Finding {
+func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
 	keep, least := f.config.Retention.Keep, cleanedWithin+day
 	for _, s := range f.config.Streams {
 		least = max(least, s.MaxAge+day)

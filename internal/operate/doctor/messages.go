@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // checkMessages checks who may write logical messages to the WAL. The bridge's heartbeat is such a message.

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -60,7 +60,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
 		}
 		finding := found(level, p.Seen, fix...)
-		if p.Or == table.OrderHint {
+		if p.Or == outboxsql.OrderHint {
 			finding.Why = "polling publishes the rows of an aggregate in this order; only a slot knows the order of commits"
 		}
 		all = append(all, finding)

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // Print writes each finding that is not ok, with why it matters and how to fix it, and counts all findings. With passed, it writes

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // own is the provider of a self-hosted PostgreSQL.

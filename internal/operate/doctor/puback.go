@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 func checkStorage(_ context.Context, f *Facts) []Finding {

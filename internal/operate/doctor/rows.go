@@ -11,8 +11,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -70,15 +70,15 @@ func (s sample) finding(outbox int) Finding {
 	return finding
 }
 
-func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *table.Table, newest bool) (s sample, err error) {
+func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table, newest bool) (s sample, err error) {
 	if !hasTime(ctx) {
 		return s, context.DeadlineExceeded
 	}
-	err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error {
+	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
 			return err
 		}
-		err := t.Sample(ctx, tx, table.Sample{Rows: sampleRows, Newest: newest, MaxRow: f.config.Publish.MaxRow}, func(r table.Row, large bool) error {
+		err := t.Sample(ctx, tx, outboxsql.Sample{Rows: sampleRows, Newest: newest, MaxRow: f.config.Publish.MaxRow}, func(r outboxsql.Row, large bool) error {
 			s.add(r, f.refusal(ctx, o, r, large))
 			return nil
 		})
@@ -90,7 +90,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *table.Table, ne
 	return s, err
 }
 
-func (s *sample) add(r table.Row, refusal error) {
+func (s *sample) add(r outboxsql.Row, refusal error) {
 	s.rows++
 	if r.Unpublished {
 		s.pending++
@@ -104,7 +104,7 @@ func (s *sample) add(r table.Row, refusal error) {
 }
 
 // refusal returns why a row cannot be published, or nil. It looks no geometry up.
-func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read table.Row, large bool) error {
+func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Row, large bool) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
 	if large {
 		return fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
 )

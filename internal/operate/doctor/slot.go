@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/tidegate-cdc/tidegate/internal/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"

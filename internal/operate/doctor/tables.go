@@ -11,9 +11,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -78,7 +78,7 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
 	err := t.outboxErr
 	if err == nil && t.usage {
-		err = table.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
+		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
 	}
 	var schema *event.SchemaError
 	switch {
@@ -143,9 +143,9 @@ func checkOrder(_ context.Context, f *Facts) []Finding {
 		case err != nil:
 			finding = found(Warn, "no column orders its rows", t.defineOrder(i)...)
 		case order.ByTime:
-			finding = found(Warn, order.Doubt(), step(Do, "none is needed for new rows, which the slot sends in commit order; for the others, %s", table.OrderHint))
+			finding = found(Warn, order.Doubt(), step(Do, "none is needed for new rows, which the slot sends in commit order; for the others, %s", outboxsql.OrderHint))
 		case order.Doubt() != "":
-			finding = found(Warn, order.Doubt(), step(Do, "%s", table.OrderHint))
+			finding = found(Warn, order.Doubt(), step(Do, "%s", outboxsql.OrderHint))
 		}
 		all = append(all, finding.of(o.Table.Name))
 	}
@@ -158,7 +158,7 @@ func (t *tableFacts) defineOrder(i int) []Step {
 		return nil
 	}
 	_, err := t.outbox.Order()
-	var unordered *table.OrderError
+	var unordered *outboxsql.OrderError
 	switch {
 	case !errors.As(err, &unordered):
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // checkUncaptured returns the tables with changes that have no event. Partitions count as their table.

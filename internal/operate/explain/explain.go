@@ -13,11 +13,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/lookup"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -114,7 +114,7 @@ func Newest(ctx context.Context, src *source.Source, name string) (*Explanation,
 	if o.Changes != nil {
 		return newExplaining(src, sql, o).sample(ctx)
 	}
-	row, err := table.Newest(ctx, sql, o.Spec())
+	row, err := outboxsql.Newest(ctx, sql, o.Spec())
 	if err != nil || row.Values == nil {
 		return nil, errorpolicy.ToExit(err)
 	}
@@ -143,7 +143,7 @@ func (x *explaining) read(ctx context.Context) error {
 	if err := x.openStream(ctx); err != nil {
 		return err
 	}
-	row, err := table.One(ctx, x.sql, x.outbox.Spec(), []byte(x.out.ID), "")
+	row, err := outboxsql.One(ctx, x.sql, x.outbox.Spec(), []byte(x.out.ID), "")
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) {
 		switch {
 		case strings.HasPrefix(pg.Code, "22"):
@@ -162,7 +162,7 @@ func (x *explaining) read(ctx context.Context) error {
 }
 
 // build makes the message of a row of the table.
-func (x *explaining) build(ctx context.Context, row table.Row) error {
+func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: x.outbox, Binding: row.Binding, Values: row.Values})
 	x.marked, x.pending, x.excluded = row.Done, row.Unpublished, !row.Ours
 	x.dueAt = row.NotBefore

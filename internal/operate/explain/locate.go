@@ -9,10 +9,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -157,7 +157,7 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 func (x *explaining) isCopy(m *publish.Message) bool {
 	id, ok := m.ID(x.Config.Source.Name)
 	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
-		(x.event.Key == nil || backfill.IsOf(m, id.Key, &x.event))
+		(x.event.Key == nil || missing.IsOf(m, id.Key, &x.event))
 }
 
 // findParked looks for the row in the bucket of parked rows.

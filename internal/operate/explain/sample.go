@@ -6,15 +6,15 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/changes"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
 // sample builds the message that a copy makes of any one row of a published table, which need not be set up yet. It returns nil if the
 // table is empty.
 func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	c := x.outbox.Changes
-	relation, err := table.ReadRelation(ctx, x.sql, c.Table)
+	relation, err := outboxsql.ReadRelation(ctx, x.sql, c.Table)
 	if err != nil {
 		return nil, err
 	}
@@ -25,17 +25,17 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx, err := table.Look(ctx, x.sql)
+	tx, err := outboxsql.Look(ctx, x.sql)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
 	columns := make([]string, len(shape.Columns))
 	for i, column := range shape.Columns {
-		columns[i] = table.Column(column.Name)
+		columns[i] = outboxsql.Column(column.Name)
 	}
 	var r *inflight.Row
-	err = table.Rows(ctx, tx, "SELECT "+strings.Join(columns, ", ")+" FROM "+table.Quote(c.Table)+" AS t LIMIT 1", nil, func(row decoder.Tuple) error {
+	err = outboxsql.Rows(ctx, tx, "SELECT "+strings.Join(columns, ", ")+" FROM "+outboxsql.Quote(c.Table)+" AS t LIMIT 1", nil, func(row decoder.Tuple) error {
 		change := changes.Change{Action: changes.Existing, Key: shape.AppendKey(nil, row), New: row}
 		r = new(inflight.Pool).Row(inflight.ChangeRecord(x.outbox, change, inflight.Origin{Run: "RUN"}))
 		return nil

@@ -18,10 +18,10 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/charset"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
 // Plan is what the first start does with a table as it is.
@@ -70,7 +70,7 @@ const (
 )
 
 // Read counts the rows of a table. skips is set if the first start publishes no existing row.
-func Read(ctx context.Context, conn *pgx.Conn, t *table.Table, skips bool) (*Plan, error) {
+func Read(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, skips bool) (*Plan, error) {
 	own := *t
 	own.Marks = t.Marks && t.Has(t.MarkColumn()) // the rows can be counted before the column is added
 	t = &own
@@ -98,7 +98,7 @@ func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error
 	if limit < time.Millisecond {
 		return context.DeadlineExceeded
 	}
-	return table.Reading(ctx, conn, func(tx pgx.Tx) error {
+	return outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL statement_timeout = %d", limit.Milliseconds())); err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error
 	})
 }
 
-func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
+func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) error {
 	const size = `SELECT coalesce((SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree($1::text::regclass)), pg_relation_size($1::text::regclass))::float8`
 	var bytes float64
 	if err := tx.QueryRow(ctx, size, t.Quoted()).Scan(&bytes); err != nil {
@@ -118,14 +118,14 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 		p.Sample = 100 / scale
 		from += " TABLESAMPLE SYSTEM (" + strconv.FormatFloat(p.Sample, 'f', -1, 64) + ") REPEATABLE (0)"
 	}
-	publish, done := table.And(t.Unpublished(), t.IsDue()), t.Done()
+	publish, done := outboxsql.And(t.Unpublished(), t.IsDue()), t.Done()
 	if t.Published.Pending != nil && t.Published.Done == "" { // the other values may as well mean failed
 		done = "false"
 	}
-	conditions := []string{publish, table.And(t.Unpublished(), "NOT "+t.IsDue()), done, "(" + t.Ours() + ") IS NOT TRUE"}
+	conditions := []string{publish, outboxsql.And(t.Unpublished(), "NOT "+t.IsDue()), done, "(" + t.Ours() + ") IS NOT TRUE"}
 	counts := []*int64{&p.Publish, &p.NotDue, &p.Done, &p.LeftOut}
 	if p.at != "" {
-		conditions, counts = append(conditions, table.And(done, table.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
+		conditions, counts = append(conditions, outboxsql.And(done, outboxsql.Column(p.at)+" IS NULL")), append(counts, &p.Untimed)
 	}
 	rivals, delays := suspects(t)
 	p.Disagree, p.Early = make([]Count, len(rivals)), make([]Count, len(delays))
@@ -135,11 +135,11 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 			set = " IS TRUE"
 		}
 		p.Disagree[i].Column = c.Name
-		conditions, counts = append(conditions, table.And(publish, table.Column(c.Name)+set)), append(counts, &p.Disagree[i].Rows)
+		conditions, counts = append(conditions, outboxsql.And(publish, outboxsql.Column(c.Name)+set)), append(counts, &p.Disagree[i].Rows)
 	}
 	for i, c := range delays {
 		p.Early[i].Column = c.Name
-		conditions, counts = append(conditions, table.And(publish, later(t, c))), append(counts, &p.Early[i].Rows)
+		conditions, counts = append(conditions, outboxsql.And(publish, later(t, c))), append(counts, &p.Early[i].Rows)
 	}
 	targets := make([]any, len(counts))
 	for i, n := range counts {
@@ -158,8 +158,8 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 	if p.mark == "" {
 		return nil
 	}
-	sql = "SELECT coalesce(left(" + table.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + from + " WHERE " +
-		table.And(t.Ours(), "("+t.Unpublished()+" OR "+done+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
+	sql = "SELECT coalesce(left(" + outboxsql.Column(p.mark) + "::text, 100), 'NULL'), count(*)" + from + " WHERE " +
+		outboxsql.And(t.Ours(), "("+t.Unpublished()+" OR "+done+") IS NOT TRUE") + " GROUP BY 1 ORDER BY 2 DESC, 1"
 	other := Count{Column: p.mark}
 	return charset.ForEachRow(ctx, tx.Conn(), sql, nil, []any{&other.Value, &other.Rows}, func() error {
 		other.Value = string(stray.Replace([]byte(other.Value)))
@@ -175,7 +175,7 @@ func (p *Plan) count(ctx context.Context, tx pgx.Tx, t *table.Table) error {
 
 // countPending replaces the estimates of pending rows, if they can be counted in time. A sample easily misses them: they are few, and lie
 // together.
-func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *table.Table) error {
+func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) error {
 	err := reading(ctx, conn, func(tx pgx.Tx) error {
 		sql := "SELECT count(*) FILTER (WHERE " + t.IsDue() + "), count(*) FILTER (WHERE NOT " + t.IsDue() + ")" + t.From() + " WHERE " + t.Unpublished()
 		return tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&p.Publish, &p.NotDue)
@@ -189,7 +189,7 @@ func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *table.Table)
 }
 
 // suspects returns the columns that could also show a row as published, and those that could delay it.
-func suspects(t *table.Table) (marks, delays []event.Column) {
+func suspects(t *outboxsql.Table) (marks, delays []event.Column) {
 	for _, c := range t.Binding.Columns() {
 		isTime := c.TypeOID == pgtype.TimestampOID || c.TypeOID == pgtype.TimestamptzOID
 		switch {
@@ -204,7 +204,7 @@ func suspects(t *table.Table) (marks, delays []event.Column) {
 }
 
 // Delays returns the columns that are named like the time at which a row is due, and that the configuration does not use as that.
-func Delays(t *table.Table) (names []string) {
+func Delays(t *outboxsql.Table) (names []string) {
 	_, delays := suspects(t)
 	for _, c := range delays {
 		if detect.IsDelay(c.Name) {
@@ -215,7 +215,7 @@ func Delays(t *table.Table) (names []string) {
 }
 
 // later returns the condition that a column's time has not come.
-func later(t *table.Table, c event.Column) string {
+func later(t *outboxsql.Table, c event.Column) string {
 	if !detect.IsDelay(c.Name) {
 		return detect.IsFarAhead(c)
 	}
@@ -224,7 +224,7 @@ func later(t *table.Table, c event.Column) string {
 	return "NOT " + delayed.IsDue()
 }
 
-func unused(t *table.Table) []string {
+func unused(t *outboxsql.Table) []string {
 	used := append(t.Binding.Mapped(), t.MarkColumn(), t.Published.At, t.Due)
 	order, _ := t.Order() // the best guess is used too
 	names := []string{}
@@ -236,7 +236,7 @@ func unused(t *table.Table) []string {
 	return names
 }
 
-func writes(t *table.Table) string {
+func writes(t *outboxsql.Table) string {
 	switch {
 	case t.Deletes:
 		return "DELETES the row"

@@ -3,7 +3,7 @@ package grants
 import (
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // Title returns the full name of a service; "" if it is unknown. slots is false if the service allows no logical replication

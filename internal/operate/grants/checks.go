@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // privileged is do for a block that needs privileges. If they are missing, its error says who has them.

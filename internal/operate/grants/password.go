@@ -12,7 +12,7 @@ import (
 	"unicode"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // generated matches the passwords of NewPassword. They cannot be guessed from their hash, and SASLprep leaves them unchanged.

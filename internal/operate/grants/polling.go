@@ -1,9 +1,9 @@
 package grants
 
 import (
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 // polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
@@ -40,7 +40,7 @@ func (s *script) polling() {
 }
 
 // requireMark stops the script if a table lacks the default mark, which the user has never named.
-func (s *script) requireMark(spec table.Spec) {
+func (s *script) requireMark(spec outboxsql.Spec) {
 	s.do(`BEGIN
   IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = %[1]s::regclass AND attname = '%[2]s') THEN
     RAISE EXCEPTION 'tidegate cannot poll %%: it has no column in which to mark published rows', %[1]s::regclass

@@ -1,8 +1,8 @@
 package grants
 
 import (
-	"github.com/tidegate-cdc/tidegate/internal/pgcatalog"
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // tables publishes the tables of tables[]. Each has one block, which takes effect as a whole or not at all.

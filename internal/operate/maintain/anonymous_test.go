@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )

@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/table"
-	"github.com/tidegate-cdc/tidegate/internal/unsent"
 )
 
 // requireSent returns an error if a partition was attached, and has rows that the slot may not have sent.
 func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) error {
-	i := slices.IndexFunc(t.attached, func(a table.Attachment) bool { return a.Name == name })
+	i := slices.IndexFunc(t.attached, func(a outboxsql.Attachment) bool { return a.Name == name })
 	if i < 0 {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 		a.Updated, publish = false, "tidegate verify --repair --all" // another relay may have updated its rows, before the first start
 		part.Unsent, err = t.sql.Examine(ctx, m.look, a, false)
 	} else {
-		part, err = unsent.Judge(ctx, m.look, t.sql, t.boundary, a, table.IgnoresAttach(m.look))
+		part, err = unsent.Judge(ctx, m.look, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.look))
 	}
 	if err != nil || !part.Unsent && part.StaleUntil == 0 {
 		return err

@@ -9,10 +9,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/table"
-	"github.com/tidegate-cdc/tidegate/internal/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -31,13 +31,13 @@ type reason struct {
 }
 
 // isParked is the condition for the rows whose ids are in the parameter $1.
-func isParked(t *table.Table) string { return "format('%s', " + t.ID() + ") = ANY ($1::text[])" }
+func isParked(t *outboxsql.Table) string { return "format('%s', " + t.ID() + ") = ANY ($1::text[])" }
 
 // parkedIn returns the parameter for isParked.
 func (p *proof) parkedIn(t *outbox) []string { return append([]string{}, p.parked[t.Table]...) }
 
 // commonReasons returns the reasons that need no boundary.
-func commonReasons(t *table.Table) []reason {
+func commonReasons(t *outboxsql.Table) []reason {
 	all := []reason{
 		{KeptRows{Reason: "without_id", Why: "the id is NULL, so they cannot be published"}, t.ID() + " IS NULL"},
 		{KeptRows{Reason: "excluded", Why: "outside outboxes[].only"}, "(" + t.Ours() + ") IS NOT TRUE"},
@@ -97,7 +97,7 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 			Hint: "if they were published or are not wanted, " + unsent.Dismiss + " releases them; " + unsent.Publish + " --all publishes them again",
 		}, t.sql.PendingIn(b.Unknown)},
 	}
-	notStored, err := m.notStored(ctx, conn, t, table.Or(bypassed[0].where, bypassed[1].where, bypassed[2].where))
+	notStored, err := m.notStored(ctx, conn, t, outboxsql.Or(bypassed[0].where, bypassed[1].where, bypassed[2].where))
 	if err != nil {
 		return err
 	}
@@ -106,19 +106,19 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 		Hint: "set outboxes[].published.done to that value",
 	}, t.sql.Undecided(b)})
 	for _, r := range bypassed {
-		r.where = table.And(r.where, notStored)
+		r.where = outboxsql.And(r.where, notStored)
 		t.reasons = append(t.reasons, r)
 	}
 	return nil
 }
 
 // readBoundary returns the boundary that applies to an outbox. The bridge that runs may be of a release that stores none.
-func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (table.Boundary, error) {
+func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (outboxsql.Boundary, error) {
 	stored, err := m.ReadBoundary(ctx, conn, t.source)
 	if err != nil {
 		return stored, err
 	}
-	if stored.Of == (table.Identity{}) {
+	if stored.Of == (outboxsql.Identity{}) {
 		return (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.look, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
 	}
 	return t.sql.Applicable(ctx, m.look, stored)
@@ -130,13 +130,13 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	if where == "false" {
 		return "true", nil
 	}
-	var keys backfill.Keys
-	var before table.RowSet
-	err := table.Reading(ctx, m.look, func(tx pgx.Tx) (err error) {
-		if before, err = table.OldRows(ctx, tx); err != nil {
+	var keys missing.Keys
+	var before outboxsql.RowSet
+	err := outboxsql.Reading(ctx, m.look, func(tx pgx.Tx) (err error) {
+		if before, err = outboxsql.OldRows(ctx, tx); err != nil {
 			return err
 		}
-		return keys.Read(ctx, tx, t.sql, table.And(where, t.sql.Created("<", m.cutoff())), unsent.Unproven)
+		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Created("<", m.cutoff())), unsent.Unproven)
 	})
 	if err != nil || len(keys.Incomplete) > 0 {
 		return "true", err
@@ -150,10 +150,10 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	}
 	lacking := []string{"NULL"}
 	for key := range keys.Labels {
-		lacking = append(lacking, table.Literal(event.KeyID(key)))
+		lacking = append(lacking, outboxsql.Literal(event.KeyID(key)))
 	}
 	listed := "format('%s', " + t.sql.ID() + ") IN (SELECT unnest(ARRAY[" + strings.Join(lacking, ", ") + "]::text[]))"
-	return table.Or(listed, fmt.Sprint(table.RowXID, " >= ", before.XID)), nil
+	return outboxsql.Or(listed, fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
 }
 
 // mostLacking is how many rows without a message are told from those that have one. Their ids are part of every statement.

@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -149,12 +149,12 @@ type outbox struct {
 	Result
 	name       string // quoted for SQL
 	source     *source.Outbox
-	sql        *table.Table
+	sql        *outboxsql.Table
 	partitions []partition
 	needed     string // the partition from which pg_partman continues; it is not dropped
 
-	boundary table.Boundary
-	attached []table.Attachment
+	boundary outboxsql.Boundary
+	attached []outboxsql.Attachment
 	reasons  []reason // why a row may have to stay
 }
 
@@ -167,8 +167,8 @@ type partition struct {
 
 // open reads the columns and partitions of an outbox.
 func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error) {
-	sql, err := table.Open(ctx, m.look, o.Spec())
-	if errors.Is(err, table.ErrMissing) {
+	sql, err := outboxsql.Open(ctx, m.look, o.Spec())
+	if errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, or correct outboxes[].table"}
 	}
 	if err != nil {

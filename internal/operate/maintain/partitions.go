@@ -11,10 +11,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 )
 
 const (
@@ -128,7 +128,7 @@ func (m *Maintainer) attach(ctx context.Context, t *outbox, name, options string
 	return m.briefly(ctx, t, func(tx pgx.Tx) error {
 		sql := fmt.Sprintf(`SET LOCAL statement_timeout = %[6]d; CREATE TABLE %[1]s (LIKE %[2]s INCLUDING ALL EXCLUDING INDEXES EXCLUDING IDENTITY) %[3]s;
 			%[7]s ALTER TABLE %[2]s ATTACH PARTITION %[1]s FOR VALUES FROM ('%[4]s') TO ('%[5]s')`,
-			table.Quote(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(table.Quote(name)))
+			outboxsql.Quote(name), t.name, options, from.UTC().Format(bound), to.UTC().Format(bound), limit.Milliseconds(), anonymous.RevokeTable(outboxsql.Quote(name)))
 		_, err := tx.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 		return err
 	})
@@ -180,7 +180,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 }
 
 // allPublished returns the partitions whose rows may all be deleted, and counts the rows that keep the others.
-func (m *Maintainer) allPublished(ctx context.Context, sql table.Querier, t *outbox, names []string, p *proof) (published []string, err error) {
+func (m *Maintainer) allPublished(ctx context.Context, sql outboxsql.Querier, t *outbox, names []string, p *proof) (published []string, err error) {
 	for _, name := range names {
 		var reasons []int
 		var rows []int64

@@ -10,16 +10,16 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/stray"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -74,7 +74,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 	}
 	// A pooler may lead to another server after a failover, where the same ids can belong to other transactions.
 	p := &proof{missing: fmt.Sprintf("pg_postmaster_start_time() <> '%s'", server)}
-	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", server, table.RowXID, horizon)
+	p.published = fmt.Sprintf("pg_postmaster_start_time() = '%s' AND %s < %d", server, outboxsql.RowXID, horizon)
 	cp, err := m.readCheckpoint(ctx, conn, srv, upto)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 		return nil, m.unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
 			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
 	case cp.Confirmable < upto:
-		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), recovery.SlotAhead.Advice())
+		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
 	if gap, err := m.ReadGap(ctx, conn); err != nil {
 		return nil, err

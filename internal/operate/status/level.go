@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -43,11 +43,11 @@ func (st *Status) summarize() {
 func (st *Status) addAdvice() {
 	switch r := st.Slot; {
 	case r.Level == slotmonitor.Lost:
-		st.raise(r.Level, recovery.SlotLost.Advice())
+		st.raise(r.Level, incident.SlotLost.Advice())
 	case !r.Exists && r.Level != slotmonitor.OK:
-		st.raise(r.Level, "unless this is before the first start, "+recovery.SlotMissing.Advice())
+		st.raise(r.Level, "unless this is before the first start, "+incident.SlotMissing.Advice())
 	case slices.ContainsFunc(r.Causes, func(c slotmonitor.Cause) bool { return c.Kind == slotmonitor.CauseDrift }):
-		st.raise(r.Level, recovery.PublicationAltered.Advice())
+		st.raise(r.Level, incident.PublicationAltered.Advice())
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/recovery"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -39,6 +39,6 @@ func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
 		return src.ReadGap(ctx, conn)
 	})
 	if gap != nil {
-		s.raise(slotmonitor.Warn, recovery.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)
+		s.raise(slotmonitor.Warn, incident.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)
 	}
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/history"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -31,7 +31,7 @@ type Verifier struct {
 	conn *publish.Conn // nil until needed
 	gap  *source.OpenGap
 	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
-	settlements []table.Settlement
+	settlements []outboxsql.Settlement
 }
 
 // Gap returns the open gap that the last comparison has found, or nil. A repair that closes it resets it.
@@ -61,13 +61,13 @@ func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 
 // Options select what to verify, and how.
 type Options struct {
-	Window backfill.Window
+	Window missing.Window
 	// Timeout is how long to wait until everything that is committed now is confirmed to PostgreSQL.
 	Timeout  time.Duration
-	Each     func(*backfill.Finding)
-	Progress func(backfill.Progress)
+	Each     func(*missing.Finding)
+	Progress func(missing.Progress)
 	// Gap is compared in addition to the open gap. It may be nil.
-	Gap *backfill.Gap
+	Gap *missing.Gap
 	// AsIs compares without waiting for the slot, so rows that it has yet to send count as missing. The streams named by Absent count as empty.
 	AsIs   bool
 	Absent []string
@@ -87,7 +87,7 @@ type verifying struct {
 // Verify compares the outboxes with their streams, whether or not a bridge is running. It waits for rows that the slot has yet to
 // send, and writes nothing but a message into the WAL, which lets the confirmed LSN advance. Rows that a polling source has yet to
 // publish are not missing. Errors are *exitcode.Error. The caller closes the result.
-func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found, err error) {
+func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	if err := v.RequireKeptRows("verify"); err != nil && !o.Window.Recovery {
 		return nil, err
@@ -120,9 +120,9 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *backfill.Found
 // look takes the snapshot. Polling needs no LSN: every message with a position is from before the switch from a slot.
 func (v *verifying) look(ctx context.Context) (pgx.Tx, decoder.LSN, error) {
 	if !v.Polls() {
-		return table.LookUpTo(ctx, v.read)
+		return outboxsql.LookUpTo(ctx, v.read)
 	}
-	tx, err := table.Look(ctx, v.read)
+	tx, err := outboxsql.Look(ctx, v.read)
 	return tx, math.MaxUint64, err
 }
 
@@ -172,7 +172,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			nudged = true
 			v.nudge(ctx)
 		}
-		v.report(backfill.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
+		v.report(missing.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
 		if err := retry.Sleep(ctx, verifyEvery); err != nil {
 			return err
 		}
@@ -187,13 +187,13 @@ func (v *verifying) nudge(ctx context.Context) {
 	}
 }
 
-func (v *verifying) report(p backfill.Progress) {
+func (v *verifying) report(p missing.Progress) {
 	if v.o.Progress != nil {
 		v.o.Progress(p)
 	}
 }
 
-func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*backfill.Found, error) {
+func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*missing.Found, error) {
 	cp, err := v.conn.ReadCheckpoint(ctx, v.Config.Source.Name)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
@@ -211,7 +211,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	c := backfill.Comparison{
+	c := missing.Comparison{
 		Source: v.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
 		Window: v.o.Window, Parked: parked, Each: v.o.Each, Progress: v.o.Progress,
 		Begun:         v.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
@@ -238,12 +238,12 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		c.NotBefore = source.GapStart(cp)
 		for i := range sides {
 			sides[i].Replay = true
-			if err := backfill.Check(ctx, tx, sides[i], v.o.Window); err != nil {
+			if err := missing.Check(ctx, tx, sides[i], v.o.Window); err != nil {
 				return nil, err
 			}
 		}
 	}
-	found, err := backfill.Compare(ctx, c)
+	found, err := missing.Compare(ctx, c)
 	if err != nil || v.o.attend == nil || v.Polls() {
 		return found, err
 	}
@@ -254,7 +254,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 }
 
 // Missing returns the rows that a replay would publish, as the tables are now. Errors are *exitcode.Error.
-func (v *Verifier) Missing(ctx context.Context, o Options) (*backfill.Found, error) {
+func (v *Verifier) Missing(ctx context.Context, o Options) (*missing.Found, error) {
 	o.gap = true
 	return v.Verify(ctx, o)
 }

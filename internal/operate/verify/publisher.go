@@ -12,11 +12,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -165,7 +165,7 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 	done.Refused = map[string]string{}
 	var after decoder.LSN
 	if !p.verifier.Polls() {
-		if after, err = table.InsertLSN(ctx, p.conn); err != nil {
+		if after, err = outboxsql.InsertLSN(ctx, p.conn); err != nil {
 			return done, err
 		}
 	}

@@ -8,17 +8,17 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Redelivery selects the rows to publish again, even if the streams have them.
 type Redelivery struct {
-	Window      backfill.Window
+	Window      missing.Window
 	Unordered   bool   // as in RepairOptions
 	Run         string // name of this redelivery, at the end of the message ids
 	Rate        float64
@@ -40,7 +40,7 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 }
 
 // Count counts the rows of a window.
-func (v *Verifier) Count(ctx context.Context, w backfill.Window) (n int64, err error) {
+func (v *Verifier) Count(ctx context.Context, w missing.Window) (n int64, err error) {
 	for _, err := range v.chosen(ctx, Redelivery{Window: w}) {
 		if err != nil {
 			return n, errorpolicy.ToExit(err)
@@ -76,7 +76,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	tx, err := table.Look(ctx, conn)
+	tx, err := outboxsql.Look(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 		if err != nil {
 			return err
 		}
-		err = backfill.Select(ctx, tx, side, r.Window, func(key string) error {
+		err = missing.Select(ctx, tx, side, r.Window, func(key string) error {
 			return each(wanted{o.Table.Name, key})
 		})
 		if err != nil {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/backfill"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/parking"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/table"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // RepairOptions select what to repair, and how.
@@ -27,14 +27,14 @@ type RepairOptions struct {
 
 // Repaired is the result of a repair. The caller closes it.
 type Repaired struct {
-	Before    *backfill.Found // the comparison before the repair
+	Before    *missing.Found // the comparison before the repair
 	Published Published
-	After     *backfill.Found // the comparison after it; the same as Before if nothing was missing
+	After     *missing.Found // the comparison after it; the same as Before if nothing was missing
 	// ClosedGap is set if the repair has closed a gap: its rows are stored, except those before the start that the window names.
 	ClosedGap bool
 
-	firstGap    *source.OpenGap    // the gap that Before has examined; the second comparison reads it again
-	settlements []table.Settlement // likewise, the boundaries
+	firstGap    *source.OpenGap        // the gap that Before has examined; the second comparison reads it again
+	settlements []outboxsql.Settlement // likewise, the boundaries
 }
 
 // Close removes the temporary files of the comparisons.
@@ -113,7 +113,7 @@ func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.O
 }
 
 // missingOf yields the missing rows of all tables, in the order of each table.
-func missingOf(f *backfill.Found) iter.Seq2[wanted, error] {
+func missingOf(f *missing.Found) iter.Seq2[wanted, error] {
 	return func(yield func(wanted, error) bool) {
 		for i := range f.Tables {
 			table := f.Tables[i].Table
@@ -127,21 +127,21 @@ func missingOf(f *backfill.Found) iter.Seq2[wanted, error] {
 }
 
 // checkRows returns an error if the rows of a window cannot be selected in order or, with compare, compared with their streams.
-func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w backfill.Window, unordered, compare bool) error {
+func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Window, unordered, compare bool) error {
 	if err := v.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
-	tx, err := table.Look(ctx, sql)
+	tx, err := outboxsql.Look(ctx, sql)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	for _, o := range v.Kept() {
-		side := backfill.Side{Table: o.Spec()}
+		side := missing.Side{Table: o.Spec()}
 		if compare {
 			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Subjects(o.StreamName)) // the bridge may have to create it first
 		}
-		if err := backfill.CheckWindow(ctx, tx, side, w); err != nil {
+		if err := missing.CheckWindow(ctx, tx, side, w); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,100 @@
+package unsent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Counter counts the unsent rows of a source's outboxes, again and again. Only one goroutine may use it.
+type Counter struct {
+	Source *source.Source
+	// Timeout bounds each statement, and the reading of a stream.
+	Timeout time.Duration
+	// Records lets the counter update boundaries with what it finds. Only the active bridge may set it. Began is then the LSN at which its
+	// walsender has begun.
+	Records bool
+	Began   decoder.LSN
+	// StaleUntil is set by Count: the bridge needs a new walsender once it has confirmed this LSN. It is 0 if none is needed.
+	StaleUntil decoder.LSN
+
+	last map[string]*counted // by table
+}
+
+// counted is the last count of an outbox, and what it depends on.
+type counted struct {
+	found    []slotmonitor.Unsent
+	at       time.Time
+	took     time.Duration
+	boundary outboxsql.Boundary
+	updates  int64
+	seen     []string // the ctids of the rows that polling passes over
+	compared bool     // the rows of Boundary.Unknown were compared with the stream
+}
+
+const (
+	// smallTable is the size in bytes up to which a table is simply read.
+	smallTable = 16 << 20
+	// recountAfter is how long the count of a large table lasts without a sign of change.
+	recountAfter = time.Hour
+)
+
+// rests reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time.
+func (c *counted) rests() bool {
+	if c.took > time.Second/2 {
+		return time.Since(c.at) < 100*c.took
+	}
+	return time.Since(c.at) < 5*c.took
+}
+
+// Count returns the unsent rows. For an outbox that cannot be read, it returns the last result, and an error.
+func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) (all []slotmonitor.Unsent, err error) {
+	if c.last == nil {
+		c.last = map[string]*counted{}
+	}
+	c.StaleUntil = 0
+	for _, o := range c.Source.Outboxes {
+		last := c.last[o.Table.Name]
+		if last == nil {
+			last = &counted{}
+			c.last[o.Table.Name] = last
+		}
+		t, failed := o.Fitting(ctx, sql)
+		switch {
+		case t == nil:
+		case c.Source.Polls():
+			failed = c.countPolled(ctx, sql, conn, o, t, last)
+		case o.Replayable() == nil:
+			failed = c.countBypassed(ctx, sql, conn, o, t, last)
+		}
+		if all = append(all, last.found...); failed != nil {
+			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
+		}
+	}
+	return all, err
+}
+
+// read calls do in a transaction.
+func (c *Counter) read(ctx context.Context, sql *pgx.Conn, do func(pgx.Tx) error) error {
+	tx, err := beginRead(ctx, sql, "", c.Timeout)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	return do(tx)
+}
+
+// timed returns a function that records when a count has ended, and how long it took.
+func (c *counted) timed() func() {
+	began := time.Now()
+	return func() { c.at, c.took = time.Now(), time.Since(began) }
+}

@@ -1,0 +1,256 @@
+// Package unsent keeps track of outbox rows that nothing will publish by itself. A slot sends only inserts that are made after their table
+// has joined it, so each outbox has a table.Boundary in NATS that describes the other rows. Polling passes over rows whose status it does
+// not know.
+package unsent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Recorder makes the boundaries of a source with a slot.
+type Recorder struct {
+	Source *source.Source
+	NATS   *publish.Conn
+	SQL    *pgx.Conn
+	// Checkpoint is the one on which the start was decided. It is nil at a first start.
+	Checkpoint *publish.Checkpoint
+	// Snapshot is the exported snapshot in which a first start copies rows, or "".
+	Snapshot string
+	// Replay is set if the start replaces a lost slot.
+	Replay bool
+}
+
+// IsNew reports whether a checkpoint shows that the slot has not published an outbox before.
+func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
+	var known slot.Catalog
+	return json.Unmarshal(cp.Catalog, &known) == nil && !slices.Contains(known.Names(), o.Table.Name)
+}
+
+// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies.
+func (s *Recorder) RecordBoundaries(ctx context.Context) error {
+	for _, o := range s.Source.Kept() {
+		t, err := o.Fitting(ctx, s.SQL)
+		if err != nil {
+			return err
+		}
+		if t == nil {
+			continue
+		}
+		if s.Checkpoint == nil || IsNew(s.Checkpoint, o) {
+			err = s.join(ctx, o, t)
+		} else {
+			err = s.resume(ctx, o, t)
+		}
+		if err != nil {
+			return fmt.Errorf("record which rows of %s are older than the slot: %w", o.Table.Name, err)
+		}
+	}
+	return nil
+}
+
+// join stores the boundary of an outbox that the slot publishes from now on.
+func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+	unsent := t.Unpublished()
+	if s.Checkpoint == nil || s.Source.Config.Slot.Snapshot == "skip" {
+		unsent = "false"
+	}
+	b, joined, err := s.read(ctx, t, unsent, false)
+	if b.Joined = joined; err == nil && unsent != "false" {
+		err = s.addOpenTransactions(ctx, &b)
+	}
+	if err != nil {
+		return err
+	}
+	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+}
+
+// addOpenTransactions widens b.Joined if a transaction is still open that may have inserted a row before the table was in the publication.
+func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
+	const query = `SELECT ` + outboxsql.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
+	var all outboxsql.RowSet
+	err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&all.XID, &all.Until)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	all.IDs = b.Joined.IDs
+	b.Joined = all
+	return err
+}
+
+// resume brings the boundary of an outbox up to date with its table and its settings.
+func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+	stored, err := s.Source.ReadBoundary(ctx, s.NATS, o)
+	if err != nil {
+		return err
+	}
+	b, err := t.NewBoundary(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	if stored.Of == b.Of && b.Selection.Within(stored.Selection) {
+		return s.Source.ChangeBoundary(ctx, s.NATS, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+			now.Selection = b.Selection
+			return now
+		})
+	}
+	if b, err = s.Derive(ctx, o, t, stored); err == nil {
+		err = s.Source.ChangeBoundary(ctx, s.NATS, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	}
+	if err != nil { // while no boundary applies, every row is kept
+		s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
+	}
+	return nil
+}
+
+// Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
+func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
+	unproven, takeover := t.Unpublished(), outboxsql.Takeover{}
+	if stored.Of == (outboxsql.Identity{}) && !s.Replay {
+		if unproven, takeover, err = s.unprovenByOldRecords(ctx, o, t); err != nil {
+			return b, err
+		}
+	}
+	b, unknown, err := s.read(ctx, t, unproven, true)
+	b.Unknown = unknown
+	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
+	if stored.Of == b.Of { // only the settings select more rows now
+		b.Joined, b.Parts = stored.Joined, stored.Parts
+	}
+	return b, err
+}
+
+// unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
+func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
+	all := t.Unpublished()
+	if k, err = s.Source.Takeover(ctx, s.NATS, o); err != nil || !s.Checkpoint.AcceptedAt.IsZero() || len(t.Only) > 0 || t.Withholds() && !k.Recorded {
+		return all, k, err
+	}
+	attached, err := t.Attachments(ctx, s.SQL)
+	if err != nil || outboxsql.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, func(a outboxsql.Attachment) bool { return !a.Fresh }) {
+		return all, k, err
+	}
+	b, err := t.NewBoundary(ctx, s.SQL)
+	if err != nil {
+		return all, k, err
+	}
+	// A publication that was created with this table alone cannot have served a first start without it.
+	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
+		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
+	var alone bool
+	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&alone); err != nil || !alone && s.Source.Config.Slot.Snapshot != "skip" {
+		return all, k, err
+	}
+	return t.PendingSince(k), k, nil
+}
+
+// read returns a boundary with the partitions that are attached now and the rows that are not pending now, and the rows that meet a condition.
+func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
+	if b, err = t.NewBoundary(ctx, s.SQL); err != nil {
+		return b, rows, err
+	}
+	attached, err := t.Attachments(ctx, s.SQL)
+	if err != nil {
+		return b, rows, err
+	}
+	b.Parts = map[uint32]outboxsql.Attached{}
+	for _, a := range attached {
+		b.Parts[a.OID] = outboxsql.Attached{Mark: a.Mark, Early: early}
+	}
+	withheld := "false"
+	if t.Withholds() {
+		withheld = t.NotPending()
+	}
+	sets, err := s.describe(ctx, t, withheld, where)
+	b.Withheld = sets[0]
+	return b, sets[1], err
+}
+
+// describeFor is how long a start may read a table.
+const describeFor = 10 * time.Second
+
+// describe returns the rows that meet each of some conditions, in one snapshot. A slot needs no privilege on the table, and must not wait for
+// it. So if the rows cannot be read, a set has all that exist.
+func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions ...string) ([]outboxsql.RowSet, error) {
+	sets := make([]outboxsql.RowSet, len(conditions))
+	if outboxsql.Or(conditions...) == "false" {
+		return sets, nil
+	}
+	may, err := t.MayRead(ctx, s.SQL)
+	if err != nil {
+		return sets, err
+	}
+	tx, err := beginRead(ctx, s.SQL, s.Snapshot, describeFor)
+	if err != nil {
+		return sets, err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	all, err := outboxsql.OldRows(ctx, tx)
+	for i, where := range conditions {
+		if where == "false" || err != nil {
+			continue
+		}
+		if may {
+			sets[i], err = t.ReadRowSet(ctx, tx, where, source.MostIDs(s.NATS))
+		}
+		if !may || outboxsql.TimedOut(err) {
+			sets[i], may, err = all, false, nil
+		}
+	}
+	return sets, err
+}
+
+// beginRead opens a transaction whose statements end after a time, and hardly wait for locks.
+func beginRead(ctx context.Context, sql *pgx.Conn, snapshot string, limit time.Duration) (tx pgx.Tx, err error) {
+	if snapshot == "" {
+		tx, err = outboxsql.Look(ctx, sql)
+	} else {
+		tx, err = outboxsql.Snapshot(ctx, sql, snapshot)
+	}
+	if err != nil {
+		return nil, err
+	}
+	const limits = "SELECT set_config('statement_timeout', $1, true), set_config('lock_timeout', '1s', true), set_config('jit', 'off', true)"
+	if _, err := tx.Exec(ctx, limits, fmt.Sprint(limit.Milliseconds())); err != nil {
+		_ = tx.Rollback(context.WithoutCancel(ctx))
+		return nil, err
+	}
+	return tx, nil
+}
+
+// Doubt records that the rows that an outbox has now may not all be published. It is for incidents after which no transaction id shows
+// which rows the slot has sent.
+func (s *Recorder) Doubt(ctx context.Context, o *source.Outbox) error {
+	t, err := o.Fitting(ctx, s.SQL)
+	if t == nil {
+		return err
+	}
+	now, err := outboxsql.OldRows(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	sets, err := s.describe(ctx, t, t.Unfinished())
+	if err != nil {
+		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
+	}
+	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
+			b.Unknown = sets[0]
+			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again
+		}
+		return b
+	})
+}

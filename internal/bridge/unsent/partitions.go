@@ -1,0 +1,77 @@
+package unsent
+
+import (
+	"context"
+	"maps"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// Judge returns what is known of an attached partition. If the boundary does not list it, Judge reads its rows.
+func Judge(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
+	part, listed := b.Parts[a.OID]
+	if listed = listed && part.Mark == a.Mark; !listed {
+		part = outboxsql.Attached{Mark: a.Mark}
+	}
+	switch {
+	case a.Released && (listed || !ignoresAttach):
+		part.Unsent, part.PassedOver = false, false
+	case !listed:
+		part.Unsent, err = t.Examine(ctx, tx, a, ignoresAttach && !a.Fresh)
+		part.PassedOver = part.Unsent && ignoresAttach
+	}
+	return part, err
+}
+
+// examineParts returns the attached partitions of a table, as the boundary is to list them. began is the LSN at which the present walsender
+// has begun. If the role may not read the table, every partition that may concern the walsender counts as passed over.
+func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsql.Boundary, attached []outboxsql.Attachment, began decoder.LSN) (map[uint32]outboxsql.Attached, error) {
+	if len(attached) == 0 {
+		return nil, nil
+	}
+	may, err := t.MayRead(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	parts, ignores := map[uint32]outboxsql.Attached{}, outboxsql.IgnoresAttach(tx.Conn())
+	for _, a := range attached {
+		part := b.Parts[a.OID]
+		isNew := part.Mark != a.Mark
+		switch {
+		case isNew && !may:
+			var empty bool
+			if empty, err = a.IsEmpty(ctx, tx); err == nil && !empty && (!ignores || a.Fresh) { // tidegate maintain examines it
+				continue
+			}
+			part = outboxsql.Attached{Mark: a.Mark, Unsent: !empty, PassedOver: !empty}
+		case part.StaleUntil != 0 && part.StaleUntil <= began:
+			if part.StaleUntil = 0; may {
+				part.Unsent, err = t.Examine(ctx, tx, a, true)
+				part.PassedOver = part.Unsent
+			}
+		default:
+			part, err = Judge(ctx, tx, t, b, a, ignores)
+		}
+		if err == nil && isNew && ignores && (!a.Fresh || part.Unsent) {
+			part.StaleUntil, err = outboxsql.InsertLSN(ctx, tx.Conn())
+		}
+		if err != nil {
+			return nil, err
+		}
+		parts[a.OID] = part
+	}
+	return parts, nil
+}
+
+// withParts returns a change that replaces the partitions of a boundary, unless another process has changed them since they were read.
+func withParts(read outboxsql.Boundary, parts map[uint32]outboxsql.Attached) func(outboxsql.Boundary) outboxsql.Boundary {
+	return func(b outboxsql.Boundary) outboxsql.Boundary {
+		if b.Of == read.Of && maps.Equal(b.Parts, read.Parts) {
+			b.Parts = parts
+		}
+		return b
+	}
+}

@@ -1,0 +1,70 @@
+package unsent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// mostPolled is how many rows countPolled counts at most.
+const mostPolled = 1000
+
+// countPolled counts the new rows that are neither pending nor done. Of a large table it reads the newest rows, and those that it has
+// found before.
+func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
+	if len(t.Published.Pending) == 0 || last.rests() { // without such values, every row is one or the other
+		return nil
+	}
+	takeover, err := c.Source.Takeover(ctx, conn, o)
+	if err != nil || !takeover.Recorded {
+		return err
+	}
+	defer last.timed()()
+	return c.read(ctx, sql, func(tx pgx.Tx) error {
+		activity, err := t.Activity(ctx, tx)
+		ranges := []string{"true"}
+		if err == nil && activity.Bytes > smallTable {
+			ranges[0], err = t.NewestRows(ctx, tx)
+			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
+		}
+		if err == nil {
+			_, err = tx.Exec(ctx, "SET LOCAL enable_seqscan = off")
+		}
+		if err != nil {
+			return err
+		}
+		for i, within := range ranges {
+			ranges[i] = fmt.Sprint("(SELECT t.tableoid, t.ctid::text, left(", outboxsql.Column(t.Published.Column), "::text, 40)", t.From(), " WHERE ",
+				outboxsql.And(within, t.Neither(), "("+t.Before(takeover)+") IS NOT TRUE"), " LIMIT ", mostPolled+1, ")")
+		}
+		var seen []string
+		values := map[string]bool{}
+		err = outboxsql.Rows(ctx, tx, strings.Join(ranges, " UNION "), nil, func(row decoder.Tuple) error {
+			seen = append(seen, string(row[1].Data))
+			if row[2].Kind == decoder.ValueNull {
+				values["NULL"] = true
+			} else if len(values) < 3 {
+				values[fmt.Sprintf("%q", row[2].Data)] = true
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if last.seen, last.found = seen[:min(len(seen), mostPolled)], nil; len(seen) > 0 {
+			more := len(seen) > mostPolled || activity.Bytes > smallTable
+			last.found = append(last.found, unknownStatus(t, len(last.seen), more, slices.Sorted(maps.Keys(values))))
+		}
+		return nil
+	})
+}

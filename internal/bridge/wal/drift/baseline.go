@@ -1,0 +1,132 @@
+package drift
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Catalog is the state of publication and tables that a check has read. The checkpoint stores it for the next process to compare
+// with.
+type Catalog struct {
+	catalog *slot.Catalog
+	JSON    json.RawMessage
+	Horizon history.Horizon // read before the catalog, so the check vouches for the transactions below it
+}
+
+// Changed reports whether a catalog differs from the saved one. Then it is saved soon: several harmless changes may look harmful
+// when they are compared as one.
+func (c *Catalog) Changed(saved *Catalog) bool {
+	return c != nil && (saved == nil || !saved.catalog.Equal(c.catalog))
+}
+
+func newCatalog(c *slot.Catalog) (*Catalog, error) {
+	data, err := json.Marshal(c)
+	if err != nil {
+		return nil, fmt.Errorf("encode publication and tables: %w", err)
+	}
+	return &Catalog{catalog: c, JSON: data}, nil
+}
+
+// verify records a check that found no change.
+func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon) error {
+	c, err := newCatalog(now)
+	if err != nil {
+		return err
+	}
+	c.Horizon, m.lastGood = horizon, Point{now.At, now.LSN}
+	m.verified.Store(c)
+	return nil
+}
+
+// persistDrift records in the checkpoint's catalog that a table or a partition has become unlogged. Once it is logged again, the
+// server's catalog does not show that any more.
+func (m *Monitor) persistDrift(now *slot.Catalog) {
+	if last := m.verified.Load(); last != nil {
+		if c, err := newCatalog(last.catalog.Marked(now)); err == nil {
+			m.verified.Store(c)
+		}
+	}
+}
+
+// loadBaseline uses the checkpoint's catalog as the baseline, unless this process has made a later check. Tables that are no
+// longer configured are left out.
+func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
+	if cp == nil || cp.Catalog == nil {
+		return nil
+	}
+	var saved slot.Catalog
+	if err := json.Unmarshal(cp.Catalog, &saved); err != nil {
+		return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+	}
+	if baseline := saved.Only(m.source.Slot.Tables); baseline != nil && baseline.At.After(m.lastGood.At) {
+		m.baseline, m.lastGood = baseline, Point{baseline.At, baseline.LSN}
+	}
+	return nil
+}
+
+// Survey returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
+// accepted. Drift that still leaves rows out cannot be accepted.
+func (m *Monitor) Survey(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	sql, err := slot.ConnectSQL(ctx, m.source.Slot, "setup")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false); err != nil {
+		return nil, nil, fixFirst(err)
+	}
+	if err := errors.Join(m.loadBaseline(cp), m.readCreatedAt(ctx, sql)); err != nil {
+		return nil, nil, err
+	}
+	return m.survey(ctx, sql)
+}
+
+// LastGood returns when the last check began that found no change, as far as the checkpoint shows. It is zero if there was none.
+func LastGood(cp *publish.Checkpoint) time.Time {
+	var saved slot.Catalog
+	_ = json.Unmarshal(cp.Catalog, &saved) // Survey reports a catalog that cannot be read
+	return saved.At
+}
+
+func fixFirst(err error) error {
+	fatal := errorpolicy.Fatal(err)
+	if fatal == nil {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.Code(fatal), Err: fmt.Errorf("accept divergence: %w", err), Hint: exitcode.Hint(fatal) + "; then run the command again"}
+}
+
+// survey checks twice, because only the second check can tell which transactions had ended before the first.
+func (m *Monitor) survey(ctx context.Context, sql *pgx.Conn) (found *history.Finding, data json.RawMessage, err error) {
+	err = m.check(ctx, sql)
+	var drifted *slot.DriftError
+	switch {
+	case errors.As(err, &drifted):
+		found = &history.Finding{What: err.Error(), Lost: "rows of that time that were not published. " + m.missingRows(drifted.Tables, m.lastGood.At)}
+		m.baseline = m.last
+	case err != nil && !errors.Is(err, errAltering):
+		return nil, nil, err
+	}
+	err = m.check(ctx, sql)
+	if errors.Is(err, errAltering) {
+		return nil, nil, &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("accept divergence: %w", err), Hint: "wait until it ends, or terminate it, and try again"}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return found, m.verified.Load().JSON, nil
+}

@@ -1,0 +1,271 @@
+// Package drift checks whether the publication and the tables still yield every row. PostgreSQL does not report when they stop
+// doing so: the rows are missing from the replication stream. So the bridge confirms nothing beyond the start of the last check
+// that found no change.
+//
+// The state outlives sessions and, through the checkpoint, the process. So a change that was reverted while no bridge ran is
+// found too.
+package drift
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Monitor checks the publication and the tables of one source.
+type Monitor struct {
+	source *source.Source
+
+	lock             chan struct{}     // held during a check; guards the fields below
+	sql              source.LazySQL    // connection of Check, open while a session streams
+	server           string            // the database to which the fields below belong
+	baseline         *slot.Catalog     // the last catalog that yielded every row
+	last             *slot.Catalog     // the last catalog that was read
+	lastGood         Point             // the start of the last check that found no change
+	confirmedAtStart decoder.LSN       // the slot's confirmed_flush_lsn when the session began
+	createdAt        map[string]string // by table: the column with the creation time of its rows
+	warned           [][2]string       // the tables and columns that warnUnsent has logged
+
+	verified atomic.Pointer[Catalog]
+}
+
+// Point is a time on the server's clock, with the LSN at that time.
+type Point struct {
+	At  time.Time
+	LSN decoder.LSN
+}
+
+func (p Point) String() string { return fmt.Sprintf("%s (%s)", p.LSN, p.At.UTC().Format(time.RFC3339)) }
+
+// checkTimeout bounds one check.
+const checkTimeout = 5 * time.Second
+
+// errAltering means that a check is inconclusive: a change may be committed in the WAL and not be visible yet.
+var errAltering = errors.New("a transaction that alters publication or tables has not ended")
+
+// New returns a monitor for a source.
+func New(src *source.Source) *Monitor {
+	return &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1)}
+}
+
+// acquire takes the lock; release returns it.
+func (m *Monitor) acquire(ctx context.Context) error {
+	select {
+	case m.lock <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (m *Monitor) release() { <-m.lock }
+
+// Verified returns the catalog of the session's last check that found no change, or nil before the first one.
+func (m *Monitor) Verified() *Catalog { return m.verified.Load() }
+
+// SafeLSN returns the LSN up to which publication and tables are known to have yielded every row.
+func (m *Monitor) SafeLSN() decoder.LSN {
+	if c := m.verified.Load(); c != nil {
+		return c.catalog.LSN
+	}
+	return 0
+}
+
+// Begin checks publication and tables before a session. They are compared with the last check of this process or, through the
+// checkpoint, of another one. Without an earlier check of this database, only their present state counts. If the check is
+// inconclusive, the session starts anyway, and confirms nothing until a later check succeeds.
+func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) error {
+	if err := m.acquire(ctx); err != nil {
+		return err
+	}
+	defer m.release()
+	m.verified.Store(nil)
+	if server := fmt.Sprintf("%s/%d", srv.SystemID, srv.DatabaseOID); m.server != server {
+		m.server, m.baseline, m.last, m.lastGood = server, nil, nil, Point{}
+	}
+	if err := m.loadBaseline(cp); err != nil {
+		return err
+	}
+	m.confirmedAtStart = 0
+	if srv.Slot != nil {
+		m.confirmedAtStart = srv.Slot.Confirmed
+	}
+	columns := m.readCreatedAt(ctx, sql)
+	if err := m.check(ctx, sql); err != nil && !errors.Is(err, errAltering) {
+		return err
+	}
+	return columns
+}
+
+// readCreatedAt finds the columns by which rows can be selected by creation time.
+func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	m.createdAt = map[string]string{}
+	for _, o := range m.source.Outboxes {
+		columns, err := outboxsql.Columns(ctx, sql, o.Table.Name)
+		if err != nil {
+			return fmt.Errorf("read columns of %s: %w", o.Table.Name, err)
+		}
+		name := columnNames(o.Table).CreatedAt
+		if slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == name && !outboxsql.IsInteger(c) }) {
+			m.createdAt[o.Table.Name] = name
+		}
+	}
+	return nil
+}
+
+// check compares once. If it returns nil, everything before its start may be confirmed. A *slot.DriftError in an *exitcode.Error
+// is drift. Any other error leaves the result unknown.
+func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	horizon, err := history.ReadHorizon(ctx, sql)
+	if err != nil {
+		return err
+	}
+	now, err := slot.ReadCatalog(ctx, sql, m.source.Slot.Publication, m.source.Slot.Tables)
+	if err != nil {
+		return err
+	}
+	last := m.last
+	m.last = now
+	if m.baseline == nil || last == nil || !m.baseline.Equal(now) {
+		if err := m.compare(ctx, sql, now); err != nil {
+			m.persistDrift(now)
+			return err
+		}
+	}
+	m.baseline = now
+	if m.lastGood == (Point{}) {
+		m.lastGood = Point{now.At, now.LSN}
+	}
+	if now.Open(last) {
+		return errAltering
+	}
+	return m.verify(now, horizon)
+}
+
+// compare returns an error if a change leaves rows out or may have done so. Rows of a table
+// that is new in the configuration cannot be missing.
+func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
+	err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false)
+	switch missing := (*slot.DriftError)(nil); {
+	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
+		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, strings.Split(missing.Fix, ";")[0])
+	case m.baseline == nil, len(m.source.Slot.Tables) == 0:
+		return err
+	case err == nil:
+		err = m.baseline.Compare(now)
+	case m.baseline.Publication() != now.Publication():
+		return err
+	default:
+		known := m.source.EnsurePublication(ctx, sql, m.baseline.Names(), false)
+		if known == nil {
+			known = m.baseline.Compare(now)
+		}
+		if known == nil {
+			return err
+		}
+		err = known
+	}
+	return m.driftError(err, m.lastGood, Point{now.At, now.LSN})
+}
+
+// Check runs a check on the monitor's own connection.
+func (m *Monitor) Check(ctx context.Context) error {
+	if err := m.acquire(ctx); err != nil {
+		return err
+	}
+	defer m.release()
+	connecting, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	sql, err := m.sql.Conn(connecting)
+	if err != nil {
+		return err
+	}
+	if err := m.check(ctx, sql); err != nil {
+		return err
+	}
+	if err := m.warnUnsent(ctx, sql); err != nil {
+		return err
+	}
+	return m.checkFeatures(ctx, sql)
+}
+
+// watchEvery is the interval of checks in Watch.
+const watchEvery = time.Second
+
+// Watch checks when due returns true, at most once a second, until ctx ends, a check finds drift, or due returns an error. Other
+// outcomes are passed to report.
+func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report func(error)) error {
+	defer m.Disconnect()
+	ticker := time.NewTicker(watchEvery / 4)
+	defer ticker.Stop()
+	var last time.Time
+	failed := false
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		now, err := due()
+		if err != nil {
+			return err
+		}
+		if !last.IsZero() && (time.Since(last) < watchEvery || !now) {
+			continue
+		}
+		last = time.Now()
+		err = m.Check(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errorpolicy.IsDrift(err):
+			return err
+		case err != nil && !failed:
+			m.source.Log.Warn("drift check failed; nothing is confirmed", "error", err)
+		case err == nil && failed:
+			m.source.Log.Info("drift check succeeded again")
+		}
+		failed = err != nil
+		report(err)
+	}
+}
+
+// checkFeatures checks the features' publication. A change there leaves no event out, so there is nothing to accept.
+func (m *Monitor) checkFeatures(ctx context.Context, sql *pgx.Conn) error {
+	err := m.source.EnsureFeatures(ctx, sql, false)
+	var (
+		drifted *slot.DriftError
+		refused *slot.RefusedError
+	)
+	if errors.As(err, &drifted) || errors.As(err, &refused) {
+		return &exitcode.Error{Code: exitcode.Drift, Err: err, Hint: slot.Explain(err)}
+	}
+	return err
+}
+
+// Disconnect closes the connection that Check uses.
+func (m *Monitor) Disconnect() {
+	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
+	defer m.release()
+	m.sql.Close(context.Background())
+}

@@ -1,0 +1,103 @@
+package drift
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// driftError adds to err which rows may be missing from the stream, between two points.
+// Errors that are not about drift are returned unchanged.
+func (m *Monitor) driftError(err error, lastGood, now Point) error {
+	var (
+		drifted *slot.DriftError
+		refused *slot.RefusedError
+	)
+	tables := m.source.Slot.Tables
+	if m.baseline != nil {
+		tables = m.baseline.Names()
+	}
+	switch {
+	case lastGood == Point{}: // no earlier check
+		return err
+	case errors.As(err, &drifted):
+		if drifted.Tables != nil {
+			tables = drifted.Tables
+		}
+	case errors.As(err, &refused): // a table no longer meets the requirements
+	default:
+		return err
+	}
+	end := now.String()
+	if now.LSN == 0 {
+		end = now.At.UTC().Format(time.RFC3339)
+	}
+	return &exitcode.Error{
+		Code: exitcode.Drift,
+		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
+			err, strings.Join(tables, ", "), lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
+		Hint: slot.Explain(err) + "; " + incident.PublicationAltered.Advice() + ". " + m.missingRows(tables, lastGood.At),
+	}
+}
+
+// beganEarlier is how long a transaction is assumed to last: created_at is usually when it began, not when it was committed.
+const beganEarlier = time.Minute
+
+// missingRows returns queries that select the rows that the stream may lack.
+func (m *Monitor) missingRows(tables []string, from time.Time) string {
+	var queries []string
+	for _, o := range m.source.Outboxes {
+		if !slices.Contains(tables, o.Table.Name) {
+			continue
+		}
+		query := "SELECT * FROM " + o.Spec().Quoted()
+		if createdAt := m.createdAt[o.Table.Name]; createdAt != "" && !from.IsZero() {
+			query += fmt.Sprintf(" WHERE %s >= '%s'", pgquote.Ident(createdAt), from.Add(-beganEarlier).UTC().Format(time.RFC3339))
+		}
+		queries = append(queries, query+fmt.Sprintf(" (published rows have a message with Nats-Msg-Id %s/%s/<%s>)", m.source.Config.Source.Name, o.Table.Name, columnNames(o.Table).ID))
+	}
+	return "The slot does not deliver the missing rows, nor those committed until it is fixed. Find them in the table: " +
+		strings.Join(queries, "; ") + ". Transactions longer than a minute may have begun earlier"
+}
+
+// columnNames returns the configured names of a table's columns, or the defaults.
+func columnNames(t *event.Table) event.Columns {
+	if t.Columns == (event.Columns{}) {
+		return event.DefaultColumns(t.Kind)
+	}
+	return t.Columns
+}
+
+// Explain adds the rows at risk to drift that the replication stream has reported. received is the last LSN received, 0 if the
+// stream was not opened. left is where the previous session ended. If the stream has not reached the last good check, the slot is
+// at an LSN at which the publication did not exist. No change to the publication can move it past that LSN.
+func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
+	var shown *slot.DriftError
+	if !errors.As(err, &shown) || errorpolicy.IsCoded(err) {
+		return err
+	}
+	if len(m.source.Slot.Tables) == 0 {
+		return fmt.Errorf("read replication stream: %w for a time; the tables are copied again", errorpolicy.ErrNoPublication)
+	}
+	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
+	defer m.release()
+	c := m.source.Slot
+	from := m.lastGood
+	fix := slot.CreatePublicationSQL(c.Publication, c.Tables) +
+		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and has to be replaced"
+	if received == 0 || received < m.lastGood.LSN {
+		from, fix = left, "the slot cannot advance past an LSN where the publication did not exist, and has to be replaced"
+	}
+	return m.driftError(&slot.DriftError{Object: shown.Object, Seen: shown.Seen, Fix: fix, Err: shown.Err}, from, Point{At: time.Now()})
+}

@@ -1,0 +1,256 @@
+package drift
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// TableWatcher surveys the published tables of a source, and adds them to their publication. One goroutine may use it at a time.
+type TableWatcher struct {
+	Extended bool // it has created or extended the publication
+
+	source  *source.Source
+	sql     source.LazySQL
+	members map[string]*member // by table
+}
+
+// member is what a TableWatcher remembers of a table.
+type member struct {
+	// added is the table's OID once it was published, or the role was not allowed to publish it. Until the next start it is not added again:
+	// an operator may have dropped it from the publication to unblock the application.
+	added   uint32
+	version string         // Signature.Member
+	open    []slot.Blocker // transactions that were open when version was first seen, and still are
+	settled decoder.LSN
+	look    *lastLook
+	warned  bool // of a partition that is not fit yet
+}
+
+// NewTableWatcher returns a watcher that is not connected yet.
+func NewTableWatcher(src *source.Source) *TableWatcher {
+	return &TableWatcher{source: src, sql: src.LazySQL("tables"), members: map[string]*member{}}
+}
+
+// Survey surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
+func (w *TableWatcher) Survey(ctx context.Context, sql *pgx.Conn, strict bool) (changes.Survey, error) {
+	return w.survey(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
+}
+
+// Again surveys the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
+// and looks into the partitions that differ from the ledger.
+func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Survey, error) {
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
+		return changes.Survey{}, err
+	}
+	return w.survey(ctx, sql, false, known, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
+}
+
+// maxListedParts bounds the partitions that the checkpoint lists. A table beyond it is copied after any change among its partitions.
+const maxListedParts = 4000
+
+func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Survey, err error) {
+	s = changes.Survey{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
+	if len(w.source.Tables) == 0 {
+		return s, nil
+	}
+	if s.Began, err = endOfWAL(ctx, sql); err != nil {
+		return s, err
+	}
+	s.Cached = outboxsql.Major(sql) < 15
+	versions, err := w.readVersions(ctx, sql)
+	if err != nil {
+		return s, err
+	}
+	room := maxListedParts
+	for i, o := range w.source.Tables {
+		name := o.Changes.Table
+		m := cmp.Or(w.members[name], &member{})
+		w.members[name] = m
+		if look := m.unchanged(versions.Tables[i], known.Tables[name]); look != nil && known.Tables != nil {
+			if look.seen.Parts != nil {
+				look.seen.Checked, room = versions.Checked, room-look.parts
+			}
+			s.Tables[name] = look.seen
+			continue
+		}
+		var seen changes.Seen
+		shape, err := shapeOf(o)
+		if m.look = nil; err == nil {
+			seen, err = w.see(ctx, sql, m, shape)
+		}
+		if err == nil {
+			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
+			if parts := len(shape.Parts) - 1; parts > room {
+				seen.Signature.Shape = ""
+			} else {
+				room -= parts
+			}
+			err = lookInto(ctx, sql, shape, known.Tables[name], &seen)
+		}
+		if err == nil && known.Tables != nil { // the shapes of a start are older than the versions
+			m.remember(versions.Tables[i], shape, seen)
+		}
+		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
+			seen.OID, seen.Problem = versions.OIDs[i], refused.Seen+"; to fix it: "+refused.Fix
+		} else if err != nil {
+			return s, err
+		}
+		s.Tables[name] = seen
+	}
+	if known.Publication == "" { // a slot that reads the publication goes on until PostgreSQL objects
+		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+		defer cancel()
+		if s.Conflict, err = outboxsql.ReadConflict(bounded, sql, s.Publication, w.source.Config.Slot.Publication, w.source.Slot.Features); err != nil {
+			return s, err
+		}
+	}
+	s.Ended, err = endOfWAL(ctx, sql)
+	return s, err
+}
+
+func (w *TableWatcher) readVersions(ctx context.Context, sql *pgx.Conn) (outboxsql.Versions, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return outboxsql.ReadVersions(ctx, sql, w.source.TableNames())
+}
+
+// lookInto adds the partitions and enums of a table.
+func lookInto(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, known changes.State, seen *changes.Seen) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if len(shape.Parts) > 1 && seen.Signature.Shape != "" {
+		seen.Parts, seen.Checked, err = outboxsql.ReadParts(ctx, sql, shape, known)
+	}
+	if err == nil && seen.Signature.Labels != "" {
+		seen.Enums, err = outboxsql.ReadEnums(ctx, sql, shape)
+	}
+	return err
+}
+
+func endOfWAL(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return outboxsql.InsertLSN(ctx, sql)
+}
+
+// isRestoring reports whether pg_restore is connected to the database. Its own statements would fail if the publication had the table already.
+func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
+	err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore')").Scan(&yes)
+	return err == nil && yes
+}
+
+// see surveys a table that is fit. If it is not published, the error is a *slot.RefusedError.
+func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape *changes.Shape) (seen changes.Seen, err error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	c := w.source.Config.Slot
+	read := func() (outboxsql.Membership, error) {
+		return outboxsql.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
+	}
+	in, err := read()
+	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // a restore drops the publication, and then creates it itself
+	if err == nil && in.Absent && c.Create && m.added != shape.OID && !dropped && !isRestoring(ctx, sql) {
+		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
+			return err
+		})
+		if pg := (*pgconn.PgError)(nil); errors.As(failed, &pg) && pg.Code == "42501" { // insufficient_privilege
+			m.added = shape.OID
+		}
+		if in, err = read(); failed == nil {
+			w.Extended = true
+			w.source.Log.Info("added a table to the publication", "table", shape.Name, "publication", c.TablesPublication)
+		} else if in.Seen != "" {
+			in.Seen += ", and adding the table failed: " + failed.Error()
+		}
+	}
+	if err != nil {
+		return seen, err
+	}
+	if in.Overwrites && strings.HasPrefix(in.Fix, "ALTER ") {
+		in.Fix += "; -- only if no other program reads this publication"
+	}
+	if in.Seen != "" {
+		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
+	}
+	if unfit := shape.Geometry >= 0 && !shape.Full; unfit != m.warned {
+		if m.warned = unfit; unfit {
+			w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
+				"hint", "run the SQL of tidegate init --sql")
+		}
+	}
+	m.added = shape.OID
+	err = m.settle(ctx, sql, in.Signature.Member)
+	if seen = (changes.Seen{OID: shape.OID, Signature: in.Signature, Settled: m.settled}); len(m.open) > 0 {
+		seen.Blocker = m.open[0].String()
+	}
+	return seen, err
+}
+
+// settle notes the WAL position once the transactions have ended that were open when the table was published. It does not wait.
+func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) error {
+	if m.version == version && m.settled != 0 {
+		return nil
+	}
+	now, err := slot.Blockers(ctx, sql, 0)
+	if err != nil {
+		return err
+	}
+	if m.version != version {
+		m.version, m.open, m.settled = version, slices.Clone(now), 0
+	}
+	m.open = slices.DeleteFunc(m.open, func(was slot.Blocker) bool {
+		return !slices.ContainsFunc(now, func(b slot.Blocker) bool { return b.XID == was.XID })
+	})
+	if len(m.open) == 0 {
+		m.settled, err = position(ctx, sql)
+	}
+	return err
+}
+
+// Part returns how a partition is attached to a table now. It is zero if it is not.
+func (w *TableWatcher) Part(ctx context.Context, shape *changes.Shape, oid uint32) (changes.SeenPart, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
+		return changes.SeenPart{}, err
+	}
+	return outboxsql.ReadPart(ctx, sql, shape, oid)
+}
+
+// Position returns an LSN after every commit so far. The stream passes it soon, even on an idle server.
+func (w *TableWatcher) Position(ctx context.Context) (decoder.LSN, error) {
+	sql, err := w.sql.Conn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return position(ctx, sql)
+}
+
+// position takes a transaction ID, so that a commit record follows the LSN.
+func position(ctx context.Context, sql *pgx.Conn) (decoder.LSN, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	var lsn string
+	if err := sql.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text, pg_current_xact_id()::text").Scan(&lsn, nil); err != nil {
+		return 0, err
+	}
+	return decoder.ParseLSN(lsn)
+}
+
+// Disconnect closes the watcher's connection.
+func (w *TableWatcher) Disconnect(ctx context.Context) { w.sql.Close(ctx) }

@@ -1,0 +1,120 @@
+package format1
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// copyRows writes the rows to the bucket one after the other, because the order of the writes is their order there.
+func (s *State) copyRows(ctx context.Context, rows []*row) (err error) {
+	tails, tables := map[*publish.Stream]*publish.Tail{}, map[string][]event.Column{}
+	for _, o := range s.Outboxes {
+		if tables[o.Table.Name], err = outboxsql.Columns(ctx, s.SQL, o.Table.Name); err != nil {
+			return err
+		}
+		if tails[o.Stream] == nil {
+			if tails[o.Stream], err = s.readTail(ctx, o.Stream, rows); err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+		}
+	}
+	for _, r := range rows {
+		if err := s.copyRow(ctx, *r, tables[r.Table], tails); err != nil {
+			return fmt.Errorf("copy row %d of table tidegate.parked: %w", r.number, err)
+		}
+	}
+	return nil
+}
+
+// copyRow takes a copy of the row, so that its content is freed afterwards.
+func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails map[*publish.Stream]*publish.Tail) error {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if err := s.readContent(ctx, &r); err != nil {
+		return err
+	}
+	position := r.Position
+	if o := s.Outbox(r.Table); o != nil {
+		r.restoreColumns(o, table)
+		if err := s.identify(ctx, o, &r); err != nil {
+			return err
+		}
+		if r.State.Unresolved() {
+			r.compare(o, tails[o.Stream])
+		}
+	}
+	r.Name, r.Aggregate = parking.NameOf(r.Table, r.Key, r.Run, position), parking.AggregateOf(r.aggregate)
+	var m event.Message
+	parts := r.Fill(&m, func(key string) string { return key }, s.NATS.MaxEntry())
+	for _, m := range append(parts, m) {
+		if err := s.create(ctx, &m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readTail reads the messages that may be those of the rows, and those after the checkpoint. Without a checkpoint of format 1,
+// any row may have been published since it was parked, so the whole stream is searched.
+func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (*publish.Tail, error) {
+	state, err := st.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	mark, after := state.Last, uint64(0)
+	if s.Checkpoint != nil {
+		mark = s.Checkpoint.Streams[st.Name].Seq
+	}
+	if _, old := s.Checkpoint.Format1(); old {
+		after = mark
+	}
+	wanted := map[[2]string]bool{}
+	for _, r := range rows {
+		if o := s.Outbox(r.Table); o != nil && o.Stream == st {
+			wanted[[2]string{r.Table, r.ID}] = true
+			if r.releasing {
+				after = min(after, r.from)
+			}
+		}
+	}
+	tail := publish.NewTail(st, s.Config.Source.Name, mark, state)
+	for m, err := range st.ReadWithRetry(ctx, max(after+1, state.First)-1, state.Last) {
+		if err != nil {
+			return nil, err
+		}
+		if id, ok := m.ID(s.Config.Source.Name); ok && (m.Seq > mark || wanted[[2]string{id.Table, event.KeyID(id.Key)}]) {
+			tail.Add(m)
+		}
+	}
+	return tail, nil
+}
+
+// compare records in the row what the stream has of it already.
+func (r *row) compare(o *source.Outbox, tail *publish.Tail) {
+	has := func(mark string) bool {
+		id := append(event.AppendMsgID(nil, r.Source, r.Table, []byte(r.Key), r.Run), mark...)
+		_, released := tail.Has(id, r.aggregate, r.Position)
+		_, repaired := tail.Has(id, r.aggregate, event.Position{})
+		return released || repaired
+	}
+	removes, overtaken := tail.Overtaken(r.aggregate, r.Position)
+	if i := r.column(cmp.Or(o.Table.Columns.PreviousRoutingKey, "previous_routing_key")); i >= 0 && has(event.LeftMark) {
+		r.Content.Values[i] = decoder.Value{Kind: decoder.ValueNull}
+	}
+	switch {
+	case has(""), r.releasing && overtaken && tail.Stream.MaxMsgsPerSubject > 0:
+		r.State = parking.Released
+	case overtaken && removes:
+		// park.order: skip has let later rows pass. By its position, a session would take the row for stored and removed since.
+		r.Position = event.Position{}
+	}
+}

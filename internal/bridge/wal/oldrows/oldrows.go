@@ -1,0 +1,93 @@
+// Package oldrows publishes the outbox rows that are older than the replication slot. It reads them in the snapshot that the
+// slot exported when it was created, so together with the replication stream no row is missed. A first start publishes all of
+// them; a replay publishes those that the streams lack.
+package oldrows
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.Copy.
+func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
+	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+		var count int64
+		c := copier{session: s, late: event.LateInitial}
+		for _, o := range s.Resources.Outboxes {
+			err := outboxsql.Read(ctx, tx, o.Spec(), func(b *event.Binding, row decoder.Tuple) error {
+				if count++; count%100_000 == 0 {
+					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
+				}
+				return c.publish(ctx, o, b, row)
+			})
+			if err != nil {
+				return err
+			}
+		}
+		s.Log.Info("initial copy: all rows read", "rows", count)
+		return nil
+	})
+}
+
+// withSnapshot calls do with a transaction that sees the slot's exported snapshot.
+func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, do func(pgx.Tx) error) error {
+	conn, err := slot.ConnectSQL(ctx, s.Resources.Slot, "snapshot")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, conn)
+	tx, err := outboxsql.Snapshot(ctx, conn, from.Snapshot)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	from.Release() // the transaction holds the snapshot now
+	return do(tx)
+}
+
+// copier passes rows that were read from their tables to the pipeline.
+type copier struct {
+	session *pipeline.Session
+	late    string                    // the value of the header Tidegate-Late
+	unnamed map[[sha256.Size]byte]int // rows without an id, counted by their values
+}
+
+func (c *copier) publish(ctx context.Context, o *source.Outbox, b *event.Binding, values decoder.Tuple) error {
+	r, err := c.session.NewOldRow(ctx, inflight.Record{Outbox: o, Binding: b, Values: values, Origin: inflight.Origin{Late: c.late}})
+	if err != nil {
+		return err
+	}
+	if r.Event.ID == nil {
+		r.Unnamed = c.nameOf(o, values)
+	}
+	c.session.PublishOld(r)
+	return nil
+}
+
+// nameOf returns what identifies a row without an id: its values, and its number among the rows with the same values. Reading the
+// table again yields the same names.
+func (c *copier) nameOf(o *source.Outbox, values decoder.Tuple) string {
+	hash := sha256.New()
+	fmt.Fprintf(hash, "%q", o.Table.Name)
+	for _, v := range values {
+		fmt.Fprintf(hash, "%c%q", v.Kind, v.Data)
+	}
+	sum := [sha256.Size]byte(hash.Sum(nil))
+	if c.unnamed == nil {
+		c.unnamed = map[[sha256.Size]byte]int{}
+	}
+	c.unnamed[sum]++
+	return fmt.Sprintf(";%x;%d", sum, c.unnamed[sum]) // no key begins like this
+}

@@ -1,0 +1,144 @@
+package oldrows
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ReplayOptions selects the rows that a replay publishes, and limits how fast.
+type ReplayOptions struct {
+	Window    missing.Window
+	Unordered bool    // publish rows by created_at if the table has no order column
+	Rate      float64 // rows a second at most; 0: unlimited
+	Follow    bool    // continue as the bridge
+	Progress  func(missing.Progress)
+
+	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
+	Missing, LeftOut int64
+}
+
+// CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
+// slot was lost. It is a pipeline.Copy.
+func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
+	now, err := slot.ConnectSQL(ctx, s.Resources.Slot, "snapshot_now")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, now)
+	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+		gap, open, err := s.Resources.WithOpenGap(ctx, s.Resources.Conn, source.LostSlotGap(&left, s.Horizon()))
+		if err != nil {
+			return err
+		}
+		found, err := r.compare(ctx, s, tx, now, from, &left, gap)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = found.Close() }()
+		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		if r.LeftOut > 0 {
+			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
+		}
+		if open || r.Window.Recovery || r.LeftOut > 0 && !r.Window.Bounded() { // a recovery closes the gap when it has verified it
+			if err := keepOpen(ctx, s, now, gap); err != nil {
+				return err
+			}
+		}
+		s.Log.Info("rows missing from the streams", "rows", r.Missing)
+		for i := range found.Tables {
+			if n := found.Tables[i].WithoutID; n > 0 {
+				s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", found.Tables[i].Table, "rows", n)
+			}
+		}
+		return r.publish(ctx, s, tx, found)
+	})
+}
+
+// keepOpen records a gap that the replay does not close.
+func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *missing.Gap) error {
+	if err := gap.End(ctx, now); err != nil {
+		return err
+	}
+	if err := s.Resources.RecordGap(ctx, s.Resources.Conn, gap); err != nil {
+		return err
+	}
+	return s.Resources.ShowGap(ctx)
+}
+
+// compare compares the snapshot with the streams.
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint, gap *missing.Gap) (*missing.Found, error) {
+	b := s.Resources
+	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 && !r.Window.Recovery {
+		return nil, err
+	}
+	parked, err := b.ParkedRows(ctx, b.Conn)
+	if err != nil {
+		return nil, err
+	}
+	var sides []missing.Side
+	for _, out := range b.Outboxes {
+		if err := out.Replayable(); err != nil {
+			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
+				"since", left.CommittedAt, "hint", "let the application write them again")
+			continue
+		}
+		side, err := b.Side(ctx, b.Conn, out, out.Stream, left)
+		if err != nil {
+			return nil, err
+		}
+		if side.Replay = true; side.RemovesConsumed() {
+			s.Log.Warn("the stream removes consumed messages; selected rows that were consumed arrive again, under the same id", "table", out.Table.Name)
+		}
+		sides = append(sides, side)
+	}
+	found, err := missing.Compare(ctx, missing.Comparison{
+		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
+		Window: r.Window, Begun: true, Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
+	})
+	return found, errorpolicy.FromNATS(err)
+}
+
+// publish publishes the rows that were found missing, at the configured rate.
+func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *missing.Found) error {
+	var count int64
+	began, report, c := time.Now(), r.report(s), copier{session: s, late: event.LateReplay}
+	for _, out := range s.Resources.Kept() {
+		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
+			count++
+			report(missing.Progress{Doing: "publishing rows", Done: count, Of: r.Missing})
+			if err := retry.AtRate(ctx, began, count-1, r.Rate); err != nil {
+				return err
+			}
+			return c.publish(ctx, out, b, row)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// report returns a function that passes progress to the caller, or logs it every ten seconds.
+func (r *ReplayOptions) report(s *pipeline.Session) func(missing.Progress) {
+	last := time.Now()
+	return func(p missing.Progress) {
+		if r.Progress != nil {
+			r.Progress(p)
+		} else if now := time.Now(); now.Sub(last) > 10*time.Second {
+			last = now
+			s.Log.Info("replaying", "doing", p.Doing, "done", p.Done, "of", p.Of)
+		}
+	}
+}

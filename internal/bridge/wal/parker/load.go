@@ -1,0 +1,111 @@
+package parker
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Load reads the bucket before the first row of a session, and finishes what an earlier session was interrupted in.
+func (s *Parker) Load(ctx context.Context) error {
+	var rows []*parking.Row
+	saved := s.Saved()
+	err := s.ConfirmLoss(ctx, func(ctx context.Context) (err error) {
+		rows, err = parking.ReadRows(ctx, s.Resources.Conn, s.Resources.Bucket, s.Resources.Config.Source.Name, &saved)
+		return err
+	})
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	for _, r := range rows {
+		if r.State == parking.Released && (s.mayHaveLost(r) || bucket.IsPassed(r, &saved)) {
+			continue
+		}
+		kept := &parkedRow{Row: r}
+		s.rows[r.Name] = kept
+		if r.Position.Compare(s.resentUpTo) > 0 {
+			s.resentUpTo = r.Position
+		}
+		if r.State.Unresolved() {
+			s.reopen(kept)
+		}
+		if r.State == parking.Discarded && r.Revision > saved.Parked.Upto {
+			s.discarded(r)
+		}
+	}
+	s.room.Refresh(ctx, s.Resources, nil)
+	now := time.Now()
+	for _, kept := range s.rows {
+		if kept.State.Unresolved() && s.isStored(kept.Row) { // published by a session that was killed before it recorded that
+			s.resolve(kept, parking.Released, now)
+		}
+	}
+	for _, q := range s.queues {
+		if q.table && !q.ofMarkers() { // the configuration may have been corrected
+			q.rows[0].request = &activeRequest{}
+		}
+		s.advanceQueue(q, now)
+	}
+	if saved.Phase == "" {
+		s.Spawn(func(ctx context.Context) {
+			if err := bucket.RemoveOld(ctx, s.Resources, &saved, time.Now()); err != nil && ctx.Err() == nil {
+				s.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)
+			}
+		})
+	}
+	return s.resumeRequests(ctx)
+}
+
+// Checkpoint returns what the next session must find in the bucket.
+func (s *Parker) Checkpoint() publish.Parked {
+	p := publish.Parked{Upto: s.Publisher.Highest(s.Resources.Bucket).Seq}
+	for _, q := range s.queues {
+		for _, kept := range q.rows {
+			if !kept.busy {
+				p.Rows++
+			}
+		}
+	}
+	return p
+}
+
+// reopen adds an unresolved row to its queue.
+func (s *Parker) reopen(kept *parkedRow) {
+	key := kept.Aggregate
+	if key == "" {
+		key = kept.Name
+	}
+	q := s.queues[key]
+	if q == nil {
+		q = s.newQueue(s.Resources.Outbox(kept.Table), kept.Aggregate, kept.Name)
+	}
+	kept.queue, q.rows = q, append(q.rows, kept)
+	s.count++
+}
+
+// mayHaveLost reports whether the stream may have lost the event of a released row. If so, only reading the stream shows whether
+// it has the event.
+func (s *Parker) mayHaveLost(r *parking.Row) bool {
+	o := s.Resources.Outbox(r.Table)
+	return s.IsReplay() || o != nil && s.Saved().Lost[o.Stream.Name] > 0
+}
+
+// isStored reports whether the row's stream has its event.
+func (s *Parker) isStored(p *parking.Row) bool {
+	r := inflight.Row{Outbox: s.Resources.Outbox(p.Table), Parked: true}
+	if r.Outbox == nil || p.Key == "" {
+		return false
+	}
+	r.Pub.Position, r.Pub.OutOfOrder = p.Position, true
+	r.Event = event.Event{Table: r.Outbox.Table, ID: []byte(p.ID), Key: []byte(p.Key), Late: p.Late, Run: p.Run}
+	if p.AggregateID != "" {
+		r.Event.AggregateType, r.Event.AggregateID = []byte(p.AggregateType), []byte(p.AggregateID)
+	}
+	return s.IsStored(&r)
+}

@@ -1,0 +1,64 @@
+package parker
+
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// A marker is parked in the queue of its whole table, so the table's later changes wait behind it. It leaves alone, once no aggregate
+// of the table has a queue. A change behind it that cannot be published then moves to the queue of its aggregate.
+
+// HasParked reports whether rows of a table are parked.
+func (s *Parker) HasParked(o *source.Outbox) bool {
+	return s.aggregates[o] > 0 || s.queues[o.UnreadableKey] != nil
+}
+
+// ofMarkers reports whether q is the queue of a whole published table.
+func (q *parkedQueue) ofMarkers() bool { return q.table && q.outbox.Changes != nil }
+
+// queueKey returns the key of the queue that r begins if it cannot be published.
+func queueKey(r *inflight.Row) string {
+	if r.IsMarker() {
+		return r.Outbox.UnreadableKey
+	}
+	return parking.AggregateOf(r.Pub.Aggregate)
+}
+
+// markerWaits reports whether r is a marker that has to wait for parked rows.
+func (s *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && s.HasParked(r.Outbox) }
+
+// mayLeave reports whether a row may be published together with those before it in its queue.
+func (s *Parker) mayLeave(r *parkedRow) bool {
+	if q := r.queue; r.Marker && (q.rows[0] != r || q.table && s.aggregates[q.outbox] > 0) {
+		return false
+	}
+	return r.State == parking.Waiting || r.isRequested()
+}
+
+// discarded tells the table's copy of a discarded row. Without a truncation, only the end of a full copy removes the consumers' old rows.
+func (s *Parker) discarded(r *parking.Row) {
+	s.Discarded(r.Table)
+	if state, live := s.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
+		state.Wanted = "a truncation was discarded"
+		s.SetTableState(r.Table, state)
+	}
+}
+
+// endQueue removes an empty queue. A marker may have waited for that.
+func (s *Parker) endQueue(q *parkedQueue, now time.Time) {
+	if s.queues[q.key] != q {
+		return
+	}
+	delete(s.queues, q.key)
+	if q.table || q.outbox == nil {
+		return
+	}
+	s.aggregates[q.outbox]--
+	if whole := s.queues[q.outbox.UnreadableKey]; whole != nil && whole.ofMarkers() {
+		s.advanceQueue(whole, now)
+	}
+}

@@ -1,0 +1,331 @@
+// Package parker parks rows that cannot be published (poison messages), and releases them. It takes the place of a dead letter
+// queue. Package parking defines how they are stored.
+package parker
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/stray"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Parker implements pipeline.Parker. It writes a row that cannot be published, and later rows of its aggregate, to the KV bucket
+// of parked rows, through the session's publisher. A row stays reserved until the bucket has it, so no checkpoint covers it
+// before. A row that leaves the bucket is published as a late row. Then its new state is written.
+type Parker struct {
+	*pipeline.Session
+	// rows holds, by name, all rows that the bucket held when the session began, in any state, and the unresolved ones since.
+	// resentUpTo is the highest outbox position of the former: up to there the slot may send a row that is in the bucket.
+	rows       map[string]*parkedRow
+	resentUpTo event.Position
+	queues     map[string]*parkedQueue // by aggregate
+	ready      map[*parkedQueue]bool   // queues whose first row may be published
+	aggregates map[*source.Outbox]int  // how many aggregates of each table have a queue
+	count      int                     // unresolved rows, with those that are being written to the bucket
+	changed    bool                    // since the last Show
+
+	fetching   bool // rows are being read from the bucket
+	fetchAfter time.Time
+	requests
+	space
+}
+
+// parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured or has a parked marker.
+type parkedQueue struct {
+	key     string
+	outbox  *source.Outbox // nil if the table is not configured
+	table   bool
+	rows    []*parkedRow // in the bucket, in order
+	writing int          // rows that are being written to the bucket
+	// releasing is true while rows of the queue are being published. Later rows of the aggregate then wait in memory until the
+	// queue is empty or its first row cannot be published. So the queue empties however fast new rows arrive.
+	releasing bool
+	busy      int  // rows that are being released or discarded
+	blocked   bool // one of them cannot be published, and those behind it stay
+	waiting   []*inflight.Row
+}
+
+type parkedRow struct {
+	*parking.Row
+	queue   *parkedQueue
+	request *activeRequest // the request to retry or discard it; nil if there is none
+	busy    bool           // it is being released or discarded
+	// stateWrite is a write to the bucket that is reserved while the row is being published, and then stores the row's new state.
+	// Until both are stored, the checkpoint's mark stays before the event, so that a later session finds both.
+	stateWrite *inflight.Row
+	// follows means that the retry of an earlier change of its table's row applies to this one too. outgrown means that the current retry
+	// has found it too large for a message, and repairs it.
+	follows, outgrown bool
+}
+
+// isRequested reports whether a command waits for the row, or for an earlier one that it follows.
+func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
+
+// resources reads from the bucket and from the tables. Its methods may run outside the loop.
+type resources struct{ *instance.Resources }
+
+// New returns the Parker of a session.
+func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
+
+func newParker(s *pipeline.Session) *Parker {
+	return &Parker{
+		Session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
+		aggregates: map[*source.Outbox]int{},
+	}
+}
+
+// MustWait reports whether a row has to wait behind a parked one.
+func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || s.markerWaits(r) }
+
+// IsFull reports whether there is no room to park another row.
+func (s *Parker) IsFull() bool {
+	return s.count >= s.Resources.Config.Park.MaxRows || s.room.IsFull(s.unstored)
+}
+
+// Park parks a reserved row that cannot be published or has to wait.
+func (s *Parker) Park(r *inflight.Row, now time.Time) { s.park(r, s.queueOf(r), now) }
+
+// Step starts to release rows, and to carry out requests of commands.
+func (s *Parker) Step(now time.Time) {
+	s.startRelease(now)
+	s.startRequest(now)
+	s.startRefresh(now)
+	s.startForget(now)
+}
+
+// queueOf returns the queue in which r has to wait; nil if there is none.
+func (s *Parker) queueOf(r *inflight.Row) *parkedQueue {
+	if len(s.queues) == 0 || r.Outbox == nil {
+		return nil
+	}
+	if q := s.queues[r.Outbox.UnreadableKey]; q != nil {
+		return q
+	}
+	return s.ownQueue(r)
+}
+
+// ownQueue returns the queue of r's aggregate; nil if there is none.
+func (s *Parker) ownQueue(r *inflight.Row) *parkedQueue {
+	return s.queues[queueKey(r)]
+}
+
+// newQueue creates the queue of an aggregate. A row whose aggregate is unknown gets a queue of its own.
+func (s *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
+	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.UnreadableKey}
+	if aggregate == "" {
+		q.key = name
+	}
+	if o != nil && !q.table {
+		s.aggregates[o]++
+	}
+	s.queues[q.key] = q
+	return q
+}
+
+// IsParked reports whether a row that the slot sends again is in the bucket already. The keys are compared too: after a failover
+// or a restore, another row may have the same position.
+func (s *Parker) IsParked(r *inflight.Row) bool {
+	if len(s.rows) == 0 || r.Pub.Position.Compare(s.resentUpTo) > 0 {
+		return false
+	}
+	at := s.rows[bucket.NameOf(r)]
+	return at != nil && (at.Key == "" || r.Event.Key == nil || at.Key == string(r.Event.Key))
+}
+
+// park writes a reserved row to the bucket, at the end of q, or of a new queue if q is nil. While rows of q are being published,
+// the row waits in memory.
+func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
+	s.refuseRequested(r, now)
+	name := bucket.NameOf(r)
+	switch at := s.rows[name]; {
+	case at != nil && at.State.Unresolved(): // a command has requested a row that is parked already
+		s.finishReserved(r)
+		return
+	case q == nil:
+		q = s.newQueue(r.Outbox, queueKey(r), name)
+	case q.releasing:
+		q.waiting = append(q.waiting, r)
+		return
+	}
+	if r.Unpublishable != nil {
+		s.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
+	}
+	kept, lane := &parkedRow{Row: s.describe(r, q), queue: q}, r.Pub.Aggregate
+	if q.table && !q.ofMarkers() { // a marker needs no common lane: its barrier lets it be parked alone
+		lane = r.Outbox.UnreadableAggregate
+	}
+	s.rows[name] = kept
+	s.count++
+	q.writing++
+	r.Shed()
+	s.write(s.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
+		kept.Queue, kept.Revision = seq, seq
+		s.finishReserved(r)
+		q.writing--
+		at := len(q.rows)
+		for q.ofMarkers() && seq > 0 && at > 0 && q.rows[at-1].Queue > seq { // writes in different lanes finish in any order
+			at--
+		}
+		q.rows = slices.Insert(q.rows, at, kept)
+		s.advanceQueue(q, now)
+	})
+}
+
+// finishReserved marks a reserved row as done, and frees it.
+func (s *Parker) finishReserved(r *inflight.Row) {
+	s.Publisher.MarkDone(&r.Pub)
+	s.FinishRow(r)
+}
+
+// advanceQueue continues a queue when none of its rows is being released or discarded. If its first row may leave, it is released
+// next. Otherwise the rows that waited in memory are parked behind the others. If the queue is empty it ends, and the waiting
+// rows are published.
+func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
+	s.changed = true
+	switch {
+	case q.busy > 0: // the last busy row calls this again
+		return
+	case len(q.rows) > 0 && s.mayLeave(q.rows[0]): // release the first row
+		q.releasing, q.blocked, s.ready[q] = true, false, true
+		return
+	case q.writing > 0 || len(q.rows) > 0 && !q.releasing: // wait for the writes, or nothing waits in memory
+		return
+	case len(q.rows) == 0:
+		s.endQueue(q, now)
+	}
+	waiting := q.waiting
+	q.releasing, q.blocked, q.waiting = false, false, nil
+	for _, kept := range q.rows {
+		if kept.Marker {
+			s.retried(kept, "it waits for the earlier parked rows of its table")
+		} else {
+			s.retried(kept, fmt.Sprintf("it waits behind parked row %d", q.rows[0].Queue))
+		}
+	}
+	for _, r := range waiting {
+		next := s.queues[q.key] // q, or a queue that an earlier waiting row has begun
+		if next == nil && q.table {
+			next = s.ownQueue(r)
+		}
+		if next != nil || r.Unpublishable != nil || s.markerWaits(r) {
+			s.park(r, next, now)
+		} else {
+			s.Publisher.Enqueue(&r.Pub, now)
+		}
+	}
+}
+
+// Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate.
+func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
+	for _, p := range s.Publisher.Remove(&refused.Pub) {
+		switch r := inflight.Of(p); {
+		case p.Stream == s.Resources.Bucket: // a write to the bucket is sent again
+			s.Publisher.Enqueue(p, now)
+		case r.Parked:
+			s.Publisher.MarkDone(p)
+			s.parkAgain(r, now)
+		default: // not behind rows of an unreadable table, which are later
+			s.park(r, s.ownQueue(r), now)
+		}
+	}
+}
+
+// describe returns the bucket's entry for a row.
+func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
+	p := bucket.EntryOf(s.Resources.Config.Source.Name, r, time.Now())
+	p.Position, p.Run, p.Late, p.State = r.Pub.Position, r.Event.Run, event.LateParked, parking.Waiting
+	p.Marker, p.Content.CommittedAt = r.IsMarker(), r.Event.CommittedAt
+	if q.key != p.Name {
+		p.Aggregate = q.key
+	}
+	if r.Pub.OutOfOrder || r.Event.Late == event.LateRepair { // later events of its aggregate may be stored
+		p.Late = r.Event.Late
+	}
+	// The first row of an unreadable table has the reason for all. A change behind a marker gets its reason when its turn comes.
+	behind := len(q.rows)+q.writing > 0 && (q.ofMarkers() || errorpolicy.IsSchema(r.Unpublishable))
+	if r.Unpublishable != nil && !behind {
+		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
+	}
+	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
+		_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
+		if p.Content.Columns, p.Content.Values = r.Content(); large || hasStray && r.Outbox.Changes != nil {
+			p.Content.MarkIncomplete(r.Unpublishable.Error())
+		}
+	}
+	return p
+}
+
+// write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
+// bucket has it.
+func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
+	conn, size := s.Resources.Conn, int64(0)
+	if s.unstored == 0 {
+		s.storedUpTo = s.Publisher.Highest(s.Resources.Bucket).Seq
+	}
+	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
+		p := s.ReserveBucketWrite(r.Pub.Aggregate)
+		p.Pub.Msg = part
+		size += bucket.SizeOf(&part)
+		s.Send(p, now)
+	}
+	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
+	size += bucket.SizeOf(&r.Pub.Msg)
+	s.unstored += size
+	r.Stored = func(seq uint64, now time.Time) {
+		s.unstored -= size
+		s.room.Add(size)
+		done(seq, now)
+	}
+	s.Send(r, now)
+}
+
+// Show updates metrics and health.
+func (s *Parker) Show() {
+	if !s.changed {
+		return
+	}
+	s.changed = false
+	stats := instance.ParkedStats{}
+	var unreadable []string
+	for _, q := range s.queues {
+		if q.table && !q.ofMarkers() && len(q.rows) > 0 {
+			unreadable = append(unreadable, q.rows[0].Table)
+		}
+		for _, r := range q.rows {
+			stats.Add(r.ParkedAt, r.State != parking.Parked)
+		}
+	}
+	slices.Sort(unreadable)
+	s.Resources.ShowParked(stats, text(stats, unreadable))
+}
+
+func text(p instance.ParkedStats, unreadable []string) string {
+	switch {
+	case p.Rows == 0:
+		return ""
+	case len(unreadable) > 0:
+		return fmt.Sprintf("outboxes that cannot be read as configured: %v; their rows are parked: tidegate parked list", unreadable)
+	}
+	return slotmonitor.ParkedText(p.Rows, p.Rows-p.Parked) + ": tidegate parked list"
+}
+
+func isOversize(err error) bool {
+	var (
+		streamed *slot.TooLargeError
+		change   *changes.TooLargeError
+	)
+	return errors.As(err, &streamed) || errors.As(err, &change)
+}

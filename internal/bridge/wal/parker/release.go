@@ -1,0 +1,351 @@
+package parker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// releaseRows, bucket.ReadBytes and releaseTime bound what is read from the bucket at once. The last row may exceed the latter two.
+	// Without releaseTime, slow reads would reach fetchTimeout in every attempt, and no row would be released.
+	releaseRows  = 256
+	releaseTime  = time.Second
+	fetchTimeout = 30 * time.Second
+	// loadBytes bounds the answers that are under way, well below the 64 MiB at which a server disconnects a slow client.
+	loadBytes = 24 << 20
+)
+
+// fetched is a parked row that is read to be published.
+type fetched struct {
+	kept *parkedRow
+	row  *inflight.Row
+	err  error // why it cannot be published
+
+	requested bool // a command has asked for its retry
+	outgrown  bool // see parkedRow
+	together  bool // it may be loaded at the same time as others
+	loaded    *parking.Row
+	readAt    decoder.LSN // the end of the WAL, if the row was read from a published table
+}
+
+// startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
+func (s *Parker) startRelease(now time.Time) {
+	if len(s.ready) == 0 || s.fetching || now.Before(s.fetchAfter) || !s.Resources.Link.State().Up {
+		return
+	}
+	var batch []*fetched
+	for q := range s.ready {
+		if len(batch) >= releaseRows {
+			break
+		}
+		if q.table && !q.ofMarkers() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
+			continue
+		}
+		if s.awaitsRegroup(q) {
+			continue
+		}
+		delete(s.ready, q)
+		if q.busy+q.writing > 0 {
+			continue
+		}
+		for _, kept := range q.rows {
+			if !s.mayLeave(kept) || len(batch) >= releaseRows {
+				break
+			}
+			s.setBusy(kept)
+			// A whole reloaded table may wait behind a marker. After a failure, the link may be too slow for several rows at once.
+			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(s.fetchAfter) > fetchTimeout
+			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), outgrown: kept.outgrown, together: together})
+			if kept.Marker {
+				break
+			}
+		}
+	}
+	if len(batch) == 0 {
+		return
+	}
+	s.fetching = true
+	s.Spawn(func(ctx context.Context) {
+		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		err := resources{s.Resources}.fetch(bounded, batch)
+		if last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) }); err == nil && last.readAt != 0 {
+			err = s.SaveTableRead(ctx, last.readAt)
+		}
+		s.Post(ctx, func(now time.Time) error {
+			s.fetching = false
+			return s.release(batch, err, now)
+		})
+	})
+}
+
+// awaitsRegroup reports whether earlier rows of q's aggregate may still be leaving the queue of their table. A row that cannot be
+// published moves to q before those are stored.
+func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
+	if q.table || q.outbox == nil || len(q.rows) == 0 || len(q.waiting) > 0 {
+		return false
+	}
+	whole := s.queues[q.outbox.UnreadableKey]
+	return whole != nil && (whole.releasing || whole.busy > 0) && len(whole.rows) > 0 && whole.rows[0].Queue < q.rows[len(q.rows)-1].Queue
+}
+
+// hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.
+func (s *Parker) hasWaitingRows() bool {
+	for _, q := range s.queues {
+		if !q.table && len(q.waiting) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// setBusy marks a row as being released or discarded. clearBusy ends that.
+func (s *Parker) setBusy(kept *parkedRow) {
+	kept.busy = true
+	kept.queue.busy++
+}
+
+func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
+	kept.busy = false
+	kept.queue.busy--
+	s.advanceQueue(kept.queue, now)
+}
+
+// fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch.
+func (b resources) fetch(ctx context.Context, batch []*fetched) error {
+	reader := bucket.NewReader(b.Resources)
+	defer reader.SQL.Close(ctx)
+	size, began := 0, time.Now()
+	for i, f := range batch {
+		if size > bucket.ReadBytes || time.Since(began) > releaseTime {
+			return nil
+		}
+		if f.loaded == nil {
+			if err := b.load(ctx, batch[i:]); err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+		}
+		if f.loaded == nil {
+			return errorpolicy.FromNATS(&publish.LostError{
+				Stream: b.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
+			})
+		}
+		f.kept.Content, f.loaded = f.loaded.Content, nil
+		f.row, f.err = reader.Parked(ctx, f.kept.Row)
+		if f.err != nil && !bucket.IsUnpublishable(f.err) {
+			return f.err
+		}
+		incomplete := f.kept.Content.Incomplete()
+		if f.kept.Parts > 0 { // a new state of the row keeps its parts
+			f.kept.Content = parking.Content{CommittedAt: f.kept.Content.CommittedAt}
+		}
+		if f.row != nil && (incomplete != "" || f.outgrown) {
+			size += changes.Memory(f.kept.Content.Values)
+			b.repair(ctx, &reader.SQL, f, incomplete)
+		}
+		if f.row != nil {
+			size += f.row.Event.Size()
+		}
+	}
+	return nil
+}
+
+// load reads the first row from the bucket, and at the same time some that follow it.
+func (b resources) load(ctx context.Context, batch []*fetched) error {
+	var reads errgroup.Group
+	for i, f := range batch {
+		if i > 0 && (!f.together || i*b.Conn.MaxEntry() >= loadBytes) {
+			break
+		}
+		reads.Go(func() (err error) {
+			f.loaded, err = parking.LoadWithin(ctx, b.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
+			return err
+		})
+	}
+	return reads.Wait()
+}
+
+// release redrives parked rows: it publishes those that were read. Rows that cannot be published stay parked. Rows that were
+// not read are tried again.
+func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
+	if err != nil {
+		if errorpolicy.Fatal(err) != nil {
+			return err
+		}
+		s.Log.Warn("cannot read parked rows; retrying", "error", err)
+		s.fetchAfter = now.Add(time.Second)
+	}
+	sent := 0
+	for _, f := range batch {
+		if err != nil || f.row == nil && f.err == nil {
+			s.clearBusy(f.kept, now)
+			continue
+		}
+		f.kept.stateWrite = s.ReserveBucketWrite([]byte(f.kept.Name))
+		if errors.Is(f.err, bucket.ErrExcluded) {
+			s.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
+			s.Resources.Metrics.Filtered.Inc()
+			f.kept.Reason = f.err.Error()
+			s.resolve(f.kept, parking.Discarded, now)
+			continue
+		}
+		if f.err != nil {
+			s.cancelRelease(f.kept, f.err, now)
+			continue
+		}
+		sent++
+		r := f.row
+		r.Owner, r.Parked = f.kept, true
+		s.PublishOutOfOrder(r)
+	}
+	if sent > 0 {
+		s.Log.Info("publishing parked rows", "rows", sent)
+	}
+	return nil
+}
+
+// TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested.
+func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
+	if r.Parked && !r.Pub.Done && s.parkAgain(r, now) {
+		return
+	}
+	switch {
+	case r.Pub.Done:
+		s.Stored(r, now)
+	case !r.Parked && (r.Unpublishable != nil || s.MustWait(r)):
+		s.Publisher.Reserve(&r.Pub)
+		s.Park(r, now)
+	default:
+		s.Publisher.Add(&r.Pub, now)
+	}
+}
+
+// Stored records that the stream of a late row has stored it.
+func (s *Parker) Stored(r *inflight.Row, now time.Time) {
+	owner := r.Owner
+	s.FinishRow(r)
+	switch owner := owner.(type) {
+	case *parkedRow:
+		s.resolve(owner, parking.Released, now)
+	case *requestedRow:
+		s.publishedOne(owner.activeRequest, now)
+	}
+}
+
+// resolve writes to the bucket that a row is released or discarded, and removes it from its queue.
+func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
+	if kept.stateWrite == nil {
+		s.setBusy(kept)
+		kept.stateWrite = s.ReserveBucketWrite([]byte(kept.Name))
+	}
+	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
+	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
+		s.remove(kept)
+		s.count--
+		if as == parking.Discarded {
+			s.discarded(kept.Row)
+		}
+		if as == parking.Released && kept.Position.Compare(s.resentUpTo) > 0 { // otherwise the slot may still send it
+			delete(s.rows, kept.Name)
+		}
+		refused := ""
+		if as == parking.Discarded && kept.request != nil && kept.request.Action == parking.Retry {
+			refused = kept.Reason
+		}
+		s.retried(kept, refused)
+		s.clearBusy(kept, now)
+	})
+}
+
+// remove removes a row from its queue.
+func (s *Parker) remove(kept *parkedRow) {
+	q := kept.queue
+	at := slices.Index(q.rows, kept)
+	q.rows = slices.Delete(q.rows, at, at+1)
+}
+
+// parkAgain keeps a row parked if it still cannot be published, or if a row before it cannot. Otherwise it returns false.
+func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
+	kept, _ := r.Owner.(*parkedRow)
+	why, own := r.Unpublishable, s.ownQueue(r)
+	if why != nil && r.Pub.First != nil && r.Pub.Begun { // the next retry must not repeat the message for the previous place
+		kept.Content.Columns, kept.Content.Values = r.Content()
+		kept.Late = r.Event.Late
+	}
+	switch q := kept.queue; {
+	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
+		kept.outgrown, q.blocked = true, true
+		s.cancelRelease(kept, nil, now)
+	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
+		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
+		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
+		if own == nil {
+			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
+		}
+		s.regroup(kept, own, why, now)
+	case q.table && q.blocked:
+		s.cancelRelease(kept, nil, now)
+	case q.blocked || why != nil:
+		s.cancelRelease(kept, why, now)
+	default:
+		return false
+	}
+	s.FinishRow(r)
+	return true
+}
+
+// cancelRelease leaves a row in its queue. why is nil if the row can be published but waits behind one that cannot.
+func (s *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
+	if why == nil {
+		s.finishReserved(kept.stateWrite)
+		kept.stateWrite, kept.Content = nil, parking.Content{CommittedAt: kept.Content.CommittedAt}
+		s.clearBusy(kept, now)
+		return
+	}
+	kept.queue.blocked = true
+	s.rewrite(kept, why, now, func(now time.Time) { s.clearBusy(kept, now) })
+}
+
+// regroup moves a row to another queue, to its place in the order in which rows were parked.
+func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
+	to.writing++
+	if kept.Aggregate != "" { // writes for one aggregate are stored in order
+		kept.stateWrite.Pub.Aggregate = append(kept.stateWrite.Pub.Aggregate[:0], kept.Aggregate...)
+	}
+	s.rewrite(kept, why, now, func(now time.Time) {
+		s.remove(kept)
+		s.clearBusy(kept, now)
+		kept.queue, to.rows = to, append(to.rows, kept)
+		slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
+		to.writing--
+		s.advanceQueue(to, now)
+	})
+}
+
+// rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot.
+func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
+	kept.State, kept.Reason = parking.Waiting, ""
+	refused := "it waits behind a parked row of its aggregate"
+	if why != nil {
+		s.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
+		kept.State, kept.Reason, refused = parking.Parked, why.Error(), why.Error()
+	}
+	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+		kept.Revision, kept.stateWrite = seq, nil
+		s.retried(kept, refused)
+		done(now)
+	})
+}

@@ -1,0 +1,294 @@
+package parker
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// requests is the state of requests that commands have written.
+type requests struct {
+	publishing *activeRequest   // the request to publish rows that is being carried out; nil if there is none
+	forgets    []*forgetRequest // unanswered requests to forget rows, the oldest first
+	asking     bool             // the next request is being read
+	after      uint64
+	askAt      time.Time
+}
+
+// activeRequest is a request that the session carries out.
+type activeRequest struct {
+	parking.Request
+	parking.Answer
+	revision uint64 // of the request; 0 if it does not come from a command
+	open     int    // rows without a result, plus 1 until all were started
+	// For requests to publish rows: busy is true while some of them are being published. answer is reserved for that time, for
+	// the same reason as parkedRow.stateWrite.
+	busy   bool
+	answer *inflight.Row
+}
+
+// requestedRow is a row that a command wants published.
+type requestedRow struct {
+	*activeRequest
+	index int // in the request
+}
+
+const (
+	requestEvery = 250 * time.Millisecond
+	publishRows  = 256 // rows of a request that are published at once
+)
+
+// startRequest continues the request to publish rows, and looks for new requests.
+func (s *Parker) startRequest(now time.Time) {
+	s.publishNext(now)
+	if s.asking || now.Before(s.askAt) || !s.Resources.Link.State().Up {
+		return
+	}
+	s.asking, s.askAt = true, now.Add(requestEvery)
+	after := s.after
+	s.Spawn(func(ctx context.Context) {
+		e, answer, err := resources{s.Resources}.nextRequest(ctx, after)
+		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
+		s.Resources.Pool.LimitChanges(s.Resources.Config.Publish.MaxRow, s.Resources.Conn.MaxPayload())
+		s.Post(ctx, func(now time.Time) error {
+			s.asking = false
+			if err != nil && ctx.Err() == nil {
+				s.Log.Warn("cannot read requests of commands; retrying", "error", err)
+			}
+			if err == nil && e != nil && s.begin(e, answer, now) { // otherwise it is read again soon
+				s.after, s.askAt = e.Seq, time.Time{}
+			}
+			return nil
+		})
+	})
+}
+
+// nextRequest returns the first request after a revision, nil if there is none, and the last answer that an earlier session has
+// written to it.
+func (b resources) nextRequest(ctx context.Context, after uint64) (*publish.Message, parking.Answer, error) {
+	e, err := b.Conn.Next(ctx, parking.Requests(b.Config.Source.Name), after)
+	if err != nil || e == nil {
+		return nil, parking.Answer{}, err
+	}
+	answer, _, err := parking.ReadAnswer(ctx, b.Conn, b.Config.Source.Name, e.Seq)
+	return e, answer, err
+}
+
+// begin starts a request, unless it was finished or removed. It returns false if the request has to wait until another one is
+// finished.
+func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time) bool {
+	if len(e.Data) == 0 || answer.Done {
+		return true
+	}
+	request, err := parking.ReadRequest(e)
+	if err != nil {
+		s.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
+		return true
+	}
+	if request.Action == parking.Publish && s.publishing != nil {
+		return false
+	}
+	if answer.Refused == nil {
+		answer.Refused = map[int]string{}
+	}
+	a := &activeRequest{Request: *request, Answer: answer, revision: e.Seq}
+	s.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
+	if request.Action == parking.Copy {
+		s.beginCopy(a)
+		return true
+	}
+	if request.Action == parking.Forget {
+		s.beginForget(a, now)
+		return true
+	}
+	if request.Action != parking.Publish {
+		s.decide(a, now)
+		return true
+	}
+	if s.publishing = a; s.mayPublish(a) { // an earlier session may have published some of its rows, and no checkpoint may cover them yet
+		a.answer = s.lateAnswer(a)
+	}
+	return true
+}
+
+// beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
+func (s *Parker) beginCopy(a *activeRequest) {
+	s.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
+		if a.Done = true; refused != "" {
+			a.Refused[0] = refused
+		}
+		s.answer(a, s.lateAnswer(a), time.Now())
+	})
+}
+
+// decide carries out a request to retry or discard parked rows.
+func (s *Parker) decide(a *activeRequest, now time.Time) {
+	a.open = len(a.Rows) + 1
+	retried := map[*parkedQueue]bool{}
+	for i, ref := range a.Rows {
+		kept := s.rows[ref.Name]
+		switch {
+		case kept == nil || !kept.State.Unresolved(): // as requested, if an earlier answer was lost
+			as := parking.Released
+			if kept != nil {
+				as = kept.State
+			}
+			if (as == parking.Released) != (a.Action == parking.Retry) {
+				a.Refused[i] = "it is " + string(as) + " already"
+			}
+			a.open--
+		case kept.busy || kept.request != nil:
+			a.Refused[i] = "another request for it is in progress"
+			a.open--
+		case kept.Revision != ref.Revision:
+			a.Refused[i] = "it has changed since the request was made; check it again"
+			a.open--
+		case a.Action == parking.Retry:
+			kept.request = a
+			retried[kept.queue] = true
+		default:
+			kept.request = a
+			s.resolve(kept, parking.Discarded, now)
+		}
+	}
+	for q := range retried {
+		q.extendRetry()
+		q.releasing = true // so that advanceQueue answers for rows that are not first
+		s.advanceQueue(q, now)
+	}
+	s.answerRows(a, now)
+}
+
+// retried records the result for a row whose retry or discard was requested. refused is empty if it has succeeded.
+func (s *Parker) retried(kept *parkedRow, refused string) {
+	a := kept.request
+	kept.follows, kept.outgrown = false, false
+	if kept.request = nil; a == nil || a.revision == 0 {
+		return
+	}
+	for i, ref := range a.Rows {
+		if refused != "" && ref.Name == kept.Name {
+			a.Refused[i] = refused
+		}
+	}
+	s.answerRows(a, time.Now())
+}
+
+// answerRows counts one result, and answers the request after the last one.
+func (s *Parker) answerRows(a *activeRequest, now time.Time) {
+	if a.open--; a.open == 0 {
+		a.Finished, a.Done = len(a.Rows), true
+		s.answer(a, s.lateAnswer(a), now)
+	}
+}
+
+// lateAnswer reserves the row that writes an answer.
+func (s *Parker) lateAnswer(a *activeRequest) *inflight.Row {
+	return s.ReserveBucketWrite([]byte(parking.AnswerKey(s.Resources.Config.Source.Name, a.revision)))
+}
+
+// answer writes the progress of a request to the bucket.
+func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
+	source := s.Resources.Config.Source.Name
+	a.Answer.Fill(&by.Pub.Msg, source, s.Resources.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
+	by.Stored = func(uint64, time.Time) {
+		a.busy, a.answer = false, nil
+		if a.Done && s.publishing == a {
+			s.publishing = nil
+		}
+	}
+	s.Send(by, now)
+}
+
+// resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first.
+func (s *Parker) resumeRequests(ctx context.Context) error {
+	for {
+		e, answer, err := resources{s.Resources}.nextRequest(ctx, s.after)
+		if err != nil || e == nil || !s.begin(e, answer, time.Now()) {
+			return errorpolicy.FromNATS(err)
+		}
+		s.after = e.Seq
+	}
+}
+
+// mayPublish reports whether the saved checkpoint has reached the LSN at which the request's rows were selected. Until then they
+// may still come from the slot.
+func (s *Parker) mayPublish(a *activeRequest) bool {
+	after, err := decoder.ParseLSN(a.After)
+	return err != nil || s.Saved().Confirmable >= after
+}
+
+// publishNext reads the next rows of the request to publish.
+func (s *Parker) publishNext(now time.Time) {
+	a := s.publishing
+	if a == nil || a.busy || now.Before(s.fetchAfter) || !s.mayPublish(a) {
+		return
+	}
+	keys := a.Keys[min(a.Finished, len(a.Keys)):]
+	keys = keys[:min(len(keys), publishRows)]
+	a.busy = true
+	s.Spawn(func(ctx context.Context) {
+		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		rows, refused, err := bucket.ReadRequested(bounded, s.Resources, &a.Request, keys)
+		s.Post(ctx, func(now time.Time) error { return s.publishRequested(a, rows, refused, err, now) })
+	})
+}
+
+func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, err error, now time.Time) error {
+	if err != nil {
+		if errorpolicy.Fatal(err) != nil {
+			return err
+		}
+		s.Log.Warn("cannot read the rows of a request; retrying", "error", err)
+		a.busy, s.fetchAfter = false, now.Add(time.Second)
+		return nil
+	}
+	if a.answer == nil {
+		a.answer = s.lateAnswer(a)
+	}
+	a.open = len(rows) + 1
+	first := a.Finished
+	a.Finished += len(rows)
+	for i, r := range rows {
+		if r == nil {
+			a.Refused[first+i] = refused[i]
+			a.open--
+			continue
+		}
+		r.Owner = &requestedRow{a, first + i}
+		s.PublishOutOfOrder(r)
+	}
+	s.publishedOne(a, now)
+	return nil
+}
+
+// refuseRequested records that a row which a command wants published was parked instead. The command does not wait for its
+// release.
+func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
+	asked, ok := r.Owner.(*requestedRow)
+	if !ok {
+		return
+	}
+	r.Owner = nil
+	asked.Refused[asked.index] = "it waits behind a parked row of its aggregate"
+	if r.Unpublishable != nil {
+		asked.Refused[asked.index] = r.Unpublishable.Error()
+	}
+	s.publishedOne(asked.activeRequest, now)
+}
+
+// publishedOne counts one result in the current batch of a request, and writes the answer after the last one.
+func (s *Parker) publishedOne(a *activeRequest, now time.Time) {
+	if a.open--; a.open == 0 {
+		a.Done = a.Finished >= len(a.Keys)
+		s.answer(a, a.answer, now)
+	}
+}

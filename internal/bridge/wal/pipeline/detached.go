@@ -1,0 +1,51 @@
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// A walsender that has changes.Survey.Cached goes on sending the changes of a detached partition as those of its former table. The only
+// sign is that it describes the partition again, as it does after any change of a definition. The receiver then waits for the catalog.
+
+// doubt is a partition that the stream has described again.
+type doubt struct {
+	input  *tableInput
+	part   uint32
+	commit decoder.LSN
+}
+
+// doubtPartition is called after a Relation message.
+func (s *receiver) doubtPartition() {
+	table, part := s.described[0], s.described[1]
+	if s.doubts == nil || table == nil {
+		return
+	}
+	if t := s.tables[table.OID]; t != nil && t.described[part.OID] && !t.hasEnded(s.at.Commit) {
+		s.doubting.Store(true)
+		s.doubts <- doubt{t, part.OID, s.at.Commit} // it has room, because nothing is read until the answer
+	}
+}
+
+// answerDoubts lets the receiver go on after each doubt, for a while. It suspends the table unless the partition has stayed attached.
+func (s *Session) answerDoubts(ctx context.Context, known *changes.Ledger, wait time.Duration) error {
+	for end := time.After(wait); ; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-end:
+			return nil
+		case d := <-s.receiver.doubts:
+			shape := d.input.outbox.Shape
+			now, err := s.o.Postgres.Tables.Part(ctx, shape, d.part)
+			if state := known.Tables[shape.Name]; err != nil || !state.Kept(d.part, now) {
+				d.input.suspend(d.commit)
+			}
+			s.receiver.doubting.Store(false)
+			s.replication.Wake()
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package pipeline
+
+import (
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// horizons is the loop's state for the horizon in the checkpoint. It shows a later replay which rows may be missing.
+type horizons struct {
+	first, saved history.Horizon // when the session began, and in the last checkpoint that was written
+	reached      history.Horizon // the newest one whose LSN is finished
+	awaited      history.Horizon // a newer one; it is not replaced until it is reached, or a bridge that is behind would never reach any
+}
+
+// advanceHorizon returns the horizon for a checkpoint. It stays where it is until rows older than the slot are stored. Horizons
+// are ordered by LSN, because transaction ids go back when data files are restored.
+func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog) history.Horizon {
+	h := &s.horizons
+	if seen == nil || point.Phase != "" {
+		return h.reached
+	}
+	for _, next := range []history.Horizon{h.awaited, seen.Horizon} {
+		if next.LSN > h.reached.LSN && next.LSN <= point.Confirmable {
+			h.reached, h.reached.Timeline = next, s.history.At(next.LSN-1)
+		}
+	}
+	if h.awaited.LSN <= h.reached.LSN {
+		h.awaited = seen.Horizon
+	}
+	return h.reached
+}
+
+// horizonMoved reports whether a checkpoint is worth saving for its horizon alone: transactions were finished since the saved one.
+func (s *Session) horizonMoved() bool {
+	return s.horizons.reached.XID != s.horizons.saved.XID && s.horizons.saved.LSN < s.tracker.lastCommit
+}
+
+// Horizon returns the horizon with which the session began. It is unknown if the checkpoint had none for this server.
+func (s *Session) Horizon() history.Horizon { return s.horizons.first }

@@ -1,0 +1,353 @@
+package pipeline
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Options configure a session.
+type Options struct {
+	Mode        StartMode
+	DatabaseOID uint32
+	Streams     []*publish.Stream
+	Created     *slot.Created   // the slot, if this start has created it; else nil
+	Found       *slot.State     // the slot as it was before this start; nil if it did not exist
+	PreviousEnd drift.Point     // where the previous session ended
+	Unreadable  error           // why a table cannot be read as configured; nil if all can
+	Baseline    json.RawMessage // the catalog of the checkpoint on which this start was decided
+
+	// FeaturesFrom is an LSN at which the features' publication existed. PostgreSQL cannot decode older WAL with that
+	// publication. So while the slot is before this LSN, sessions read without it and look geometries up.
+	FeaturesFrom decoder.LSN
+	Tables       TablePlan
+	// RestartAfter returns an LSN after whose confirmation the session ends with ErrTablesChanged, or 0. It may be nil.
+	RestartAfter func() decoder.LSN
+
+	Postgres   Postgres
+	Parker     func(*Session) Parker
+	Copy       Copy // publishes rows that are older than the slot, in the modes that read tables
+	ReplayOnly bool // end with ErrReplayed once all rows older than the slot are stored
+}
+
+// Session publishes rows for as long as this process holds the slot. Only the goroutine of publishLoop uses the publisher, the
+// tracker and the checkpoint.
+type Session struct {
+	Resources *instance.Resources
+	Log       *slog.Logger
+	o         Options
+	snapshot  *slot.Created // if set, rows older than the slot are published first, from its snapshot
+
+	slot            slot.Config // as this session reads it: maybe without the features' publication
+	withoutFeatures bool        // see Options.FeaturesFrom
+	replication     Replication
+	Walsender       slot.Walsender // the server process of this session, once it holds the slot
+	disconnected    chan struct{}  // closed when the replication connection has ended: then another instance may hold the slot
+	history         slot.History
+	// confirmed is the slot's confirmed_flush_lsn when this session acquired it. It is read anew for each session.
+	confirmed decoder.LSN
+
+	tableProblems map[string]string // by table: the problem that was last logged
+
+	receiver    *receiver
+	transformer *transformer
+	in          *inflight.Queue // receiver -> transformer
+	routed      *inflight.Queue // transformer -> loop
+	budget      *inflight.Budget
+
+	acks      *publish.Acks
+	Publisher *ordered.Publisher
+	tracker   lsnTracker
+
+	checkpointing
+	reconciling
+	parker        Parker
+	bucket        *publish.Stream // the KV bucket of parked rows
+	blocked       []inflight.Item // rows and marks that wait because the first of them has to be parked and there is no room
+	streamChecker *streamcheck.Checker
+	unanswered    bool // NATS stopped answering during the shutdown
+	// duplicateSince is when a row first had to wait until its stream forgets a message id: see sendLater. The wait is reported as a
+	// problem until duplicateUntil.
+	duplicateSince, duplicateUntil time.Time
+	drops                          uint64 // disconnections of NATS that the loop has handled
+	results                        chan result
+	spare                          []inflight.Item
+
+	barriers    map[*source.Outbox]*barrier
+	parkingFull bool // that there is no room to park rows is reported
+	// Discarded is called when a parked row of a table is discarded, and again by Parker.Load if no checkpoint was saved since.
+	Discarded func(table string)
+
+	// Spawn runs a function in a goroutine of the session. Its ctx ends with the session, and Run waits for it to return.
+	Spawn func(func(context.Context))
+}
+
+// result applies the outcome of a background job to the session's state. The loop's goroutine calls it.
+type result func(now time.Time) error
+
+const (
+	// maxUncovered bounds the messages sent since the last saved checkpoint, because a restart has to read them. It leaves room
+	// for full batches while a checkpoint is written.
+	maxUncovered = 32768
+	// aheadCost is the memory, in bytes, that is reckoned for a stored row that no checkpoint covers, now and after a restart.
+	aheadCost = 256
+	// tick is the interval at which the loop looks for due work if nothing else happens.
+	tick = 20 * time.Millisecond
+)
+
+func NewSession(b *instance.Resources, o Options) *Session {
+	s := &Session{
+		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o, streamChecker: streamcheck.New(),
+		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
+		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes), barriers: map[*source.Outbox]*barrier{}, Discarded: func(string) {},
+	}
+	if o.Mode.ReadsTables() {
+		s.snapshot = o.Created
+	}
+	s.bucket, s.parker = b.Bucket, o.Parker(s)
+	s.receiver = &receiver{
+		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.Pool,
+		metrics: b.Metrics, log: s.Log, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
+		contestPrefix: owner.ContestPrefix(b.Slot.Slot), contested: b.Contested,
+	}
+	for _, o := range b.Outboxes {
+		s.receiver.outboxes[o.Table.Name] = o
+	}
+	s.transformer = newTransformer(b.NewPreparer(s.budget, nil, b.Conn.MaxPayload()), s.in, s.routed, s.budget)
+	s.drops = b.Link.State().Drops
+	return s
+}
+
+// openPublisher subscribes to acknowledgements and creates the publisher. It is called before the streams are read, because readTail
+// passes to the publisher where each stream ends.
+func (s *Session) openPublisher() error {
+	p := s.Resources.Config.Publish
+	acks, err := s.Resources.Conn.Acks(2 * p.MaxInFlight)
+	if err != nil {
+		return err
+	}
+	s.acks = acks
+	s.Publisher = ordered.New(s.Resources.Conn, acks.Inbox, ordered.Options{
+		MaxInFlight: p.MaxInFlight, MaxInFlightBytes: p.MaxInFlightBytes,
+		AckTimeout: p.AckTimeout, MaxUncovered: maxUncovered, MaxAhead: int(p.MaxInFlightBytes / aheadCost),
+	})
+	return nil
+}
+
+// Run acquires the slot and publishes until ctx ends, PostgreSQL or NATS fails, or a row stops the session. Then it shuts the
+// session down in order. An error in any goroutine of the session ends all of it, and Run returns that error.
+func (s *Session) Run(ctx context.Context) error {
+	ctx, leave := context.WithCancelCause(ctx)
+	defer leave(nil)
+	defer s.Resources.Stall.During(leave, s.Resources.Conn.Drop)()
+	// The goroutines end with work, not with ctx: after a stop they continue until messages in flight are acknowledged.
+	work, halt := context.WithCancel(context.WithoutCancel(ctx))
+	var parts sync.WaitGroup
+	s.Spawn = func(part func(context.Context)) { parts.Go(func() { part(work) }) }
+	start := func(part func(context.Context) error) {
+		s.Spawn(func(work context.Context) {
+			if err := part(work); err != nil {
+				leave(err)
+			}
+		})
+	}
+	defer func() {
+		halt()
+		parts.Wait()
+		if l := s.transformer.Lookup; l != nil {
+			l.Close()
+		}
+	}()
+
+	shutdown := make(chan struct{}, 1)
+	start(func(work context.Context) error {
+		return s.o.Postgres.WatchShutdown(work, s.Resources.Slot, func() {
+			leave(errorpolicy.ErrShutdown)
+			select {
+			case shutdown <- struct{}{}:
+			default:
+			}
+		})
+	})
+	if err := s.acquireSlot(ctx); err != nil {
+		return errors.Join(s.explainDrift(whyEnded(ctx, err)), s.closeStream())
+	}
+	s.Spawn(func(work context.Context) { s.closeAtShutdown(work, shutdown) })
+	// The walsender expects status updates from now on, also while the streams are read. No rows are taken until the gate opens.
+	reading, stopReading := context.WithCancel(work)
+	start(func(context.Context) error {
+		defer close(s.disconnected)
+		return s.replication.Run(reading, s.receiver)
+	})
+	err := s.prepare(ctx)
+	if err == nil {
+		start(s.transformer.run)
+		err = s.publish(ctx, start)
+	}
+	err = s.addLostRange(s.explainDrift(whyEnded(ctx, err)))
+	stopReading()
+	<-s.disconnected
+	s.leavePostgres(err)
+	return err
+}
+
+// closeAtShutdown closes the replication connection soon after PostgreSQL has begun to shut down, even if the loop is blocked.
+// PostgreSQL's shutdown waits for that connection, and a write to a NATS server that hangs must not delay it for long.
+func (s *Session) closeAtShutdown(work context.Context, shutdown <-chan struct{}) {
+	select {
+	case <-work.Done():
+		return
+	case <-shutdown:
+	}
+	select {
+	case <-work.Done():
+	case <-time.After(leaveWithin):
+		if err := s.closeStream(); err != nil {
+			s.Log.Debug("replication connection closed with an error", "error", err)
+		}
+	}
+}
+
+// whyEnded returns the cause of ctx if err is only a consequence of it, and err otherwise.
+func whyEnded(ctx context.Context, err error) error {
+	if errorpolicy.IsCoded(err) || errorpolicy.IsDrift(err) || errorpolicy.IsLost(err) { // found while ending, and more important
+		return err
+	}
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// prepare loads what the session continues from: the checkpoint, the ends of the streams, and the parked rows.
+func (s *Session) prepare(ctx context.Context) (err error) {
+	if err := s.openPublisher(); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.acks.Close())
+		}
+	}()
+	if err := s.loadCheckpoint(ctx); err != nil {
+		return err
+	}
+	if err := s.openTables(ctx); err != nil {
+		return err
+	}
+	b := s.Resources
+	if s.transformer.Lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
+		return err
+	}
+	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, history.CoveredBefore(&s.saved)
+	if s.saved.Overlaps {
+		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
+	}
+	if err := b.ShowGap(ctx); err != nil {
+		return err
+	}
+	return s.parker.Load(ctx)
+}
+
+// publish runs the loop until the session ends. Then it waits for acknowledgements and saves the last checkpoint.
+func (s *Session) publish(ctx context.Context, start func(func(context.Context) error)) error {
+	b := s.Resources
+	b.Metrics.Active.Set(1)
+	b.Metrics.NewSession()
+	defer s.clearStatus()
+	b.Began()
+	s.showTables()
+	b.Health.SetRole(health.RoleActive, "")
+	b.Health.Clear("session")
+	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
+		"hint", "to see an event: tidegate explain ID, or tidegate console")
+	if s.o.Unreadable != nil {
+		s.Log.Error("outbox cannot be read as configured; its rows will be parked", "error", s.o.Unreadable)
+		b.Health.Degrade(problemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())
+	}
+	if s.snapshot != nil {
+		left := s.saved // a copy, because the loop changes s.saved
+		start(func(ctx context.Context) error { return s.copySnapshot(ctx, left) })
+	} else {
+		s.openGate()
+	}
+	start(s.watchDrift)
+	start(s.watchStreams)
+	if s.saved.Tables != nil {
+		start(s.watchTables)
+	}
+	settled := make(chan struct{})
+	defer close(settled)
+	s.Spawn(func(context.Context) { s.dropLate(settled) })
+	err := whyEnded(ctx, s.publishLoop(ctx))
+	b.Health.Rest()
+	s.receiver.started.Store(false)
+	s.drain(err)
+	err = errors.Join(err, s.finalCheckpoint(err), s.acks.Close())
+	s.dropUnanswered()
+	return err
+}
+
+// clearStatus resets what was reported about the session. Nothing else does, and an instance that is now a standby must be ready.
+func (s *Session) clearStatus() {
+	m, h := s.Resources.Metrics, s.Resources.Health
+	s.Resources.Stats.Reset()
+	m.Active.Set(0)
+	m.Tables.Set(nil)
+	m.RowsInFlight.Set(0)
+	m.BytesInFlight.Set(0)
+	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, slotmonitor.ProblemParking, slotmonitor.ProblemConsumers} {
+		h.Clear(what)
+	}
+	h.Degrade(problemMapping, "")
+	h.Degrade(instance.ProblemGap, "")
+	h.Degrade(ProblemTables, "")
+	h.Degrade(problemTableCheck, "")
+	s.Resources.ShowParked(instance.ParkedStats{}, "")
+}
+
+// The problems that a session reports.
+const (
+	problemNATS       = "nats"
+	problemPublish    = "publish"
+	problemLookup     = "lookup"
+	problemCheckpoint = "checkpoint"
+	problemDrift      = "drift"
+	problemMapping    = "mapping"
+)
+
+// openGate lets the receiver take rows.
+func (s *Session) openGate() {
+	s.receiver.started.Store(true)
+	s.replication.Wake()
+}
+
+// Post passes a result to the loop, unless ctx ends first.
+func (s *Session) Post(ctx context.Context, r result) {
+	select {
+	case s.results <- r:
+	case <-ctx.Done():
+	}
+}
+
+// WALEnd returns the LSN at which the server's WAL ended when the session connected.
+func (s *Session) WALEnd() decoder.LSN { return s.replication.System().WALEnd }

@@ -1,0 +1,212 @@
+package pipeline
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// acquireSlot connects and starts replication from the slot. The slot is the lock: from here on no other instance publishes for
+// this source, so the checkpoint is read afterwards. A slot that this start has created must still be the same one. If another
+// instance has created it again since, rows committed between the snapshot and the new slot would be in neither.
+func (s *Session) acquireSlot(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*source.AnswerTimeout)
+	defer cancel()
+	stream, err := s.o.Postgres.Connect(ctx, s.slot)
+	if err != nil {
+		return err
+	}
+	s.replication = stream
+	s.budget.Freed, s.in.Taken, s.routed.Taken = stream.Wake, stream.Wake, stream.Wake
+	if s.history, err = stream.History(ctx); err != nil {
+		return err
+	}
+	s.receiver.timeline = s.history.At
+	if s.confirmed, err = stream.Start(ctx); err == nil {
+		s.Walsender = stream.Walsender()
+	}
+	if s.o.Created != nil && (errorpolicy.IsMissingSlot(err) || err == nil && s.confirmed != s.o.Created.ConsistentPoint) {
+		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.Resources.Slot.Slot, errorpolicy.ErrConcurrentStart)
+	}
+	return err
+}
+
+// loadCheckpoint reads the checkpoint, compares it with the server, and reads the messages that were stored after it. The recovery
+// after a crash begins here too.
+func (s *Session) loadCheckpoint(ctx context.Context) error {
+	cp, err := s.Resources.Checkpoints.Load(ctx, s.Resources.Config.Source.Name)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	resume := s.o.Mode == ModeResume
+	if resume != (cp != nil && cp.Phase == "") || resume && (!bytes.Equal(cp.Catalog, s.o.Baseline) || !bytes.Equal(cp.Tables, s.o.Tables.Saved)) {
+		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
+	}
+	sys, end := s.replication.System(), s.replication.Progress().WALEnd
+	if s.ledger = s.o.Tables.ledger(end); !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
+		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}
+	}
+	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Slot.Slot}
+	var srv *history.Server // nil if there is no history to compare
+	if resume || s.o.Mode == ModeReplay {
+		srv = &history.Server{Identity: me, Timeline: sys.Timeline, WALEnd: sys.WALEnd, Confirmed: s.confirmed, History: s.history}
+	}
+	switch s.o.Mode {
+	case ModeResume:
+		err = s.addMissingEvents(ctx, cp, srv, history.Compare(cp, srv))
+	case ModeReplay:
+		cp, err = s.replayCheckpoint(ctx, cp, srv)
+	default:
+		cp, err = s.firstCheckpoint(ctx, cp, me)
+	}
+	if err != nil {
+		return err
+	}
+	s.saved = *cp
+	if h := &s.horizons; srv != nil && srv.Horizon(cp).XID != 0 {
+		h.first = srv.Horizon(cp)
+		h.saved, h.reached = h.first, h.first
+	} else {
+		s.saved.Horizon = nil
+	}
+	s.saved.Identity, s.saved.Server = me, s.Resources.Server.Encode() // the database may have been renamed
+	for _, st := range s.o.Streams {
+		if err := s.readTail(ctx, st); err != nil {
+			return err
+		}
+	}
+	if err := s.checkDatabaseHasTail(ctx, cp, srv); err != nil || !resume {
+		return err
+	}
+	return s.checkDatabaseHasLedger(ctx, srv)
+}
+
+// checkDatabaseHasTail checks that the database also has the events that were published after the checkpoint. After a restore or a
+// failover it may not, and new rows may then use the ids of those events again.
+func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
+	if srv == nil {
+		return nil
+	}
+	for _, st := range s.o.Streams {
+		why := srv.Lacks(s.transformer.Tail(st).Newest)
+		if why != "" && st == s.Resources.Bucket { // the rows that accept has had discarded keep their positions
+			rows, err := parking.List(ctx, s.Resources.Conn, cp.Source)
+			if err != nil {
+				return errorpolicy.FromNATS(err)
+			}
+			if !slices.ContainsFunc(rows, func(r *parking.Row) bool {
+				return r.State != parking.Discarded && r.Revision > cp.ForeignUpTo[st.Name] && srv.Lacks(r.Position) != ""
+			}) {
+				continue
+			}
+		}
+		if why != "" {
+			return s.addMissingEvents(ctx, cp, srv, &history.DivergedError{Source: cp.Source, W: cp.Position, Why: why})
+		}
+	}
+	return nil
+}
+
+// firstCheckpoint saves the first checkpoint of a source that has a slot: nothing is published yet, and everything before the
+// slot's start counts as done.
+func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, me publish.Identity) (*publish.Checkpoint, error) {
+	if cp == nil {
+		if err := SavePhase(ctx, s.Resources, nil, ModeAdopt, s.o.Streams); err != nil {
+			return nil, err
+		}
+		var err error
+		if cp, err = s.Resources.Checkpoints.Load(ctx, s.Resources.Config.Source.Name); err != nil {
+			return nil, errorpolicy.FromNATS(err)
+		}
+	}
+	first := *cp
+	first.Tables = s.ledger.Encode()
+	first.Identity, first.Confirmable, first.CommittedAt, first.WrittenAt = me, s.confirmed, time.Now(), time.Now()
+	if s.o.Mode != ModeCopy {
+		first.Phase = ""
+	}
+	if p := s.o.Postgres.Drift.Verified(); p != nil {
+		first.Catalog = p.JSON
+	}
+	return &first, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &first))
+}
+
+// replayCheckpoint continues from the checkpoint that the lost slot has left: rows up to its position are stored or parked. The
+// replay publishes what may be missing after it, so the new slot's position may be confirmed.
+func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (*publish.Checkpoint, error) {
+	if cp == nil || cp.Phase != PhaseReplay {
+		return nil, errorpolicy.ErrConcurrentStart
+	}
+	if cp.Identity != srv.Identity {
+		return nil, history.OfAnother(cp, srv.Identity)
+	}
+	if parted := srv.Diverged(cp); parted != nil {
+		return nil, s.addMissingEvents(ctx, cp, srv, parted)
+	}
+	next := *cp
+	if srv.Horizon(cp).XID == 0 { // once the WAL has grown, that could not be seen any more
+		next.Horizon = nil
+	}
+	next.Confirmable, next.WrittenAt = s.confirmed, time.Now()
+	if p := s.o.Postgres.Drift.Verified(); p != nil {
+		next.Catalog = p.JSON
+	}
+	return &next, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &next))
+}
+
+// readTail reads the messages that a stream holds after the checkpoint's mark, because the slot may send their rows again. An
+// initial copy that was interrupted starts over, so its messages are read from where it began.
+func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
+	cp := s.saved
+	if s.o.Mode == ModeCopy {
+		cp.Streams = cp.InitialFrom
+	}
+	mark := cp.Streams[st.Name]
+	st.ReadOnly(cp.Subjects[st.Name])
+	st.IgnoreOrderUpTo(cp.ForeignUpTo[st.Name])
+	st.SetLostUpTo(cp.Lost[st.Name])
+	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], mark); err != nil {
+		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &cp))
+	}
+	tail, err := st.ReadTail(ctx, mark.Seq, cp.Source)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	s.transformer.SetTail(st, tail)
+	s.Publisher.Open(&cp, tail)
+	if tail.Count > 0 {
+		s.Log.Info("read stored messages after the checkpoint", "stream", st.Name, "messages", tail.Count, "sequence", tail.Last)
+	}
+	return nil
+}
+
+// lsn formats an LSN for the log, as PostgreSQL does.
+func lsn(l decoder.LSN) string { return l.String() }
+
+// addMissingEvents adds to a *history.DivergedError the events that the streams hold and the database lacks. It returns other
+// errors as they are.
+func (s *Session) addMissingEvents(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, err error) error {
+	parted := (*history.DivergedError)(nil)
+	if !errors.As(err, &parted) {
+		return err
+	}
+	events, listErr := srv.LackedEvents(ctx, s.Resources.Config.Source.Name, cp, s.o.Streams)
+	if listErr != nil {
+		s.Log.Warn("cannot list the events that the database does not have", "error", listErr)
+		return err
+	}
+	parted.Events = events
+	return err
+}

@@ -1,0 +1,95 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// checkTimeout bounds one check of the streams and the checkpoint. A check without an answer is ignored: while NATS does not answer,
+// no checkpoint can be saved, so nothing is confirmed.
+const checkTimeout = 5 * time.Second
+
+// watchStreams ends the session if NATS has lost what it acknowledged, if a stream no longer covers its subjects or has other
+// settings, or if another instance has written the checkpoint.
+func (s *Session) watchStreams(work context.Context) error {
+	ticker := time.NewTicker(instance.CheckEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-work.Done():
+			return nil
+		case <-ticker.C:
+		}
+		if !s.Resources.Link.State().Up {
+			continue
+		}
+		known, ok := s.readLoopState(work)
+		if !ok {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(work, checkTimeout)
+		err := s.streamChecker.Check(ctx, known.newest, s.Resources.Checkpoints.Verify)
+		cancel()
+		if err != nil && work.Err() == nil && (errorpolicy.IsLost(err) || errorpolicy.IsConflict(err) || errorpolicy.IsNotCovered(err)) {
+			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &known.saved))
+		}
+		if err != nil {
+			continue
+		}
+		s.Resources.RefreshGap(work)
+		if err := s.Resources.CheckSettings(work); err != nil {
+			return err
+		}
+	}
+}
+
+// loopState is a part of the loop's state at one moment.
+type loopState struct {
+	newest streamcheck.Marks
+	saved  publish.Checkpoint
+}
+
+// readLoopState returns a copy of that state from the loop, or false if the session ends first.
+func (s *Session) readLoopState(work context.Context) (loopState, bool) {
+	answer := make(chan loopState, 1)
+	s.Post(work, func(time.Time) error {
+		answer <- loopState{s.newest(), s.saved}
+		return nil
+	})
+	select {
+	case k := <-answer:
+		return k, true
+	case <-work.Done():
+		return loopState{}, false
+	}
+}
+
+// newest returns the newest message that each stream has acknowledged. Only the loop's goroutine may call it.
+func (s *Session) newest() streamcheck.Marks {
+	marks := make(streamcheck.Marks, len(s.o.Streams))
+	for _, st := range s.o.Streams {
+		marks[st] = s.Publisher.Highest(st)
+	}
+	return marks
+}
+
+// addLostRange adds the stream sequences at risk to a loss that was reported without them: everything up to the newest acknowledged
+// message. It is called after the loop has ended.
+func (s *Session) addLostRange(err error) error {
+	lost := (*publish.LostError)(nil)
+	if !errors.As(err, &lost) || lost.To > 0 {
+		return err
+	}
+	for _, st := range s.o.Streams {
+		if st.Name == lost.Stream {
+			lost.From, lost.To = 1, max(s.Publisher.Highest(st).Seq, s.saved.Streams[st.Name].Seq)
+		}
+	}
+	return streamcheck.WithPosition(err, &s.saved)
+}

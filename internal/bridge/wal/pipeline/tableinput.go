@@ -1,0 +1,213 @@
+package pipeline
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// tableInput is the receiver's state for a table whose changes count in positions.
+type tableInput struct {
+	ranges  []changes.Range
+	outbox  *source.Outbox // nil if they are only counted: the table was refused, replaced or removed from the configuration
+	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
+	until   atomic.Uint64  // unless 0, the LSN from which the table is suspended
+
+	listed    bool        // the ledger lists its partitions
+	covered   decoder.LSN // a full copy follows the commits before it
+	labels    *changes.LabelFinder
+	described map[uint32]bool // the partitions that the stream has described
+	partial   map[uint32]bool // those without REPLICA IDENTITY FULL
+	mu        sync.Mutex
+	notes     []changes.Note // for the loop
+
+	relation *decoder.Relation
+	reader   *changes.Reader // of relation; nil if that has another name, lacks a column, or does not identify rows
+}
+
+func (t *tableInput) bind(rel *decoder.Relation) {
+	if t.outbox != nil && t.relation != rel {
+		t.relation, t.reader = rel, nil
+		if rel.Namespace+"."+rel.Name == t.outbox.Shape.Name { // under another name it is not the table, as after a swap
+			t.reader, _ = t.outbox.Shape.Bind(rel)
+		}
+		if t.reader != nil {
+			if at, _ := t.reader.Wanted(); slices.Contains(at, -1) { // its messages would call the missing column unchanged
+				t.reader = nil
+			}
+		}
+	}
+}
+
+// suspend leaves out the changes from a commit on, and has the table copied in a later session.
+func (t *tableInput) suspend(commit decoder.LSN) {
+	t.misread.Store(true)
+	t.endAt(commit)
+}
+
+// endAt leaves out the changes from a commit on, for the rest of the session.
+func (t *tableInput) endAt(commit decoder.LSN) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.hasEnded(commit) {
+		t.until.Store(uint64(commit))
+	}
+}
+
+func (t *tableInput) hasEnded(commit decoder.LSN) bool {
+	until := t.until.Load()
+	return until != 0 && uint64(commit) >= until
+}
+
+func (t *tableInput) note(n changes.Note) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.notes = append(t.notes, n)
+}
+
+func (t *tableInput) takeNotes() (notes []changes.Note) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	notes, t.notes = t.notes, nil
+	return notes
+}
+
+// isCovered reports whether the present change needs no copy: an earlier session has dealt with it, or a copy follows anyway.
+func (s *receiver) isCovered(t *tableInput) bool {
+	return s.at.Compare(s.storedUpTo) < 0 || s.at.Commit < t.covered
+}
+
+// notePartition notes the partition of a change, if the stream has just described it. It does that after describing the table, before a
+// session's first change in the partition and after each change of its definition. The catalog has no trace of a dropped partition.
+func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
+	table, part := s.described[0], s.described[1]
+	s.described = [2]*decoder.Relation{}
+	if table == nil || table.OID != rel.OID || part.OID == rel.OID || m.Kind == decoder.KindTruncate {
+		return
+	}
+	t := s.tables[rel.OID]
+	if t == nil || t.outbox == nil {
+		return
+	}
+	if t.described[part.OID], t.partial[part.OID] = true, true; part.ReplicaIdentity == 'f' {
+		delete(t.partial, part.OID)
+	}
+	_, lacksKey := t.outbox.Shape.Bind(part)
+	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.Geometry >= 0) && !s.isCovered(t) { // it was unfit then, even if it is fixed by now
+		t.suspend(s.at.Commit)
+	}
+	if t.listed {
+		t.note(changes.Note{Part: part.OID, Commit: s.at.Commit, Covered: s.isCovered(t)})
+	} else if !s.isCovered(t) && !slices.Contains(t.outbox.Shape.Parts, part.OID) {
+		t.misread.Store(true)
+	}
+}
+
+// counted returns the table of a relation if its changes count in the open transaction, and otherwise nil.
+func (s *receiver) counted(rel *decoder.Relation) *tableInput {
+	t := s.tables[rel.OID]
+	if t == nil || !t.counts(s.at.Commit) {
+		return nil
+	}
+	return t
+}
+
+// tableChanged processes a change of a published table, and reports whether m was one. An update takes two positions and anything else
+// one, regardless of what is published of it. For tooLarge see changes.Reader.ReadPart.
+func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLarge error) bool {
+	s.notePartition(rel, m)
+	t := s.counted(rel)
+	if t == nil {
+		return false
+	}
+	covered := s.isCovered(t)
+	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
+	if s.at.Index++; m.Kind == decoder.KindUpdate {
+		s.at.Index++
+	}
+	if t.outbox == nil || t.hasEnded(s.at.Commit) {
+		return true
+	}
+	t.bind(rel)
+	if (t.reader == nil || t.reader.Differs) && s.at.Compare(s.storedUpTo) > 0 {
+		t.misread.Store(true)
+	}
+	if t.reader == nil {
+		return true
+	}
+	t.reader.Partial = len(t.partial) > 0
+	all := t.reader.ReadPart(m, tooLarge)
+	for i := range all {
+		if !covered && !t.reader.Differs {
+			for _, label := range t.labels.Find(all[i].New) {
+				t.note(changes.Note{Label: label})
+			}
+		}
+		if origin.Position.Compare(s.storedUpTo) <= 0 {
+			s.metrics.Skipped.Inc()
+		} else {
+			if s.copier != nil {
+				s.copier.Changed(t.outbox, s.begin.XID, &all[i])
+			}
+			s.add(s.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
+		}
+		origin.Position.Index++
+	}
+	return true
+}
+
+// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table.
+func (s *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
+	t := s.counted(rel)
+	if t == nil {
+		return nil, nil
+	}
+	if t.bind(rel); t.reader == nil {
+		return []int{}, nil // it still takes its positions
+	}
+	return t.reader.Wanted()
+}
+
+// HandlePart processes such a change. It is parked unless the wanted columns are complete.
+func (s *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
+	if b := s.bind(m.Relation); b.features != nil {
+		s.oversizedFeatureChange(b, e)
+	}
+	var tooLarge error
+	if !complete {
+		e.Prefix, tooLarge = nil, e // its text must not show an unpublished column
+	}
+	s.tableChanged(m.Relation, m, tooLarge)
+	return nil
+}
+
+// truncate processes a TRUNCATE, which may name several tables.
+func (s *receiver) truncate(m *decoder.Message) {
+	published := false
+	for _, rel := range m.Truncated {
+		published = s.tableChanged(rel, m, nil) || published
+	}
+	if !published {
+		s.ignore(m)
+	}
+}
+
+// readsTables reports whether the open transaction is always sent with the tables' publication.
+func (s *receiver) readsTables() bool {
+	for _, t := range s.tables {
+		if t.counts(s.at.Commit) {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *tableInput) counts(commit decoder.LSN) bool {
+	return slices.ContainsFunc(t.ranges, func(r changes.Range) bool { return r.Has(commit) })
+}

@@ -1,0 +1,297 @@
+package pipeline
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// ErrTablesChanged ends a session so that the next one adds a table, reads it with other columns, or leaves the tables' publication.
+var ErrTablesChanged = errors.New("published tables changed")
+
+// ProblemTables is the restriction of a bridge that does not publish some table.
+const ProblemTables = "tables"
+
+// TablePlan is what a start has decided about tables. It is zero if there are none.
+type TablePlan struct {
+	Saved     []byte // the checkpoint's Tables, on which it was decided
+	Ledger    changes.Ledger
+	Survey    changes.Survey
+	Confirmed decoder.LSN // the slot's position
+	Dropped   bool        // the slot cannot decode with the ledger's publication
+	Skip      bool        // nor without it: the session leaves out the commits before the survey. There are no outboxes.
+}
+
+// ledger returns the session's ledger. end lies beyond all that was ever streamed.
+func (p *TablePlan) ledger(end decoder.LSN) changes.Ledger {
+	l := p.Ledger
+	if p.Dropped {
+		l.Ranges, l.Renumbered = nil, end
+	}
+	return l.Next(p.Survey, p.Confirmed, end)
+}
+
+// checkDatabaseHasLedger rebases a ledger that was written in a history that the server lacks, and then ends the session. Otherwise
+// everything up to the ledger's LSNs would be skipped. No stored event need show that history, because copied rows have no position.
+func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Server) error {
+	l := s.o.Tables.Ledger
+	if srv.Lacks(l.Planned) == "" {
+		return nil
+	}
+	const why = "PostgreSQL has gone back to an earlier state"
+	s.Log.Warn("tables are copied again", "reason", why)
+	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
+	s.saved.Tables, s.saved.Confirmable = l.Encode(), srv.Confirmed
+	return cmp.Or(errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &s.saved)), ErrTablesChanged)
+}
+
+// SaveTableRead records that a table was read when the WAL ended at end, which may be ahead of the slot, and waits until the checkpoint
+// has that. The loop's goroutine must not call it.
+func (s *Session) SaveTableRead(ctx context.Context, end decoder.LSN) error {
+	saved := make(chan struct{})
+	s.Post(ctx, func(time.Time) error {
+		s.ledger.Planned = event.Position{Timeline: s.replication.System().Timeline, Commit: end - 1}
+		s.ledgerEdits++
+		s.AfterSave(func() { close(saved) })
+		return nil
+	})
+	select {
+	case <-saved:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// openTables saves the ranges of the tables, and then lets the receiver use them.
+func (s *Session) openTables(ctx context.Context) error {
+	if data := s.ledger.Encode(); !bytes.Equal(data, s.saved.Tables) {
+		s.saved.Tables = data
+		if err := s.Resources.Checkpoints.Save(ctx, &s.saved); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	inputs := map[uint32]*tableInput{}
+	for _, r := range s.ledger.Ranges {
+		t := cmp.Or(inputs[r.OID], &tableInput{})
+		t.ranges, inputs[r.OID] = append(t.ranges, r), t
+	}
+	for _, o := range s.Resources.Tables {
+		if o.Refused != nil || inputs[o.Shape.OID] == nil {
+			continue
+		}
+		t, state := inputs[o.Shape.OID], s.ledger.Tables[o.Changes.Table]
+		t.outbox, t.listed, t.described, t.partial = o, state.Signature.Shape != "", map[uint32]bool{}, map[uint32]bool{}
+		if t.labels = changes.NewLabelFinder(o.Shape, s.o.Tables.Survey.Tables[o.Changes.Table].Enums); state.Wanted != "" {
+			t.covered = s.o.Tables.Survey.Began
+		}
+	}
+	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
+	for name, was := range s.o.Tables.Ledger.Tables {
+		if is, kept := s.ledger.Tables[name]; !kept {
+			s.Log.Info("table is no longer configured", "table", name, "hint", "drop it from the tables' publication")
+		} else if is.Wanted != was.Wanted && was.Problem == "" {
+			s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", is.Wanted)
+		}
+	}
+	return s.readRenumbered(ctx)
+}
+
+// takeNotes records what the receiver has seen of the tables, and suspends those of which a change could not be read in full. A checkpoint
+// that covers the change must record that.
+func (s *Session) takeNotes() {
+	for _, t := range s.receiver.tables {
+		notes, misread := t.takeNotes(), t.misread.Swap(false)
+		if notes == nil && !misread {
+			continue
+		}
+		state, live := s.TableState(t.outbox.Changes.Table)
+		changed := misread
+		for _, n := range notes {
+			changed = state.Take(n) || changed
+		}
+		if misread {
+			state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
+		}
+		if live && changed {
+			s.updateTable(t.outbox.Changes.Table, state)
+		} else if live {
+			s.ledger.Tables[t.outbox.Changes.Table] = state
+		}
+	}
+}
+
+// updateTable is SetTableState, and logs the reason for a copy.
+func (s *Session) updateTable(name string, state changes.State) {
+	if state.Wanted != s.ledger.Tables[name].Wanted {
+		s.Log.Warn("changes of a table may be missing; it is copied", "table", name, "reason", state.Wanted)
+	}
+	s.SetTableState(name, state)
+}
+
+// watchTables compares the tables with the ledger until ctx ends. If they need a new session, it ends this one, but only when the slot has
+// passed the change: older WAL is best read with the older columns. Confirming never waits for it, because the ledger keeps the signatures.
+func (s *Session) watchTables(ctx context.Context) error {
+	watcher := s.o.Postgres.Tables
+	defer watcher.Disconnect(ctx)
+	var passed decoder.LSN    // 0 unless a new session is due
+	var known *changes.Ledger // as the loop last had it
+	var edits uint64          // of the ledger by then
+	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
+	earlier := survey.Began // of the survey before
+	for {
+		var (
+			err    error
+			before *changes.Ledger // nil unless the survey is new
+		)
+		if began := time.Now(); began.After(surveyAt) && known != nil {
+			var now changes.Survey
+			if now, err = watcher.Again(ctx, known); err == nil {
+				earlier, survey, before = survey.Began, now, known
+			}
+			surveyAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
+			s.showTableCheck(ctx, err)
+		}
+		due := make(chan bool, 1)
+		s.Post(ctx, func(time.Time) error {
+			s.takeNotes()
+			if before == nil && known != nil && passed == 0 && edits == s.ledgerEdits { // nothing is new
+				due <- false
+				return nil
+			}
+			s.endRenamed(survey, earlier)
+			restart := s.compareTables(survey)
+			if before != nil {
+				s.followTables(survey, before)
+			}
+			known = &changes.Ledger{Publication: s.ledger.Publication, Tables: maps.Clone(s.ledger.Tables)}
+			edits = s.ledgerEdits
+			s.showTables()
+			if s.saved.Confirmable < passed && passed <= s.tracker.confirmable {
+				s.ledgerEdits++ // an idle source would save its next checkpoint much later
+			}
+			due <- restart
+			return nil
+		})
+		select {
+		case <-ctx.Done():
+			return nil
+		case restart := <-due:
+			switch {
+			case !restart:
+				passed = 0
+			case passed == 0:
+				passed, err = watcher.Position(ctx)
+				s.showTableCheck(ctx, err)
+			case s.replication.Progress().Confirmed >= passed:
+				return ErrTablesChanged
+			}
+		}
+		if err := s.answerDoubts(ctx, known, time.Second/4); err != nil {
+			return err
+		}
+	}
+}
+
+// compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
+func (s *Session) compareTables(survey changes.Survey) (restart bool) {
+	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
+	for name, planned := range next.Tables {
+		state := s.ledger.Tables[name]
+		problem := cmp.Or(planned.Problem, state.Problem, state.Signature.Drift(planned.Signature))
+		if planned.Attached != state.Attached {
+			state.Parts, state.Attached, problem = planned.Parts, planned.Attached, cmp.Or(problem, changes.AttachedPart)
+			s.SetTableState(name, state)
+		}
+		restart = restart || problem != "" && planned.Problem == ""
+		if planned.Problem != "" && planned.Problem != state.Problem {
+			s.suspendInput(name, survey.Ended)
+		}
+		if problem != state.Problem {
+			state.Problem = problem
+			s.SetTableState(name, state)
+		} else if problem == "" && state.Signature != planned.Signature {
+			state.Signature = planned.Signature
+			s.SetTableState(name, state)
+		}
+	}
+	return restart || next.Publication != s.ledger.Publication || s.ledger.Renumbered != 0
+}
+
+// suspendInput makes the receiver leave out the changes of a table from an LSN on, for the rest of the session.
+func (s *Session) suspendInput(name string, from decoder.LSN) {
+	for _, t := range s.receiver.tables {
+		if t.outbox != nil && t.outbox.Changes.Table == name {
+			t.endAt(from)
+		}
+	}
+}
+
+// endRenamed ends the changes of each partitioned table that has lost its name since an LSN. The stream goes on naming it as before, because
+// it describes the table only together with a partition. The survey suspends such a table, or finds another one under its name.
+func (s *Session) endRenamed(survey changes.Survey, since decoder.LSN) {
+	for oid, t := range s.receiver.tables {
+		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && survey.Tables[t.outbox.Changes.Table].OID != oid {
+			t.endAt(since)
+		}
+	}
+}
+
+// followTables compares partitions and labels with a survey. It leaves out the tables of which the stream has shown more since before,
+// because the survey may be older than that.
+func (s *Session) followTables(survey changes.Survey, before *changes.Ledger) {
+	for name, was := range s.ledger.Tables {
+		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {
+			continue
+		}
+		state := was
+		if state.Follow(survey.Tables[name]); state.SameNotes(was) {
+			s.ledger.Tables[name] = state // Checked can wait for the next checkpoint
+		} else {
+			s.updateTable(name, state)
+		}
+	}
+}
+
+// showTables reports the tables that are suspended.
+func (s *Session) showTables() {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(s.ledger.Tables)) {
+		problem := s.ledger.Tables[name].Problem
+		if problem == "" {
+			continue
+		}
+		if all = append(all, name+": "+problem); s.tableProblems[name] != problem {
+			s.tableProblems[name] = problem
+			s.Log.Warn("changes of a table may be missing; it is copied once it can be published", "table", name, "reason", problem)
+		}
+	}
+	s.Resources.Metrics.Tables.Set(s.ledger.Statuses())
+	s.Resources.Health.Degrade(ProblemTables, strings.Join(all, "; "))
+}
+
+const problemTableCheck = "table check"
+
+// showTableCheck reports whether the tables could be checked.
+func (s *Session) showTableCheck(ctx context.Context, err error) {
+	s.Post(ctx, func(time.Time) error {
+		why := ""
+		if err != nil {
+			why = "published tables cannot be checked for drift: " + err.Error()
+		}
+		s.Resources.Health.Degrade(problemTableCheck, why)
+		return nil
+	})
+}

@@ -1,0 +1,344 @@
+package tablecopy
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+const (
+	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows grow while they
+	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
+	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
+	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
+	chunkTime                             = 200 * time.Millisecond
+
+	longestTurn = time.Second // so that a table whose stream is full does not stop the others
+	reportAfter = 2 * time.Second
+	logEvery    = 10 * time.Second
+	sqlTimeout  = 2 * time.Minute
+	maxRetry    = 30 * time.Second
+)
+
+// job carries out one run, in a goroutine of its own. It implements world.
+type job struct {
+	*Copier
+	outbox *source.Outbox
+	index  int // in runs
+	id     string
+	stop   func()
+	log    *slog.Logger
+
+	window  window
+	stored  map[string]bool // keys of message ids: see recall
+	limit   int             // rows of the next chunk
+	endTurn func()          // of the chunk that is not published yet
+	flying  []*batch
+
+	problem  string        // as the checkpoint has it
+	waited   time.Duration // since the last progress
+	loggedAt time.Time
+	scanned  int // rows since the last announcement
+}
+
+// run tries until the copy is complete or the job is stopped. A failure is reported, and stops nothing else.
+func (j *job) run(ctx context.Context, run *changes.Run) {
+	defer j.closeSQL(ctx)
+	defer j.Resources.Health.Degrade("copy "+j.id, "")
+	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
+	j.loggedAt = time.Now()
+	for delay := time.Second; ; delay = min(2*delay, maxRetry) {
+		err := copyRows(ctx, j, &j.window, run)
+		if j.endTurn(); err == nil {
+			break
+		}
+		j.window.reset()
+		if ctx.Err() != nil || j.report(ctx, "failed, and is tried again: "+err.Error()) != nil || retry.Sleep(ctx, delay) != nil {
+			return
+		}
+	}
+	_ = j.edit(ctx, func(state *changes.CopyState, saved *changes.Run) { // if the job is stopped first, the next session ends the run
+		if saved.Incomplete != "" {
+			j.log.Warn("copy is incomplete, and has no snapshot_end; tidegate snapshot repeats it", "reason", saved.Incomplete)
+		}
+		j.log.Info("existing rows copied", "rows", run.Rows)
+		if run.Keys == nil {
+			if state.Lacking = cmp.Or(state.Last.Incomplete, state.Lacking); run.IsFull() {
+				state.Lacking = ""
+			}
+			state.Last = changes.Run{ID: run.ID, Why: run.Why, Box: run.Box, Rows: run.Rows, Incomplete: saved.Incomplete}
+		}
+		*saved = changes.Run{}
+	})
+}
+
+// inLoop calls do in the loop's goroutine, and waits until done is called. If the run was abandoned, Step stops the job instead.
+func (j *job) inLoop(ctx context.Context, do func(state changes.State, done func())) error {
+	done := make(chan struct{})
+	j.Post(ctx, func(time.Time) error {
+		if state, live := j.TableState(j.outbox.Table.Name); live && runs(&state)[j.index].ID == j.id {
+			do(state, func() { close(done) })
+		}
+		return nil
+	})
+	return await(ctx, done)
+}
+
+func await(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// edit changes the run in the checkpoint, and waits until that is saved.
+func (j *job) edit(ctx context.Context, change func(*changes.CopyState, *changes.Run)) error {
+	return j.inLoop(ctx, func(state changes.State, done func()) {
+		change(&state.Copy, runs(&state)[j.index])
+		j.save(j.outbox.Table.Name, state, done)
+	})
+}
+
+// report tells why the copy does not advance. The next announcement takes that back.
+func (j *job) report(ctx context.Context, problem string) error {
+	j.Resources.Health.Degrade("copy "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
+	if problem == j.problem {
+		return nil
+	}
+	j.problem = problem
+	j.log.Warn("copy does not advance", "reason", problem)
+	return j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) { saved.Problem = problem })
+}
+
+// wait sleeps, the longer the longer there was no progress.
+func (j *job) wait(ctx context.Context, what string) error {
+	j.endTurn()
+	if j.waited >= reportAfter {
+		if err := j.report(ctx, "waits for "+what); err != nil {
+			return err
+		}
+	}
+	delay := min(5*time.Millisecond+j.waited/2, time.Second)
+	j.waited += delay
+	return retry.Sleep(ctx, delay)
+}
+
+func (j *job) pause(ctx context.Context) error {
+	j.limit = max(1, j.limit/4)
+	return j.wait(ctx, "a committed transaction to become visible; a synchronous standby may be down")
+}
+
+func (j *job) awaitWriters(ctx context.Context) error {
+	var open []string
+	for {
+		var processes string
+		err := j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+			open, processes, err = outboxsql.Writers(ctx, conn, j.window.shape.OID, open)
+			return err
+		})
+		if err != nil || len(open) == 0 {
+			return err
+		}
+		if err := j.wait(ctx, "open transactions that write to the table: "+processes); err != nil {
+			return err
+		}
+	}
+}
+
+func (j *job) awaitUnparked(ctx context.Context) (bool, error) {
+	for {
+		var parked, discarded bool
+		err := j.inLoop(ctx, func(state changes.State, done func()) {
+			parked, discarded = j.HasParked(j.outbox), state.Copy.Run.Incomplete != ""
+			done()
+		})
+		if err != nil {
+			return false, err
+		}
+		if !parked {
+			return discarded, nil
+		}
+		if err := j.wait(ctx, "the table's parked rows to be retried or discarded: tidegate parked list"); err != nil {
+			return false, err
+		}
+	}
+}
+
+// recall reads the stream once: a job that tries again knows what it has sent itself.
+func (j *job) recall(ctx context.Context, run *changes.Run) error {
+	if j.stored != nil {
+		return nil
+	}
+	stored := map[string]bool{}
+	if run.Sending != "" {
+		info, err := j.outbox.Stream.Info(ctx)
+		if err != nil {
+			return err
+		}
+		for m, err := range j.outbox.Stream.Read(ctx, run.From, info.Last) {
+			if err != nil {
+				return err
+			}
+			if id, ok := m.ID(j.Resources.Config.Source.Name); ok && id.Run == j.id {
+				stored[id.Key] = true
+			}
+		}
+	}
+	j.stored = stored
+	return nil
+}
+
+func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *outboxsql.Chunk, err error) {
+	j.endTurn()
+	for j.unstored() >= turns || j.unstored() > 0 && j.IsCrowded() { // turns end after a while, even if a stream is full
+		if err := await(ctx, j.flying[0].done); err != nil {
+			return nil, err
+		}
+	}
+	if j.scanned > 8*chunkRows && run.Box != nil && run.Upto == nil && j.unstored() == 0 { // rows outside a box are progress too
+		if err := j.announce(ctx, run, nil); err != nil {
+			return nil, err
+		}
+	}
+	select {
+	case j.turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	j.endTurn = sync.OnceFunc(func() { <-j.turn })
+	time.AfterFunc(longestTurn, j.endTurn)
+	bytes := int(max(smallChunkBytes, min(chunkBytes, j.Resources.Config.Publish.MaxInFlightBytes/16)))
+	if j.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
+		j.limit, bytes = min(j.limit, steadyRows), smallChunkBytes
+	}
+	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		j.window.open()
+		chunk, err = outboxsql.ReadChunk(ctx, conn, outboxsql.ChunkQuery{
+			Shape: j.window.shape, After: run.After, Upto: upto, Keys: run.Keys, Box: run.Box, AssumeSRID: j.outbox.Changes.AssumeSRID,
+			Rows: j.limit, Bytes: bytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	switch j.scanned += chunk.Scanned; {
+	case chunk.Scanned == j.limit:
+		j.limit = min(8*j.limit, max(steadyRows, int(j.timelyRows.Load())), chunkRows)
+	case chunk.More:
+		j.limit = chunk.Scanned
+	}
+	return chunk, nil
+}
+
+func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
+	if time.Since(j.loggedAt) >= logEvery {
+		j.loggedAt = time.Now()
+		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
+	}
+	j.problem, j.waited, j.scanned = "", 0, 0
+	j.Resources.Health.Degrade("copy "+j.id, "")
+	next, from := *run, uint64(0)
+	if oldest != nil {
+		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows
+	}
+	lags := oldest != nil
+	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
+		if from = j.Publisher.Highest(j.outbox.Stream).Seq; !lags {
+			next.From = from
+		}
+		next.Incomplete, next.Problem = saved.Incomplete, ""
+		*saved = next
+	})
+	if err == nil {
+		run.From = from
+	}
+	return err
+}
+
+func (j *job) unstored() int {
+	for len(j.flying) > 0 && j.flying[0].isDone() {
+		j.flying = j.flying[1:]
+	}
+	return len(j.flying)
+}
+
+func (j *job) awaitStored(ctx context.Context) error {
+	for j.endTurn(); j.unstored() > 0; {
+		if err := await(ctx, j.flying[0].done); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *job) publish(ctx context.Context) (bool, error) {
+	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn}
+	err := j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if b.at, err = outboxsql.InsertLSN(ctx, conn); err != nil {
+			return err
+		}
+		return outboxsql.FlushWAL(ctx, conn, b.at)
+	})
+	if err != nil {
+		return false, err
+	}
+	j.mu.Lock()
+	if ctx.Err() == nil { // Step stops a job under the same lock
+		j.batches = append(j.batches, b)
+	}
+	j.mu.Unlock()
+	for delay := 50 * time.Millisecond; ; delay = min(2*delay, maxRetry) {
+		j.RequestKeepalive() // the stream may be there already, and idle
+		select {
+		case sent := <-b.taken:
+			if j.endTurn = func() {}; b.marker {
+				if err := await(ctx, b.done); err != nil {
+					return false, err
+				}
+				return sent && !b.postponed, nil
+			}
+			if sent {
+				j.flying = append(j.flying, b)
+			}
+			return sent, nil
+		case <-ctx.Done():
+			return false, ctx.Err()
+		case <-time.After(delay):
+		}
+	}
+}
+
+// withSQL lends the connection.
+func (c *Copier) withSQL(ctx context.Context, use func(context.Context, *pgx.Conn) error) error {
+	c.sqlMu.Lock()
+	defer c.sqlMu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, sqlTimeout)
+	defer cancel()
+	sql, err := c.sql.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	if err = use(ctx, sql); err != nil {
+		c.sql.Close(ctx)
+	}
+	return err
+}
+
+// closeSQL closes the connection. Another job opens it again.
+func (c *Copier) closeSQL(ctx context.Context) {
+	c.sqlMu.Lock()
+	defer c.sqlMu.Unlock()
+	c.sql.Close(ctx)
+}

@@ -1,0 +1,147 @@
+package tablecopy
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+const (
+	maxWindowBytes = 16 << 20 // of streamed values; a window gives its chunk up rather than block the stream
+	maxStreamed    = 1 << 18  // transactions that are remembered between two chunks
+)
+
+var errForgotten = errors.New("too many transactions have changed the table while the copy was waiting")
+
+// window applies to a chunk the streamed changes that its snapshot does not see. Once the stream has passed all that the snapshot does
+// see, the chunk has the rows as they are at that place in the stream. The receiver and one job use a window.
+type window struct {
+	shape *changes.Shape
+
+	mu       sync.Mutex
+	streamed []uint32 // transactions that have changed the table, and that no snapshot has seen yet
+	content
+}
+
+type content struct {
+	reading bool
+	before  int              // how many of streamed came before the reading began
+	early   []streamedChange // what came since
+	bytes   int
+
+	chunk *outboxsql.Chunk
+	held  []changes.Change // without an Action if the row is gone
+	index map[string]int   // in held, by key
+}
+
+type streamedChange struct {
+	xid uint32
+	changes.Change
+}
+
+func (w *window) reset() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.streamed, w.content = nil, content{}
+}
+
+// open is called before a snapshot is taken.
+func (w *window) open() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.content = content{reading: true, before: len(w.streamed)}
+}
+
+// changed takes a change from the stream.
+func (w *window) changed(xid uint32, c *changes.Change) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n := len(w.streamed); n == 0 || n < maxStreamed && w.streamed[n-1] != xid {
+		w.streamed = append(w.streamed, xid)
+	}
+	if w.reading {
+		kept := changes.Change{Action: c.Action, Key: bytes.Clone(c.Key), New: slices.Clone(c.New), TooLarge: c.TooLarge}
+		overwrite(kept.New, c.New)
+		w.early = append(w.early, streamedChange{xid, kept})
+		w.bytes += 256 + len(c.Key) + changes.Memory(c.New)
+	} else if w.chunk != nil {
+		w.apply(xid, c)
+	}
+	if w.bytes > maxWindowBytes {
+		w.content = content{}
+	}
+}
+
+// hold takes the chunk that was read since open. It returns false if the chunk lacks changes that the window does not have either.
+func (w *window) hold(chunk *outboxsql.Chunk) (bool, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	read := w.content
+	w.content = content{}
+	if len(w.streamed) == maxStreamed {
+		return false, errForgotten
+	}
+	missed := slices.ContainsFunc(w.streamed[:read.before], func(xid uint32) bool { return !chunk.Sees(xid) })
+	w.streamed = slices.DeleteFunc(w.streamed, chunk.Sees)
+	if missed || !read.reading || chunk.Rewritten {
+		return false, nil
+	}
+	w.chunk, w.held, w.index = chunk, make([]changes.Change, len(chunk.Rows)), make(map[string]int, len(chunk.Rows))
+	for i, row := range chunk.Rows {
+		w.held[i] = changes.Change{Action: changes.Existing, Key: w.shape.AppendKey(nil, row), New: row, TooLarge: chunk.TooLarge[i]}
+		w.index[string(w.held[i].Key)] = i
+	}
+	for i := range read.early {
+		w.apply(read.early[i].xid, &read.early[i].Change)
+	}
+	return true, nil
+}
+
+func (w *window) holdMarker(marker changes.Action) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.content = content{held: []changes.Change{{Action: marker}}}
+}
+
+func (w *window) apply(xid uint32, c *changes.Change) {
+	switch i, held := w.index[string(c.Key)]; {
+	case w.chunk.Sees(xid):
+	case c.Action == changes.Truncated:
+		clear(w.held)
+		clear(w.index)
+	case !held:
+	case c.Action == changes.Changed && c.TooLarge == nil:
+		w.bytes += overwrite(w.held[i].New, c.New)
+		if !slices.ContainsFunc(w.held[i].New, func(v decoder.Value) bool { return v.Kind == decoder.ValueUnchanged }) {
+			w.held[i].TooLarge = nil
+		}
+	default: // the row is removed, or the retry of the parked change publishes it
+		w.held[i] = changes.Change{}
+		delete(w.index, string(c.Key))
+	}
+}
+
+// take empties the window. It returns false if the chunk was given up.
+func (w *window) take() ([]changes.Change, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	held := w.held
+	w.content = content{}
+	return slices.DeleteFunc(held, func(c changes.Change) bool { return c.Action == "" }), held != nil
+}
+
+// overwrite copies the known values into row, and returns by how many bytes it has grown.
+func overwrite(row, with decoder.Tuple) (grown int) {
+	for i, v := range with {
+		if v.Kind != decoder.ValueUnchanged {
+			grown += len(v.Data) - len(row[i].Data)
+			row[i] = decoder.Value{Kind: v.Kind, Data: bytes.Clone(v.Data)}
+		}
+	}
+	return grown
+}

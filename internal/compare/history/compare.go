@@ -1,0 +1,41 @@
+package history
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Compare returns an error if the checkpoint and the server do not belong to one history. It is called on every connect, because
+// a standby may have been promoted in a failover, or a backup restored, while this process was running.
+func Compare(cp *publish.Checkpoint, s *Server) error {
+	if !cp.Identity.SameSlot(s.Identity) {
+		return OfAnother(cp, s.Identity)
+	}
+	if parted := s.Diverged(cp); parted != nil {
+		return parted
+	}
+	if cp.Confirmable < s.Confirmed {
+		return &exitcode.Error{
+			Code: exitcode.NATS,
+			Err: fmt.Errorf("compare checkpoint of source %q: it ends at %s (%s), but the slot was confirmed up to %s: NATS has lost what it acknowledged between the two",
+				cp.Source, cp.Confirmable, cp.CommittedAt.UTC().Format(time.RFC3339), s.Confirmed),
+			Hint: incident.SlotAhead.Advice() + ". Was NATS restored from a backup, or the slot advanced by hand?",
+		}
+	}
+	return nil
+}
+
+// OfAnother returns the error for a checkpoint that belongs to another database or slot.
+func OfAnother(cp *publish.Checkpoint, here publish.Identity) error {
+	return &exitcode.Error{
+		Code: exitcode.Drift,
+		Err: fmt.Errorf("compare checkpoint of source %q: it belongs to %s, this is %s",
+			cp.Source, cp.Identity, here),
+		Hint: "if this is another database, such as a copy of production, set another source.name. " +
+			"If it has replaced the other, as after an upgrade, " + incident.OtherDatabase.Advice(),
+	}
+}

@@ -1,0 +1,52 @@
+package missing
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// What the boundary says about a row.
+const (
+	sent uint64 = iota
+	unsent
+	unproven
+)
+
+// openBoundary sets the conditions for the rows of the boundary. Unsent rows are doubtful, like those of a gap. A replay that is no
+// recovery leaves them to one.
+func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error) {
+	if s.unsent, s.unproven = "false", "false"; s.t.Marks {
+		return nil
+	}
+	if s.Boundary, err = s.t.Applicable(ctx, tx, s.Boundary); err != nil {
+		return err
+	}
+	s.unsent, s.unproven = s.t.Unsent(s.Boundary), s.t.PendingIn(s.Boundary.Unknown)
+	if w.Recovery || !s.Replay && !w.Bounded() && w.IsOpenEnded() {
+		if s.candidate = outboxsql.Or(s.candidate, s.unsent); w.Doubtful {
+			s.certain = outboxsql.Or(s.certain, s.unsent)
+		}
+	}
+	return nil
+}
+
+// origin returns the expression for what the boundary says about a row.
+func (s *side) origin() string {
+	return "CASE WHEN " + s.unsent + " THEN 1 WHEN " + s.unproven + " THEN 2 ELSE 0 END"
+}
+
+// Settlements returns, for each table, what its boundary becomes if the rows that were compared are accounted for. tx must still be the
+// transaction of the comparison. most is how many ids a set may list.
+func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []outboxsql.Settlement, err error) {
+	all = make([]outboxsql.Settlement, len(f.sides))
+	for i, s := range f.sides {
+		all[i].Examined = s.Boundary
+		if err := all[i].Prepare(ctx, tx, s.t, most); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}

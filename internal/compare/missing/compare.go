@@ -1,0 +1,268 @@
+// Package missing compares outbox tables with their streams, and reads the rows that a stream lacks.
+package missing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Side is an outbox table and the stream that its rows are published to.
+type Side struct {
+	Table    outboxsql.Spec
+	Takeover outboxsql.Takeover // its rows are left out, unless the window begins at an id
+	Boundary outboxsql.Boundary // as it is stored; the rows that the slot has not sent are doubtful
+	Stream   *publish.Stream
+	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
+	// not checked, and their positions say nothing about their age.
+	ForeignUpTo uint64
+	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
+	Replay bool
+	// Absent means that the stream does not exist. Stream then has only its name.
+	Absent bool
+}
+
+// RemovesConsumed reports whether the stream may lack a message because it was delivered.
+func (s *Side) RemovesConsumed() bool {
+	return s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy
+}
+
+// Comparison is the input of Compare. The caller has to keep this order: take the snapshot of Tx, wait until the source has
+// confirmed Upto, read the parked rows, call Compare. Otherwise a parked row that is released at the same time could seem to be
+// missing.
+type Comparison struct {
+	Source string
+	// Tx sees every row that must be in the streams. It is read-only and repeatable read.
+	Tx pgx.Tx
+	// Now is a second connection, which sees the present.
+	Now *pgx.Conn
+	// Upto is the end of the WAL, an LSN, after the snapshot was taken. Messages of later commits may belong to rows that Tx
+	// does not see.
+	Upto   decoder.LSN
+	Sides  []Side
+	Window Window
+	// NotBefore leaves out rows that were created earlier. Begun leaves out rows from before the table's first message, even if
+	// the stream still has all its messages. Both are ignored if the window has a start of its own.
+	NotBefore time.Time
+	Begun     bool
+	// Gap adds rows to a window without a start, and has those counted that are left out. It may be nil, and a window with an end ignores it.
+	Gap *Gap
+	// DeletedBefore is when the youngest row may have been committed that was deleted because it is old. Messages from before it that
+	// have no row are not extra.
+	DeletedBefore time.Time
+	// Parked reports whether the row with a key (event.AppendKey) is in the bucket of parked rows.
+	Parked func(table, key string) bool
+	// Discarded, if set, replaces Parked for rows that polling has marked. No retry publishes such a row, although a restored bucket
+	// may list it as parked.
+	Discarded func(table, key string) bool
+	Dir       string         // for temporary files; "": the system's directory
+	Each      func(*Finding) // receives every finding except missing rows, which Found.MissingOf yields in order
+	// Progress is called now and then.
+	Progress func(Progress)
+}
+
+// Progress is how far a comparison has come. Of is 0 if the total is unknown.
+type Progress struct {
+	Doing    string
+	Done, Of int64
+}
+
+// String returns "12 of 400", or "12" if the total is unknown.
+func (p Progress) String() string {
+	if p.Of == 0 {
+		return strconv.FormatInt(p.Done, 10)
+	}
+	return fmt.Sprintf("%d of %d", p.Done, p.Of)
+}
+
+// Kind is what is wrong with a row or a message.
+type Kind string
+
+// The kinds of findings.
+const (
+	Missing    Kind = "missing"      // no message of the row is stored
+	Extra      Kind = "extra"        // the message belongs to no row
+	Duplicated Kind = "duplicated"   // the row has another message
+	OutOfOrder Kind = "out of order" // stored after a later row of its aggregate, and not marked as late
+)
+
+// Finding is one row or message that is wrong.
+type Finding struct {
+	Kind   Kind   `json:"kind"`
+	Table  string `json:"table"`
+	ID     string `json:"id"`
+	Stream string `json:"stream"`
+	Seq    uint64 `json:"seq,omitempty"`   // stream sequence of the message; 0: there is none
+	First  uint64 `json:"first,omitempty"` // stream sequence of the row's first message, or of the later row's
+}
+
+// Counts is the result for one table.
+type Counts struct {
+	Table  string `json:"table"`
+	Stream string `json:"stream"`
+
+	Rows     int64 `json:"rows"`     // selected rows
+	Messages int64 `json:"messages"` // all messages of the table
+
+	Missing    int64 `json:"missing"`
+	Extra      int64 `json:"extra"`
+	Duplicated int64 `json:"duplicated"`
+	OutOfOrder int64 `json:"out_of_order"`
+
+	Parked      int64 `json:"parked"`       // not stored, but in the bucket of parked rows
+	Unpublished int64 `json:"unpublished"`  // a polling source has not published them yet
+	NotDue      int64 `json:"not_due"`      // the time in outboxes[].due has not come: not judged
+	Late        int64 `json:"late"`         // messages that are marked as late
+	Redelivered int64 `json:"redelivered"`  // messages of deliberate redeliveries
+	Superseded  int64 `json:"superseded"`   // not stored, but a later row of the aggregate is, in a stream that keeps only the newest
+	Older       int64 `json:"older"`        // rows older than the stream's first message: not judged
+	LeftOut     int64 `json:"left_out"`     // rows outside the window that a gap may concern, and that have no message
+	BeforeTable int64 `json:"before_table"` // messages without a row, older than the table's oldest row or than DeletedBefore: not judged
+	WithoutID   int64 `json:"without_id"`   // selected rows without an id, which cannot be published: not judged
+	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
+	Excluded    int64 `json:"excluded"`     // rows outside outboxes[].only or, with polling, neither pending nor done: not judged
+	NotExamined int64 `json:"-"`            // those of Older that have no message, and that no gap concerns
+	Unsent      int64 `json:"-"`            // rows without a message that the slot has not sent, in or outside the window
+	Unproven    int64 `json:"-"`            // other rows without a message that no record shows to be published
+
+	listed [3]bool // whether there is a row of each origin
+}
+
+// Settles reports whether the boundary has rows that the comparison has shown to be stored.
+func (c *Counts) Settles() bool {
+	return c.Unsent == 0 && (c.listed[unsent] || c.listed[unproven] && c.Unproven == 0)
+}
+
+// Clean reports whether nothing is wrong with the table.
+func (c *Counts) Clean() bool {
+	return c.Missing == 0 && c.Extra == 0 && c.Duplicated == 0 && c.OutOfOrder == 0
+}
+
+// Found is the result of a comparison. Close removes its temporary files.
+type Found struct {
+	Tables []Counts
+
+	sides   []*side
+	missing *spool
+}
+
+// Close removes the temporary files of the result.
+func (f *Found) Close() error { return f.missing.close() }
+
+// Missing returns how many rows are missing.
+func (f *Found) Missing() (n int64) {
+	for i := range f.Tables {
+		n += f.Tables[i].Missing
+	}
+	return n
+}
+
+// LeftOut returns how many rows of a gap were neither found in a stream nor selected.
+func (f *Found) LeftOut() (n int64) {
+	for i := range f.Tables {
+		n += f.Tables[i].LeftOut
+	}
+	return n
+}
+
+// Clean reports whether nothing is wrong with any table.
+func (f *Found) Clean() bool {
+	for i := range f.Tables {
+		if !f.Tables[i].Clean() {
+			return false
+		}
+	}
+	return true
+}
+
+// Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 75
+// bytes for each, and compared in parts.
+func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
+	seed := maphash.MakeSeed()
+	r := &run{Comparison: &c, found: &Found{}}
+	defer func() {
+		err = errors.Join(err, r.close())
+		if err != nil && r.found.missing != nil {
+			err, f = errors.Join(err, r.found.Close()), nil
+		}
+	}()
+	for _, to := range []**spool{&r.rows, &r.messages, &r.places, &r.found.missing} {
+		if *to, err = newSpool(c.Dir, seed); err != nil {
+			return nil, err
+		}
+	}
+	for i, s := range c.Sides {
+		opened := &side{Side: s}
+		err := opened.open(ctx, c.Tx, c.Window)
+		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
+			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
+		}
+		if err == nil {
+			err = opened.openBoundary(ctx, c.Tx, c.Window)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+		}
+		r.found.sides = append(r.found.sides, opened)
+		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})
+		r.firsts = append(r.firsts, firsts{side: i})
+	}
+	for _, step := range []func(context.Context) error{r.readStreams, r.readTables, r.join, r.checkOrder} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return r.found, nil
+}
+
+// run is a comparison in progress.
+type run struct {
+	*Comparison
+	found    *Found
+	firsts   []firsts
+	rows     *spool // side, ordinal, place, aggregate, its id, address, its doubt, how it has bypassed the slot; the row's key. The bucket is that of the row's id
+	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
+	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
+	key      []byte
+}
+
+func (r *run) close() error {
+	var errs []error
+	for _, s := range []*spool{r.rows, r.messages, r.places} {
+		if s != nil {
+			errs = append(errs, s.close())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// progressEvery is the number of records between two calls of Progress.
+const progressEvery = 20_000
+
+func (r *run) showProgress(doing string, done, of int64) {
+	if r.Progress != nil && (done%progressEvery == 0 || done == of) {
+		r.Progress(Progress{doing, done, of})
+	}
+}
+
+func (r *run) report(f Finding) {
+	if r.Each != nil {
+		r.Each(&f)
+	}
+}
+
+// rowKey returns the key of a row (event.AppendKey), with its table in front.
+func (r *run) rowKey(side int, key string) []byte {
+	r.key = append(append(r.key[:0], byte(side), byte(side>>8)), key...)
+	return r.key
+}

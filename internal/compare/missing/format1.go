@@ -1,0 +1,83 @@
+package missing
+
+import (
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Messages of format 1 have no created_at in their key. Ids can be reused, so such a message belongs to the row with its id only if
+// both have the same aggregate, and the row is not younger than the message.
+
+// zoneSlack is how far a created_at may be ahead of the clock of NATS, because a time without a zone counts as UTC in a key.
+const zoneSlack = 15 * time.Hour
+
+// undated returns a key without its created_at.
+func undated(key string) string {
+	id, _, _ := strings.Cut(key, "@")
+	return id
+}
+
+// createdBy reports whether a key has a created_at that is not after t.
+func createdBy(key string, t time.Time) bool {
+	_, text, _ := strings.Cut(key, "@")
+	made, err := strconv.ParseInt(text, 10, 64)
+	return err == nil && made <= t.UnixMicro()
+}
+
+// storedKey is what identifies the row of a message.
+type storedKey struct {
+	key       string
+	aggregate uint64 // a hash of the aggregate's id
+	at        time.Time
+}
+
+// isOf reports whether the message belongs to the row with this key and aggregate.
+func (m storedKey) isOf(key string, aggregate uint64) bool {
+	return m.key == key || m.key == undated(key) && m.aggregate == aggregate && createdBy(key, m.at.Add(zoneSlack))
+}
+
+// IsOf reports whether m, which has the given key, is the message of an event.
+func IsOf(m *publish.Message, key string, ev *event.Event) bool {
+	_, aggregateID, _ := m.Aggregate()
+	return storedKey{key, hashID(aggregateID), m.At}.isOf(string(ev.Key), hashID(ev.AggregateID))
+}
+
+func hashID[T string | []byte](aggregateID T) uint64 {
+	return uint64(crc32.ChecksumIEEE([]byte(aggregateID)))
+}
+
+// joinUndated pairs the messages that no row's key has matched with the rows whose messages of format 1 they are.
+func (r *run) joinUndated(b *joined, twice func(side int, f Finding)) {
+	if len(b.extra) == 0 {
+		return
+	}
+	byID := map[string][]int{}
+	for at, key := range b.keys {
+		id := string(r.rowKey(b.pairs[at].side, undated(key)))
+		byID[id] = append(byID[id], at)
+	}
+	joins := func(m extra) bool {
+		var first uint64
+		for _, at := range byID[string(r.rowKey(m.side, m.key))] {
+			switch p := &b.pairs[at]; {
+			case !m.isOf(b.keys[at], p.aggregateID):
+			case p.seq == 0:
+				p.seq = m.Seq
+				return true
+			case createdBy(b.keys[at], m.at): // otherwise the row has reused the id within zoneSlack
+				first = p.seq
+			}
+		}
+		if first != 0 {
+			twice(m.side, Finding{Duplicated, m.Table, m.ID, m.Stream, max(m.Seq, first), min(m.Seq, first)})
+		}
+		return first != 0
+	}
+	b.extra = slices.DeleteFunc(b.extra, joins)
+}

@@ -1,0 +1,119 @@
+package missing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// LookBack is how much older than its commit a row's created_at is assumed to be at most: it is when the transaction began.
+const LookBack = 24 * time.Hour
+
+// Gap describes the rows that a slot may not have delivered, or whose messages a stream has lost. They are compared even if the
+// stream has removed its older messages.
+type Gap struct {
+	Why   string    `json:"why"`
+	Since time.Time `json:"since,omitzero"` // rows that were created later were not published before the incident; zero if there are only Losses
+	// Floor is a transaction id below which every row was published or parked. If it is 0, the rows are estimated from Since.
+	Floor uint64 `json:"floor,omitempty"`
+	// Ceiling is the first transaction id whose rows the slot delivers again, and Until the time at which it was read. They are zero
+	// while there is no slot.
+	Ceiling uint64          `json:"ceiling,omitempty"`
+	Until   time.Time       `json:"until,omitzero"`
+	Losses  map[string]Loss `json:"losses,omitempty"` // by stream
+}
+
+// Loss describes the rows whose messages a stream may have lost.
+type Loss struct {
+	Since time.Time `json:"since,omitzero"`  // when the first of these messages was stored; zero if that is not known
+	Whole bool      `json:"whole,omitempty"` // rows of any age may be among them
+}
+
+func (g *Gap) String() string {
+	if g.Since.IsZero() {
+		return "rows may be missing in " + strings.Join(slices.Sorted(maps.Keys(g.Losses)), ", ") + ", because " + g.Why + "; those that were deleted since are lost"
+	}
+	text := "rows committed after " + g.Since.UTC().Format(time.RFC3339) + " may be missing, because " + g.Why
+	if g.Floor == 0 {
+		text += " (they are estimated from created_at)"
+	}
+	return text + "; those that were deleted since are lost"
+}
+
+// With returns a gap that also covers an earlier one, which may be nil.
+func (g Gap) With(earlier *Gap) *Gap {
+	if earlier == nil {
+		return &g
+	}
+	if g.Since.IsZero() {
+		g.Since, g.Floor = earlier.Since, earlier.Floor
+	} else if !earlier.Since.IsZero() {
+		g.Since, g.Floor = earliest(g.Since, earlier.Since), min(g.Floor, earlier.Floor)
+	}
+	losses := map[string]Loss{}
+	maps.Copy(losses, g.Losses)
+	for stream, old := range earlier.Losses {
+		if now, also := losses[stream]; also {
+			old = Loss{earliest(old.Since, now.Since), old.Whole || now.Whole || old.Since.IsZero() || now.Since.IsZero()}
+		}
+		losses[stream] = old
+	}
+	if len(losses) > 0 {
+		g.Losses = losses
+	}
+	return &g
+}
+
+// End sets Ceiling and Until to the present. Everything that begins later must reach the slot.
+func (g *Gap) End(ctx context.Context, sql *pgx.Conn) error {
+	// A transaction that is open now may have an id above the snapshot's xmax. The query's own id is above all of them.
+	if err := sql.QueryRow(ctx, "SELECT pg_current_xact_id()::text::bigint, clock_timestamp()").Scan(&g.Ceiling, &g.Until); err != nil {
+		return fmt.Errorf("read the end of the gap: %w", err)
+	}
+	return nil
+}
+
+// openGap sets the conditions for the rows of a gap. With doubtful, all of them count as certain.
+func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) error {
+	var next uint64
+	if err := tx.QueryRow(ctx, "SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint").Scan(&next); err != nil {
+		return err
+	}
+	// xmin has 32 bits. It is extended to the latest id with these bits, so a very old row may seem recent, but never the reverse.
+	xid := fmt.Sprintf("%[1]d - ((%[1]d - t.xmin::text::bigint) & 4294967295)", next)
+	dated, from, certain := s.t.CreatedName() != "", "false", "false"
+	add := func(since time.Time, known string) {
+		if !dated || since.IsZero() {
+			from += " OR " + cmp.Or(known, "true")
+			return
+		}
+		rows := cmp.Or(known, s.t.Ready(">=", since.Add(-LookBack)))
+		from, certain = from+" OR "+rows, certain+" OR "+rows+" AND "+s.t.Ready(">", since)
+	}
+	if s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31; s.exact {
+		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))
+	} else if !g.Since.IsZero() {
+		add(g.Since, "")
+	}
+	if loss, lost := g.Losses[s.Stream.Name]; lost && loss.Whole {
+		add(loss.Since, "true")
+	} else if lost {
+		add(loss.Since, "")
+	}
+	to := "true"
+	if g.Ceiling > 0 {
+		if to = fmt.Sprint(xid, " < ", g.Ceiling); dated { // an update gives a row a new xmin
+			to = "(" + to + " OR " + s.t.Created("<", g.Until) + ")"
+		}
+	}
+	if s.candidate, s.certain = "("+from+") AND "+to, "("+certain+") AND "+to; doubtful {
+		s.certain = s.candidate
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package missing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// pair is a row and its first message.
+type pair struct {
+	side        int
+	ordinal     int64 // position among the selected rows, from 1; 0: not selected
+	place       int64 // position among all rows
+	aggregate   uint64
+	aggregateID uint64 // see storedKey
+	seq         uint64 // stream sequence of its first message; 0: none
+	at          outboxsql.Address
+	doubt       uint64
+	origin      uint64 // sent, unsent or unproven
+}
+
+// joined is one bucket: a part of the rows, with their messages.
+type joined struct {
+	index   map[string]int32 // by rowKey
+	pairs   []pair
+	keys    []string
+	extra   []extra
+	missing []record
+}
+
+// extra is a message whose row is not in the snapshot.
+type extra struct {
+	Finding
+	storedKey
+	side        int
+	beforeTable bool // the message is older than the table's oldest row
+}
+
+// record is a missing row that is to be written to disk.
+type record struct {
+	side    int
+	ordinal int64
+	key     string
+	at      outboxsql.Address
+}
+
+// join compares the buckets one after the other. In a stream that keeps only the newest messages, a row without a message may
+// have been superseded. The newest stored row of each aggregate must then be known first, which takes a pass of its own.
+func (r *run) join(ctx context.Context) error {
+	newest := map[uint64]int64{} // by aggregate: the place of its last stored row
+	if slices.ContainsFunc(r.found.sides, func(s *side) bool { return s.limited }) {
+		for bucket := range buckets {
+			b, err := r.load(bucket, func(int, Finding) {})
+			if err != nil {
+				return err
+			}
+			for _, p := range b.pairs {
+				if p.seq != 0 && p.place != 0 && r.found.sides[p.side].limited {
+					newest[p.aggregate] = max(newest[p.aggregate], p.place)
+				}
+			}
+		}
+	}
+	for bucket := range buckets {
+		r.showProgress("comparing", int64(bucket), buckets)
+		b, err := r.load(bucket, func(side int, f Finding) {
+			r.found.Tables[side].Duplicated++
+			r.report(f)
+		})
+		if err != nil {
+			return err
+		}
+		if err := r.settle(ctx, bucket, b, newest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
+func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
+	b := &joined{index: map[string]int32{}}
+	err := r.rows.read(bucket, 9, func(n []uint64, key []byte) error {
+		index := r.rowKey(int(n[0]), string(key))
+		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
+			return nil
+		}
+		p := b.pair(index, key)
+		p.at, p.doubt, p.origin = outboxsql.Address{Table: n[5], Row: n[6]}, n[7], n[8]
+		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = r.messages.read(bucket, 5, func(n []uint64, key []byte) error {
+		i, seq, flags := int(n[0]), n[1], n[2]
+		s := r.found.sides[i]
+		at, known := b.index[string(r.rowKey(i, string(key)))]
+		switch {
+		case flags&redelivered != 0:
+		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
+		case !known:
+			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
+			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags&beforeTable != 0})
+		case b.pairs[at].seq != 0:
+			twice(i, Finding{Duplicated, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, b.pairs[at].seq})
+		default:
+			b.pairs[at].seq = seq
+		}
+		return nil
+	})
+	r.joinUndated(b, twice)
+	return b, err
+}
+
+func (b *joined) pair(index, key []byte) *pair {
+	b.index[string(index)] = int32(len(b.pairs))
+	b.pairs = append(b.pairs, pair{})
+	b.keys = append(b.keys, string(key))
+	return &b.pairs[len(b.pairs)-1]
+}
+
+// settle counts the findings of a bucket.
+func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint64]int64) error {
+	excused := r.Parked
+	if r.Discarded != nil {
+		excused = r.Discarded
+	}
+	for i, p := range b.pairs {
+		r.found.Tables[p.side].listed[p.origin] = true
+		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
+			continue
+		}
+		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
+		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.place <= newest[p.aggregate]
+		switch {
+		case parked || superseded:
+		case p.origin == unsent:
+			counts.Unsent++
+		case p.origin == unproven:
+			counts.Unproven++
+		}
+		switch {
+		case p.ordinal == 0 && p.doubt == noDoubt:
+		case p.doubt != noDoubt && (parked || superseded):
+		case p.doubt == inGap:
+			counts.LeftOut++
+		case p.doubt == tooOld:
+			counts.NotExamined++
+		case parked:
+			counts.Parked++
+		case superseded:
+			counts.Superseded++
+		default:
+			counts.Missing++
+			b.missing = append(b.missing, record{p.side, p.ordinal, b.keys[i], p.at})
+		}
+	}
+	slices.SortFunc(b.missing, func(a, b record) int {
+		return cmp.Or(cmp.Compare(a.side, b.side), cmp.Compare(a.ordinal, b.ordinal))
+	})
+	for _, m := range b.missing {
+		if err := r.found.missing.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
+			return err
+		}
+	}
+	return r.settleExtra(ctx, b.extra)
+}
+
+// settleExtra looks for the rows of extra messages in the current tables: a row may have become visible since the snapshot was
+// taken.
+func (r *run) settleExtra(ctx context.Context, extra []extra) error {
+	for i, s := range r.found.sides {
+		var keys []string
+		for _, f := range extra {
+			if f.Table == s.Table.Name {
+				keys = append(keys, f.key)
+			}
+		}
+		there, err := s.present(ctx, r.Now, keys)
+		if err != nil {
+			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+		}
+		for _, f := range extra {
+			switch {
+			case f.Table != s.Table.Name || there[f.key]:
+			case f.beforeTable:
+				r.found.Tables[i].BeforeTable++
+			default:
+				r.found.Tables[i].Extra++
+				r.report(f.Finding)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package missing
+
+import (
+	"container/heap"
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// MissingRow is a row without a stored message. Ordinal is its position among the selected rows, in the table's order, from 1.
+type MissingRow struct {
+	Ordinal int64
+	Key     string // event.AppendKey
+	at      outboxsql.Address
+}
+
+// MissingOf yields the missing rows of a table, in the table's order. It may be called again.
+func (f *Found) MissingOf(name string) iter.Seq2[MissingRow, error] {
+	return func(yield func(MissingRow, error) bool) {
+		side := f.sideOf(name)
+		m, err := f.merge(side)
+		if err != nil {
+			yield(MissingRow{}, err)
+			return
+		}
+		for m.Len() > 0 && int(m[0].numbers[0]) == side {
+			head := m[0]
+			if !yield(MissingRow{int64(head.numbers[1]), string(head.bytes), outboxsql.Address{Table: head.numbers[2], Row: head.numbers[3]}}, nil) {
+				return
+			}
+			if err := m.advance(); err != nil {
+				yield(MissingRow{}, err)
+				return
+			}
+		}
+	}
+}
+
+func (f *Found) sideOf(name string) int {
+	for i, s := range f.sides {
+		if s.Table.Name == name {
+			return i
+		}
+	}
+	return -1
+}
+
+// ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the
+// comparison, because rows are found by their position in its snapshot.
+func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, each func(*event.Binding, decoder.Tuple) error) error {
+	s := f.sides[f.sideOf(name)]
+	var addresses []outboxsql.Address
+	read := func() error {
+		if err := s.t.At(ctx, tx, addresses, func(row decoder.Tuple) error { return each(s.t.Binding, row) }); err != nil {
+			return fmt.Errorf("read missing rows of %s: %w", name, err)
+		}
+		addresses = addresses[:0]
+		return nil
+	}
+	for row, err := range f.MissingOf(name) {
+		if addresses = append(addresses, row.at); err == nil && len(addresses) == askedAtOnce {
+			err = read()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return read()
+}
+
+// merger merges the missing rows of all buckets into one order.
+type merger []*recordReader
+
+func (f *Found) merge(side int) (merger, error) {
+	var m merger
+	for bucket := range buckets {
+		r, err := f.missing.reader(bucket, 4)
+		if err != nil {
+			return nil, err
+		}
+		ok, err := r.next()
+		for ok && err == nil && int(r.numbers[0]) < side { // the rows of other tables come first
+			ok, err = r.next()
+		}
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			m = append(m, r)
+		}
+	}
+	heap.Init(&m)
+	return m, nil
+}
+
+// advance moves on to the next row.
+func (m *merger) advance() error {
+	ok, err := (*m)[0].next()
+	switch {
+	case err != nil:
+		return err
+	case ok:
+		heap.Fix(m, 0)
+	default:
+		heap.Pop(m)
+	}
+	return nil
+}
+
+// Len, Less, Swap, Push and Pop implement heap.Interface.
+func (m merger) Len() int { return len(m) }
+
+// Less orders by table, then by ordinal.
+func (m merger) Less(i, j int) bool {
+	a, b := m[i].numbers, m[j].numbers
+	return a[0] < b[0] || a[0] == b[0] && a[1] < b[1]
+}
+
+func (m merger) Swap(i, j int) { m[i], m[j] = m[j], m[i] }
+
+// Push is never called, because all buckets are added at the start.
+func (m *merger) Push(any) {}
+
+// Pop removes the last reader.
+func (m *merger) Pop() any {
+	last := (*m)[len(*m)-1]
+	*m = (*m)[:len(*m)-1]
+	return last
+}

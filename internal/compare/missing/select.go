@@ -1,0 +1,32 @@
+package missing
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// Select calls each with the keys (event.AppendKey) of the rows that a window selects, in the table's order.
+func Select(ctx context.Context, tx pgx.Tx, of Side, w Window, each func(key string) error) error {
+	s := side{Side: of}
+	err := s.open(ctx, tx, w)
+	if err == nil {
+		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + outboxsql.And(s.terms...) + " ORDER BY " + s.order.SQL()
+		var ev event.Event
+		err = outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			if !s.identify(&ev, row) {
+				return nil
+			}
+			return each(string(ev.Key))
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("select rows of %s: %w", of.Table.Name, err)
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package missing
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// readTables reads the ids of all rows. Rows that are not selected are needed too: their messages are not extra.
+func (r *run) readTables(ctx context.Context) error {
+	for i, s := range r.found.sides {
+		if err := r.readTable(ctx, i, s); err != nil {
+			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+		}
+	}
+	return nil
+}
+
+func (r *run) readTable(ctx context.Context, i int, s *side) error {
+	counts := &r.found.Tables[i]
+	older := !r.Window.Bounded() && r.Window.IsOpenEnded() // only the beginning of the stream leaves rows out
+	doing := "reading table " + s.Table.Name
+	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
+	var place, ordinal int64
+	var ev event.Event
+	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
+	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
+		place++
+		r.showProgress(doing, place, 0)
+		state, at := string(row[0].Data), outboxsql.AddressOf(row[1], row[2])
+		meant := s.identify(&ev, row[4:]) && state == selected
+		if ev.ID == nil { // no message can have its id, so only a parked row can be it
+			if meant {
+				counts.WithoutID++
+			}
+			return nil
+		}
+		n, doubt := int64(0), noDoubt
+		switch {
+		case meant:
+			ordinal++
+			n = ordinal
+			counts.Rows++
+		case (state == pending || state == notDue) && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
+			counts.Parked++
+		case state == pending:
+			counts.Unpublished++
+		case state == notDue:
+			counts.NotDue++
+		case state == excluded:
+			counts.Excluded++
+		case state == doneBefore:
+			counts.DoneBefore++
+		case older:
+			counts.Older++
+			doubt = tooOld
+		}
+		aggregate := uint64(0)
+		if s.limited {
+			r.key = event.AggregateKey(r.key[:0], s.Table.Name, ev.AggregateType, ev.AggregateID)
+			aggregate = maphash.Bytes(r.rows.seed, r.key)
+		}
+		if state == doubtful {
+			doubt = inGap
+		}
+		rank := place
+		if !s.ordered {
+			rank = 1 // no column shows which row of an aggregate is the newest
+		}
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, uint64(row[3].Data[0]-'0'))
+	})
+}
+
+// What a comparison makes of a row. Any other row outside the window has none of these states.
+const (
+	selected   = "1"
+	pending    = "2" // polling has yet to publish it
+	doneBefore = "3"
+	excluded   = "4"
+	doubtful   = "5" // outside the window, but a gap may concern it
+	notDue     = "6"
+)
+
+// Why it is not known whether a row without a message was published.
+const (
+	noDoubt uint64 = iota
+	inGap
+	tooOld
+)
+
+// state returns the expression for the state of a row.
+func (s *side) state() string {
+	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + selected
+	if s.t.Due != "" {
+		sql += " WHEN " + outboxsql.And(s.t.Unpublished(), "NOT "+s.t.IsDue()) + " THEN " + notDue
+	}
+	if s.t.Marks {
+		sql += " WHEN " + s.t.Unpublished() + " THEN " + pending
+	}
+	return sql + " WHEN " + s.before + " THEN " + doneBefore + " WHEN (" + s.published() + ") IS NOT TRUE THEN " + excluded +
+		" WHEN " + s.candidate + " THEN " + doubtful + " END"
+}

@@ -1,0 +1,75 @@
+package missing
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// MostKeys is how many rows Keys holds at most.
+const MostKeys = 100_000
+
+// Keys holds the keys (event.AppendKey) of some rows of a table, each with a label. It is a comparison in memory, for few rows.
+type Keys struct {
+	Labels map[string]string // by key
+	// Incomplete holds the labels of which there were more rows than fit.
+	Incomplete map[string]bool
+}
+
+// Read adds the rows that meet a condition, unless they have a label already. tx must have the settings table.AsReplicated.
+func (k *Keys) Read(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, where, label string) error {
+	if where == "false" {
+		return nil
+	}
+	if k.Labels == nil {
+		k.Labels, k.Incomplete = map[string]string{}, map[string]bool{}
+	}
+	read := 0
+	sql := fmt.Sprint("SELECT ", t.Key(), t.From(), " WHERE ", outboxsql.And(where, t.ID()+" IS NOT NULL"), " LIMIT ", MostKeys+1)
+	return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		key := string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
+		if read++; read > MostKeys || len(k.Labels) >= MostKeys {
+			k.Incomplete[label] = true
+		} else if k.Labels[key] == "" {
+			k.Labels[key] = label
+		}
+		return nil
+	})
+}
+
+// Count returns how many rows have a label.
+func (k *Keys) Count(label string) (n int) {
+	for _, has := range k.Labels {
+		if has == label {
+			n++
+		}
+	}
+	return n
+}
+
+// DropStored removes the rows that have a message in a stream. It stops reading when none is left.
+func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, tableName string) error {
+	if len(k.Labels) == 0 {
+		return nil
+	}
+	state, err := st.Info(ctx)
+	if err != nil {
+		return err
+	}
+	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
+		if err != nil {
+			return err
+		}
+		if id, ok := m.ID(source); ok && id.Table == tableName && !id.Left {
+			if delete(k.Labels, id.Key); len(k.Labels) == 0 {
+				break
+			}
+		}
+	}
+	return nil
+}

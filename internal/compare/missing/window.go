@@ -1,0 +1,203 @@
+package missing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// Window selects rows of the tables. Its zero value selects the rows that are not older than the stream's first message.
+type Window struct {
+	Since, Until time.Time // by the column mapped as created_at, or the due time if that is later; Until is exclusive
+	FromID, ToID string    // by the order of the rows that have these ids; both are inclusive
+	Aggregate    string    // type/id
+	All          bool      // also rows older than the stream's first message
+	// Recovery selects only rows whose absence is known to be a fault: those of the gap, and those after the table's first message. From a
+	// stream that removes consumed messages, it selects those of the gap alone.
+	Recovery bool
+	Doubtful bool // also the rows of the gap that would be left out
+}
+
+// Bounded reports whether the window has a start of its own.
+func (w *Window) Bounded() bool { return w.All || !w.Since.IsZero() || w.FromID != "" }
+
+// IsOpenEnded reports whether the window selects every row from its start on.
+func (w *Window) IsOpenEnded() bool { return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" }
+
+// WindowError means that rows cannot be selected as requested.
+type WindowError struct{ Table, Reason, Fix string }
+
+func (e *WindowError) Error() string { return "select rows of " + e.Table + ": " + e.Reason }
+
+// Hint returns how to fix it.
+func (e *WindowError) Hint() string { return e.Fix }
+
+// side is a table that is being compared.
+type side struct {
+	Side
+	t         *outboxsql.Table
+	order     outboxsql.Order
+	ordered   bool     // order is more than a guess
+	before    string   // the condition for the rows of the Takeover
+	terms     []string // the conditions for selected rows
+	aggregate string   // type/id of the selected rows, if terms cannot tell them from others
+	// candidate is the condition for the rows that a gap may have left unpublished, and certain for those that were not published before
+	// it. exact means that transaction ids select the candidates.
+	candidate, certain string
+	exact              bool
+	// unsent is the condition for the rows that the slot has not sent, and unproven for those about which nothing is known.
+	unsent, unproven string
+	// began is when the oldest row was created; zero if no column shows it.
+	began time.Time
+	// limited means that the stream keeps only the newest messages of a subject.
+	limited bool
+}
+
+// open reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.
+func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
+	s.limited = s.Stream != nil && s.Stream.MaxMsgsPerSubject > 0
+	var err error
+	if s.t, err = outboxsql.OpenToRead(ctx, tx, s.Table); err != nil {
+		return err
+	}
+	if s.RemovesConsumed() && !w.Recovery && (!s.Replay || !w.Bounded()) {
+		fix := "compare with a mirror of the stream that has retention limits"
+		if s.Replay {
+			fix = "run tidegate recover, or select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
+		}
+		return &WindowError{s.Table.Name, "stream " + s.Stream.Name + " removes consumed messages: a missing message may have been delivered", fix}
+	}
+	s.candidate, s.certain = "false", "false"
+	s.order, err = s.t.Order()
+	s.ordered, s.before = err == nil, "false"
+	if w.FromID == "" {
+		s.before = s.t.Before(s.Takeover)
+	}
+	s.terms = []string{s.published(), "(" + s.before + ") IS NOT TRUE"}
+	return s.choose(ctx, tx, w)
+}
+
+// published returns the condition for rows that should have a message.
+func (s *side) published() string {
+	if s.t.Marks {
+		return outboxsql.And(s.t.Done(), s.t.IsDue())
+	}
+	return outboxsql.And(s.t.Ours(), s.t.IsDue())
+}
+
+// Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
+// table does not support, or because no column shows which rows are recent.
+func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
+	opened := &side{Side: s}
+	err := opened.open(ctx, tx, w)
+	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() && !w.Recovery {
+		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
+	}
+	if err != nil {
+		return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+	}
+	return nil
+}
+
+// CheckWindow returns an error if a comparison would refuse the window.
+func CheckWindow(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
+	if err := (&side{Side: s}).open(ctx, tx, w); err != nil {
+		return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
+	}
+	return nil
+}
+
+// choose sets the condition for a window.
+func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
+	if s.t.CreatedName() != "" {
+		// Some drivers write -infinity for a time that is not set.
+		oldest := "SELECT least(" + s.t.Oldest() + ", now())" + s.t.From() + " WHERE " + outboxsql.And(s.t.Ours(), s.t.Created(">=", time.Time{}))
+		if err := tx.QueryRow(ctx, oldest).Scan(&s.began); err != nil {
+			return err
+		}
+	} else if !w.Since.IsZero() || !w.Until.IsZero() {
+		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
+	}
+	if !w.Since.IsZero() {
+		s.terms = append(s.terms, s.t.Ready(">=", w.Since))
+	}
+	if !w.Until.IsZero() {
+		s.terms = append(s.terms, s.t.Ready("<", w.Until))
+	}
+	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
+		if end.id == "" {
+			continue
+		}
+		place, err := s.placeOf(ctx, tx, end.id)
+		if err != nil {
+			return err
+		}
+		s.terms = append(s.terms, s.order.Compare(end.operator, place))
+	}
+	return s.chooseAggregate(w.Aggregate)
+}
+
+func (s *side) chooseAggregate(name string) error {
+	if name == "" {
+		return nil
+	}
+	typ, id, ok := strings.Cut(name, "/")
+	if !ok {
+		return &WindowError{s.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", name), "write it as order/1001"}
+	}
+	condition, exact := s.t.OfAggregate(typ, id)
+	if s.terms = append(s.terms, condition); !exact {
+		s.aggregate = name
+	}
+	return nil
+}
+
+// identity returns the list for SELECT that identify reads.
+func (s *side) identity() string { return s.t.Identity(s.limited || s.aggregate != "") }
+
+// identify reads the key and the aggregate of a row into ev. It returns false if the window selects another aggregate.
+func (s *side) identify(ev *event.Event, row decoder.Tuple) bool {
+	_ = s.t.Binding.Fill(ev, row) // the other columns are NULL
+	return s.aggregate == "" || s.aggregate == string(ev.AggregateType)+"/"+string(ev.AggregateID)
+}
+
+// placeOf returns the values of the order columns in the row that has an id.
+func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
+	if !s.ordered {
+		return nil, &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
+	}
+	place, err := s.lookUpPlace(ctx, tx, id, nil)
+	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
+		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
+	}
+	return place, err
+}
+
+// lookUpPlace does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
+// none.
+func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place []string, err error) {
+	keys := s.order.Places()
+	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
+	var ev event.Event
+	err = outboxsql.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
+		if s.identify(&ev, row[len(keys):]); matches != nil && !matches(ev.Key, ev.AggregateID) {
+			return nil
+		}
+		for place = nil; len(place) < len(keys) && row[len(place)].Kind != decoder.ValueNull; {
+			place = append(place, string(row[len(place)].Data))
+		}
+		return nil
+	})
+	if err == nil && place == nil {
+		err = pgx.ErrNoRows
+	}
+	return place, err
+}

@@ -1,0 +1,111 @@
+package lookup
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// describe reads from the catalog what the statements for q need. The error names what is missing.
+func (s *session) describe(ctx context.Context, q question) (catalog, error) {
+	var c catalog
+	t := q.table
+	var err error
+	c.postgis, err = s.one(ctx, `SELECT pg_catalog.quote_ident(n.nspname) FROM pg_catalog.pg_extension AS e
+		JOIN pg_catalog.pg_namespace AS n ON n.oid = e.extnamespace WHERE e.extname = 'postgis'`)
+	if err != nil {
+		return c, err
+	}
+	if c.postgis == "" {
+		return c, &exitcode.Error{
+			Code: exitcode.Postgres,
+			Err:  fmt.Errorf("look up %s: the database has no PostGIS", t.Table),
+			Hint: "run in that database: CREATE EXTENSION postgis",
+		}
+	}
+	if q.given {
+		c.source = given(c.postgis)
+		return c, nil
+	}
+	for _, column := range append([]string{t.Geom, t.Version}, t.Properties...) {
+		if column == "" {
+			continue
+		}
+		if _, err = s.columnType(ctx, t, column); err != nil {
+			return c, err
+		}
+	}
+	var keyTypes []string
+	for _, column := range t.ID {
+		keyType, err := s.columnType(ctx, t, column)
+		if err != nil {
+			return c, err
+		}
+		keyTypes = append(keyTypes, keyType)
+	}
+	c.source = t.features(c.postgis, keyTypes)
+	return c, nil
+}
+
+func (s *session) columnType(ctx context.Context, t *Table, column string) (string, error) {
+	kind, err := s.one(ctx, `SELECT pg_catalog.format_type(a.atttypid, -1) FROM pg_catalog.pg_attribute AS a
+		WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attname = $2 AND a.attnum > 0 AND NOT a.attisdropped`,
+		pgquote.Table(t.Table), column)
+	if err != nil {
+		return "", err
+	}
+	if kind != "" {
+		return kind, nil
+	}
+	table, err := s.one(ctx, "SELECT pg_catalog.to_regclass($1)::text", pgquote.Table(t.Table))
+	if err != nil {
+		return "", err
+	}
+	drift := &exitcode.Error{Code: exitcode.Drift, Hint: "correct feature." +
+		"table, .id, .version, .geometry and .properties of the outbox in the configuration, or restore the table"}
+	if table == "" {
+		drift.Err = fmt.Errorf("look up %s: the table does not exist", t.Table)
+	} else {
+		drift.Err = fmt.Errorf("look up %s: column %q does not exist", t.Table, column)
+	}
+	return "", drift
+}
+
+const lockTimeout = "55P03"
+
+// lockHolder returns which process has locked the table that was last queried; "" if that is unknown.
+func (s *session) lockHolder(ctx context.Context) string {
+	if s == nil || s.asked == nil {
+		return ""
+	}
+	holders, err := s.one(ctx, `SELECT string_agg(DISTINCT l.pid::text, ', ') FROM pg_catalog.pg_locks AS l
+		JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = pg_catalog.current_database()
+		WHERE l.relation = pg_catalog.to_regclass($1) AND l.mode = 'AccessExclusiveLock' AND l.granted`, pgquote.Table(s.asked.Table))
+	if err != nil || holders == "" {
+		return ""
+	}
+	return fmt.Sprintf(": %s is locked by pid %s", s.asked.Table, holders)
+}
+
+// whyInvisible returns why other sessions cannot see a commit yet, as far as is known. Without pg_monitor, a role reads null
+// for what the sessions of other roles wait for.
+func (s *session) whyInvisible(ctx context.Context, xid uint32) string {
+	cause := fmt.Sprintf("commit of xid %d is not visible yet", xid)
+	wait, err := s.one(ctx, `SELECT a.wait_event FROM pg_catalog.pg_stat_activity AS a
+		WHERE a.backend_xid::text = $1 AND a.wait_event IS NOT NULL`, fmt.Sprint(xid))
+	switch {
+	case err != nil:
+		return cause
+	case wait == "SyncRep":
+		return fmt.Sprintf("commit of xid %d waits for a synchronous standby", xid)
+	case wait != "":
+		return cause + ": it waits for " + wait
+	}
+	names, err := s.one(ctx, "SELECT pg_catalog.current_setting('synchronous_standby_names')")
+	if err != nil || names == "" {
+		return cause
+	}
+	return cause + ": it may wait for a synchronous standby"
+}

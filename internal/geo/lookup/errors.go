@@ -1,0 +1,125 @@
+package lookup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/sethvargo/go-retry"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/login"
+)
+
+// errStandby is transient: the server may be promoted, or the URL may lead to the primary again.
+var errStandby = errors.New("the server is a standby; a standby can only be used as postgres.lookup_url, beside the primary")
+
+// errSilent is transient: a new connection may work.
+var errSilent = errors.New("PostgreSQL does not respond and is not executing the look-up; reconnecting")
+
+// valueError is a server error that a value in the statement caused.
+type valueError struct{ err *pgconn.PgError }
+
+func (e *valueError) Error() string { return "look up a row: SQLSTATE " + e.err.Code }
+func (e *valueError) Unwrap() error { return e.err }
+
+func isValueError(err error) bool {
+	var caused *valueError
+	return errors.As(err, &caused)
+}
+
+// classify alone decides what an error means: *exitcode.Error ends the bridge, *valueError is caused by a value, and all other
+// errors are transient.
+func classify(doing string, err error) error {
+	var pg *pgconn.PgError
+	if !errors.As(err, &pg) {
+		return fmt.Errorf("%s: %w", doing, err)
+	}
+	refuse := func(code int, hint string) error {
+		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint}
+	}
+	switch class := pg.Code[:min(2, len(pg.Code))]; {
+	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58":
+		return fmt.Errorf("%s: %w", doing, err)
+	case pg.Code == "42501" && strings.Contains(pg.Message, "row-level security"):
+		return refuse(exitcode.Postgres, "row-level security hides features, which then look deleted: "+
+			"ALTER ROLE … BYPASSRLS, or set feature.table to a view whose owner sees all features")
+	case class == "26", pg.Code == "42P05":
+		return refuse(exitcode.Postgres, "the connection seems to go through a transaction pooler: set postgres.lookup_url to the server itself")
+	case class == "0A": // a change of the table invalidated the plan
+		return fmt.Errorf("%s: %w", doing, err)
+	case pg.Code == "42501":
+		return refuse(exitcode.Postgres, "GRANT USAGE on the schema and SELECT on the features table to the bridge's role")
+	case class == "42", class == "3F":
+		return refuse(exitcode.Drift, "compare the features table with feature.table, .id, .version, .geometry and .properties of the outbox")
+	case class == "28", class == "3D":
+		return refuse(exitcode.Postgres, "check postgres.url (or lookup_url): user, password, database and pg_hba.conf")
+	default:
+		return &valueError{pg}
+	}
+}
+
+// tookTooLong reports whether the server may have canceled a statement at its timeout. PostGIS can report another error in that
+// case.
+func tookTooLong(err error) bool { return isValueError(err) || sqlState(err) == "57014" }
+
+func sqlState(err error) string {
+	var pg *pgconn.PgError
+	if errors.As(err, &pg) {
+		return pg.Code
+	}
+	return ""
+}
+
+func message(err error) string {
+	var pg *pgconn.PgError
+	if errors.As(err, &pg) {
+		return pg.Message
+	}
+	return ""
+}
+
+// brief returns what failed, without the details of the connection that a connection error contains.
+func brief(err error) string {
+	var pg *pgconn.PgError
+	var op *net.OpError
+	switch {
+	case errors.As(err, &pg):
+		return pg.Message
+	case errors.As(err, &op):
+		return "cannot reach PostgreSQL: " + op.Err.Error()
+	case refused(err), login.IsLapsed(err):
+		return err.Error()
+	case errors.Is(err, context.DeadlineExceeded):
+		return "PostgreSQL does not answer"
+	}
+	for _, known := range []error{errStandby, errSilent, errBehind, errParted} {
+		if errors.Is(err, known) {
+			return known.Error()
+		}
+	}
+	return "connection to PostgreSQL lost"
+}
+
+// backoff grows from its first value to 3 s, with jitter.
+type backoff struct{ next retry.Backoff }
+
+func newBackoff(first time.Duration) backoff {
+	return backoff{retry.WithJitterPercent(20, retry.WithCappedDuration(3*time.Second, retry.NewExponential(first)))}
+}
+
+func (b backoff) wait(ctx context.Context) error {
+	d, _ := b.next.Next()
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,328 @@
+// Package lookup reads the geometries that feature events refer to from PostGIS, in batches.
+//
+// Each row is answered from a snapshot in which the row's own transaction is visible. Without that, a feature could be reported
+// missing because its commit was decoded before other sessions could see it. An answer is never older than the event, unless its
+// status is geometry.StatusStale.
+//
+// A row that carries its geometry is answered by the same statement, without reading a table. What is published is identical to
+// the last byte.
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Table is a features table as configured.
+type Table struct {
+	Table string // "schema.table"
+	// ID lists the columns of the key. Text must be castable to their types. A key of several columns is given as a PostgreSQL
+	// array.
+	ID         []string
+	Version    string // version column; "" = none
+	Geom       string // column of type geometry or geography
+	AssumeSRID int    // for geometries with SRID 0; 0 = such geometries are unsupported
+	MaxBytes   int    // larger geometries are left out, with bbox and routing point kept; 0 = no limit
+	Point      geometry.PointMode
+	Properties []string // columns that are read with the geometry
+}
+
+// Row is one feature to look up. Batch fills Feature, which must not be nil. Its slices stay valid until it is filled again.
+type Row struct {
+	Table   *Table
+	ID      []byte      // key of the feature, as text
+	Version []byte      // version that the event refers to, as text; nil = any
+	XID     uint32      // transaction of the event, low 32 bits; 0 = do not wait for it
+	Commit  decoder.LSN // LSN at which its commit record begins; 0 = unknown, and no standby is asked
+	// Given means that the geometry at Version is known. It is in Geometry as PostgreSQL writes it; nil = null. The row still
+	// waits until its transaction is visible.
+	Given    bool
+	Geometry []byte
+	Feature  *geometry.Feature
+	// Values holds the columns Table.Properties: the OIDs of their types, and the text of a record, as in `23 25 (7,"a b")`. It is
+	// given or read with the geometry. Batch writes it to Properties as a JSON object, unless that is too large.
+	Values, Properties []byte
+	// Unreadable is set if PostgreSQL cannot convert a property to UTF-8. The row must not be published without it.
+	Unreadable error
+}
+
+// question is what rows must have in common to be answered by one statement.
+type question struct {
+	table *Table
+	given bool
+}
+
+func (r *Row) question() question { return question{r.Table, r.Given} }
+
+// Lookup holds a connection to the primary and, if configured, one to a replica. It reconnects when they break. Only Waiting
+// may be called concurrently with other methods.
+type Lookup struct {
+	replica *replica // nil: only the primary is asked
+	left    int      // rows of the last batch that the replica left to the primary
+	yields  bool     // another server can answer instead: errors are returned, not retried
+	server  server
+	log     *slog.Logger
+	silence time.Duration // how long a server may be silent before it is checked
+	session *session
+	asked   []*Row // rows of the last batch that need a server
+	pending []*Row
+	cause   atomic.Pointer[string]
+}
+
+// New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
+// empty, it is the server to ask before the primary: a standby, or the primary through another address.
+func New(primary, first string, log *slog.Logger) (*Lookup, error) {
+	return NewWithLogin(primary, first, nil, log)
+}
+
+// NewWithLogin is New for credentials that may change.
+func NewWithLogin(primary, first string, login Login, log *slog.Logger) (*Lookup, error) {
+	l, err := newLookup(server{primary, login}, log)
+	if err != nil || first == "" {
+		return l, err
+	}
+	other, err := newLookup(server{first, login}, log)
+	if err != nil {
+		return nil, err
+	}
+	other.yields = true
+	l.replica = &replica{Lookup: other, patience: replayPatience, pause: replicaPause}
+	return l, nil
+}
+
+func newLookup(at server, log *slog.Logger) (*Lookup, error) {
+	if at.login == nil {
+		if _, err := parseURL(at.url); err != nil {
+			return nil, err
+		}
+		at.login = func(_ context.Context, url string, connect func(string) error) error { return connect(url) }
+	}
+	return &Lookup{server: at, log: log, silence: silence}, nil
+}
+
+// Login supplies the current credentials, like slot.Config.Login.
+type Login func(ctx context.Context, url string, connect func(url string) error) error
+
+// server is where to connect, and how to log in.
+type server struct {
+	url   string
+	login Login
+}
+
+// connect reads the URL and its files anew, and lets adjust change the settings.
+func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn *pgconn.PgConn, err error) {
+	err = s.login(ctx, s.url, func(url string) error {
+		config, err := parseURL(url)
+		if err == nil {
+			adjust(config)
+			conn, err = pgconn.ConnectConfig(ctx, config)
+		}
+		return pgsession.Decisive(err)
+	})
+	return conn, err
+}
+
+func parseURL(connString string) (*pgconn.Config, error) {
+	config, err := pgconn.ParseConfig(connString)
+	if err != nil {
+		return nil, fmt.Errorf("read look-up URL: %w", err)
+	}
+	slot.SetUp(config, cmp.Or(config.RuntimeParams["application_name"], "tidegate lookup"))
+	delete(config.RuntimeParams, "replication") // may be set in postgres.replication_url
+	config.DialFunc = slot.Dialer().DialContext
+	return config, nil
+}
+
+// Close closes the connections. It may be called more than once.
+func (l *Lookup) Close() {
+	l.drop()
+	if l.replica != nil {
+		l.replica.drop()
+	}
+}
+
+// Waiting returns what Batch is waiting for, and whether it is waiting at all.
+func (l *Lookup) Waiting() (string, bool) {
+	if c := l.cause.Load(); c != nil {
+		return *c, true
+	}
+	if l.replica != nil {
+		return l.replica.Waiting()
+	}
+	return "", false
+}
+
+// Away returns why the replica does not answer; "" if it does, or if there is no replica.
+func (l *Lookup) Away() string {
+	if l.replica == nil {
+		return ""
+	}
+	return l.replica.away
+}
+
+// ByPrimary returns how many rows of the last Batch the replica left to the primary.
+func (l *Lookup) ByPrimary() int { return l.left }
+
+// Batch fills the Feature of every row. It retries with backoff, without a time limit, while the server cannot be reached or a
+// row's transaction is not visible. It returns only the errors of ctx and *exitcode.Error. Some rows may be filled by then.
+func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
+	l.asked = l.asked[:0]
+	l.refreshSnapshot(ctx, rows)
+	for _, r := range rows {
+		if !r.Given || r.Values != nil || !l.sees(r) || !answerHere(r) {
+			l.asked = append(l.asked, r)
+		}
+	}
+	rows, l.left = l.asked, 0
+	if l.replica != nil && len(rows) > 0 {
+		rows = l.replica.answer(ctx, l, rows)
+		l.left = len(rows)
+	}
+	return l.all(ctx, rows)
+}
+
+// sees reports whether a row's transaction is known to be visible.
+func (l *Lookup) sees(r *Row) bool {
+	return r.XID == 0 || l.session != nil && l.session.snapshot.sees(r.XID)
+}
+
+// refreshSnapshot takes a new snapshot if a row with a given geometry needs one. Errors are left to all, which runs into them again.
+func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
+	if l.session == nil || !slices.ContainsFunc(rows, func(r *Row) bool { return r.Given && !l.sees(r) }) {
+		return
+	}
+	if err := l.session.look(ctx); err != nil {
+		l.drop()
+	}
+}
+
+// all is Batch for one server.
+func (l *Lookup) all(ctx context.Context, rows []*Row) error {
+	defer l.cause.Store(nil)
+	l.pending = append(l.pending[:0], rows...)
+	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
+	for len(l.pending) > 0 {
+		known := l.session != nil
+		err := l.round(ctx)
+		switch {
+		case ctx.Err() != nil:
+			l.drop()
+			return context.Cause(ctx)
+		case err == nil && len(l.pending) == 0:
+			return nil
+		case err == nil:
+			unreachable = newBackoff(50 * time.Millisecond)
+			l.explainInvisible(ctx, l.pending[0].XID)
+			err = invisible.wait(ctx)
+		case l.yields:
+			return err
+		case refused(err) && known: // the session's view of the catalog may be out of date: ask again
+			l.drop()
+			err = nil
+		case refused(err):
+			l.drop()
+			return err
+		default:
+			cause := "geometry look-up: " + brief(err)
+			if sqlState(err) == lockTimeout {
+				cause += l.session.lockHolder(ctx)
+			}
+			l.drop()
+			l.waitFor(cause)
+			err = unreachable.wait(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// round sends one statement per question for all pending rows. Rows whose transaction is not visible stay pending.
+func (l *Lookup) round(ctx context.Context) error {
+	if l.session == nil {
+		s, err := l.connect(ctx)
+		if err != nil {
+			return err
+		}
+		l.session = s
+	}
+	l.session.invisible = l.session.invisible[:0]
+	for rest := l.pending; len(rest) > 0; {
+		same := partition(rest)
+		if err := l.session.answer(ctx, rest[:same]); err != nil {
+			return err
+		}
+		if err := l.session.writeProperties(ctx, rest[:same]); err != nil {
+			return err
+		}
+		rest = rest[same:]
+	}
+	l.pending = append(l.pending[:0], l.session.invisible...)
+	return nil
+}
+
+// partition moves the rows with the same question as the first row to the front, in their order, and returns their number.
+func partition(rows []*Row) int {
+	n := 0
+	for i, r := range rows {
+		if r.question() == rows[0].question() {
+			copy(rows[n+1:i+1], rows[n:i])
+			rows[n] = r
+			n++
+		}
+	}
+	return n
+}
+
+// explainInvisible records why the commit of xid is not visible yet, as far as this role may see.
+func (l *Lookup) explainInvisible(ctx context.Context, xid uint32) {
+	if _, already := l.Waiting(); !already { // usually over within milliseconds: not worth a query
+		l.waitFor(fmt.Sprintf("commit of xid %d is not visible yet", xid))
+		return
+	}
+	l.waitFor(l.session.whyInvisible(ctx, xid))
+}
+
+func (l *Lookup) waitFor(cause string) {
+	if now, waiting := l.Waiting(); !waiting || now != cause {
+		l.log.Debug("look-up is waiting", "cause", cause)
+	}
+	l.cause.Store(&cause)
+}
+
+func (l *Lookup) drop() {
+	if l.session == nil {
+		return
+	}
+	l.session.close()
+	l.session = nil
+}
+
+// maxBytes returns the limit in the form that the statement needs.
+func (t *Table) maxBytes() int {
+	if t.MaxBytes <= 0 || t.MaxBytes > math.MaxInt32 {
+		return math.MaxInt32
+	}
+	return t.MaxBytes
+}
+
+func refused(err error) bool {
+	var r *exitcode.Error
+	return errors.As(err, &r)
+}

@@ -1,0 +1,110 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Cost is something that a recovery cannot restore, or may deliver twice.
+type Cost struct {
+	Kind  string `json:"kind"`
+	Table string `json:"table,omitempty"`
+	Rows  int64  `json:"rows,omitempty"` // 0 if they cannot be counted
+	What  string `json:"what"`
+}
+
+func (p *Plan) lose(kind, table string, rows int64, format string, args ...any) {
+	p.Lost = append(p.Lost, Cost{kind, table, rows, fmt.Sprintf(format, args...)})
+}
+
+// count adds what cannot be restored, and what may arrive twice.
+func (p *Plan) count(s *State) {
+	incident := slices.ContainsFunc(p.Happened, func(i Incident) bool { return i.Kind != RowsUnsent && i.Kind != RowsUnproven })
+	for i := range s.Outboxes {
+		o := &s.Outboxes[i]
+		switch {
+		case incident && !o.Kept:
+			p.lose("not_kept", o.Table, 0, "%s keeps no published rows, so its events that the incident has cost cannot be found or published", o.Table)
+		case incident:
+			p.lose("deleted", o.Table, 0, "missing rows that were deleted from %s are lost, and cannot be counted", o.Table)
+		}
+		p.countRows(s, o)
+	}
+	for _, t := range s.Tables {
+		if incident || t.Problem != "" {
+			p.lose("table_changes", t.Name, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", t.Name)
+		}
+		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
+	}
+	if s.ForeignEvents > 0 {
+		p.lose("foreign_events", "", s.ForeignEvents, "%s of transactions that the database has lost stay in the streams; tidegate accept --list lists them. "+
+			"A new row with the id of such an event may count as published, so move the sequences past these ids", plural(s.ForeignEvents, "event"))
+	}
+	if s.diverges(BucketLost) {
+		p.lose("parked", "", 0, "the records of parked and discarded rows are lost; such rows count as missing, or as not examined")
+	}
+}
+
+func (p *Plan) countRows(s *State, o *Outbox) {
+	st := s.stream(o.Stream)
+	if o.Older > 0 {
+		risk := "No known incident concerns them"
+		if s.diverges(CheckpointLost) || s.diverges(BucketLost) {
+			risk = "Some may never have been published, because the records of that are lost"
+		}
+		p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, whose messages the stream may have removed. %s; --all publishes them",
+			plural(o.Older, "row"), o.Table, risk)
+	}
+	if o.Extra > 0 && s.ForeignEvents == 0 {
+		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists them", o.Stream, plural(o.Extra, "message"), o.Table)
+	}
+	if s.Dismiss && o.Doubtful > 0 {
+		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)
+	}
+	if s.Dismiss && o.Unproven > 0 {
+		p.lose("dismissed", o.Table, o.Unproven, "dismissed: %s of %s without a message or a record; tidegate maintain may then delete them", plural(o.Unproven, "old row"), o.Table)
+	}
+	if o.Unordered && s.toPublish(o) > 1 {
+		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)
+	}
+	twice := func(kind string, rows int64, why string) {
+		if rows > 0 {
+			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, under the same message id: %s", plural(rows, "row"), o.Table, why)})
+		}
+	}
+	switch {
+	case st.Consumed:
+		twice("consumed", s.toPublish(o), "the stream removes consumed messages, so it cannot show which were published")
+	case st.Emptied || st.Missing:
+		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
+	case s.diverges(CheckpointLost) || s.diverges(BucketLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
+		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
+	case s.All:
+		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")
+	case !s.Dismiss:
+		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
+	}
+	p.sentAgain(s, o.Table, st, o.Kept)
+	if s.Slot == Polled && (o.Pending > 0 || !o.Kept) && (st.Consumed || st.Trimmed || st.Emptied || st.Missing || s.diverges(BucketLost)) {
+		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
+	}
+}
+
+// sentAgain adds the rows that the slot sends a second time, and that the stream cannot show to be stored. counted means that those of a
+// lost stream are among the missing rows.
+func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
+	if s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !counted && (st.Emptied || st.Missing || s.diverges(CheckpointLost))) {
+		which := "were published in the last seconds before the bridge ended"
+		if s.diverges(OtherDatabase) {
+			which = "were replicated into this database after its slot was created"
+		}
+		p.Twice = append(p.Twice, Cost{"sent_again", table, 0, fmt.Sprintf("rows of %s that %s, if the stream no longer has their messages", table, which)})
+	}
+}
+
+func plural(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
+}

@@ -1,0 +1,195 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Plan is the way from a State to a source whose bridge can run and has no gap.
+type Plan struct {
+	Happened []Incident `json:"happened"`
+	Steps    []Step     `json:"steps"`
+	Lost     []Cost     `json:"lost"`  // what the steps cannot restore
+	Twice    []Cost     `json:"twice"` // what consumers may receive a second time
+}
+
+// Action is what a step does.
+type Action string
+
+// The actions, in the order in which a plan has them.
+const (
+	Wait           Action = "wait"
+	Grant          Action = "grant"
+	AddStream      Action = "add_stream"
+	FixPublication Action = "fix_publication"
+	Accept         Action = "accept"
+	CreateStream   Action = "create_stream"
+	DropSlot       Action = "drop_slot"
+	Start          Action = "start"
+	Replay         Action = "replay"
+	Repair         Action = "repair"
+	Verify         Action = "verify"
+	FixTable       Action = "fix_table"
+)
+
+// Step is one step of a plan.
+type Step struct {
+	Action Action `json:"kind"`
+	What   string `json:"what"`
+	SQL    string `json:"sql,omitempty"`
+	ByHand bool   `json:"by_hand"` // a person has to do it
+}
+
+// Make returns the plan for a state.
+func Make(s *State) *Plan {
+	p := &Plan{Happened: happened(s), Steps: []Step{}, Lost: []Cost{}, Twice: []Cost{}}
+	if s.Unused {
+		p.Happened = p.Happened[:0]
+		return p
+	}
+	settles := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Settles })
+	if len(p.Happened) > 0 || settles || !s.Counted { // only a comparison shows that nothing is missing
+		p.prepare(s)
+		p.restore(s)
+	}
+	p.count(s)
+	p.fixTables(s)
+	return p
+}
+
+// Blocked reports whether a person has to act first. Then no step is carried out. One table never holds up the rest.
+func (p *Plan) Blocked() bool {
+	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.ByHand && s.Action != FixTable })
+}
+
+// Has reports whether the plan has a step with an action.
+func (p *Plan) Has(a Action) bool {
+	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Action == a })
+}
+
+func happened(s *State) []Incident {
+	all := []Incident{}
+	switch s.Slot {
+	case Lost, Stuck:
+		all = append(all, SlotLost.Incident(s.SlotWhy))
+	case Missing:
+		all = append(all, SlotMissing.Incident(""))
+	case Polled, Free, Held:
+	}
+	if s.Phase == Replaying {
+		all = append(all, ReplayUnfinished.Incident(""))
+	}
+	all = append(all, s.Divergences...)
+	if s.Publication.SQL != "" && !s.diverges(PublicationAltered) {
+		all = append(all, PublicationAltered.Incident(s.Publication.Why))
+	}
+	for _, st := range s.Streams {
+		if st.Missing && !s.diverges(StreamLost) {
+			all = append(all, StreamLost.Incident("stream "+st.Name+" does not exist"))
+		}
+	}
+	if s.Gap != "" {
+		all = append(all, GapOpen.Incident(s.Gap))
+	}
+	for _, o := range s.Outboxes {
+		if o.Unsent > 0 {
+			all = append(all, RowsUnsent.Incident(plural(o.Unsent, "row")+" of "+o.Table+", which were requeued, attached, or written before the outbox was added"))
+		}
+		if o.Unproven > 0 && s.Dismiss {
+			all = append(all, RowsUnproven.Incident(plural(o.Unproven, "row")+" of "+o.Table))
+		}
+	}
+	for _, o := range s.Outboxes {
+		if len(all) == 0 && o.Missing > 0 {
+			all = append(all, RowsMissing.Incident("the cause is not known"))
+		}
+	}
+	return all
+}
+
+func (p *Plan) add(a Action, format string, args ...any) *Step {
+	p.Steps = append(p.Steps, Step{Action: a, What: fmt.Sprintf(format, args...)})
+	return &p.Steps[len(p.Steps)-1]
+}
+
+// prepare adds the steps without which no row can be published. Those for a person come first.
+func (p *Plan) prepare(s *State) {
+	if s.Rival != "" {
+		p.add(Wait, "%s", s.Rival).ByHand = true
+	} else if s.Slot == Held && s.needsAccept() {
+		p.add(Wait, "stop the bridge that holds slot %s", s.SlotName).ByHand = true
+	}
+	if len(s.Grants) > 0 {
+		step := p.add(Grant, "let the bridge's role read the outboxes")
+		step.SQL, step.ByHand = strings.Join(s.Grants, "; "), true
+	}
+	for _, st := range s.Streams {
+		if st.Missing && !st.Create {
+			p.add(AddStream, "create stream %s with the subjects %s, because streams[].create is false", st.Name, strings.Join(st.Subjects, ", ")).ByHand = true
+		}
+	}
+	if s.Publication.SQL != "" {
+		step := p.add(FixPublication, "make the publication yield every row")
+		step.SQL, step.ByHand = s.Publication.SQL, !s.Publication.Allowed
+		if s.Publication.Overwrites {
+			step.What = "unless another program relies on the publication as it is, " + step.What
+		}
+	}
+	if s.needsAccept() {
+		p.add(Accept, "record which rows may be missing, and accept the present state of database and streams")
+	}
+	for _, st := range s.Streams {
+		if st.Missing && st.Create {
+			p.add(CreateStream, "create stream %s from the configuration; you have to create its consumers again", st.Name)
+		}
+	}
+}
+
+// restore adds the steps that publish rows.
+func (p *Plan) restore(s *State) {
+	switch {
+	case s.Phase == FirstStart: // it has confirmed nothing, so it starts over
+		if s.Slot == Lost || s.Slot == Stuck {
+			p.add(DropSlot, "drop slot %s", s.SlotName)
+		}
+		p.add(Start, "leave the rest to tidegate run, which continues the unfinished first start")
+		return
+	case s.needsSlot():
+		if s.Slot == Stuck {
+			p.add(DropSlot, "drop slot %s", s.SlotName)
+		}
+		p.add(Replay, "create slot %s again, and publish %s before any new event", s.SlotName, rowsToPublish(s))
+	case s.Slot == Free:
+		p.add(Repair, "publish what the slot still holds, and then %s; these may arrive after newer events", rowsToPublish(s))
+	default:
+		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
+	}
+	p.add(Verify, "compare the outboxes with their streams, and close the gap")
+}
+
+// fixTables adds the tables that stay suspended until a person acts.
+func (p *Plan) fixTables(s *State) {
+	for _, t := range s.Tables {
+		if t.Problem != "" {
+			p.Happened = append(p.Happened, TableUnpublished.Incident(t.Name+": "+t.Problem))
+			step := p.add(FixTable, "%s; the bridge then copies the present rows of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
+			step.SQL, step.ByHand = t.SQL, true
+		}
+	}
+}
+
+// rowsToPublish describes the rows that a replay or a repair publishes, with their numbers if they are known.
+func rowsToPublish(s *State) string {
+	var counts []string
+	for i := range s.Outboxes {
+		if o := &s.Outboxes[i]; o.Kept && s.Counted {
+			counts = append(counts, fmt.Sprintf("%s: %d", o.Table, s.toPublish(o)))
+		}
+	}
+	if len(counts) == 0 {
+		return "the rows that the streams lack"
+	}
+	return "the rows that the streams lack (" + strings.Join(counts, ", ") + ")"
+}

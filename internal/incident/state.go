@@ -1,0 +1,135 @@
+package incident
+
+import "slices"
+
+// State is what was observed in PostgreSQL and NATS.
+type State struct {
+	Slot     Slot
+	SlotName string
+	// SlotWhy says why the slot is lost, and how to prevent that.
+	SlotWhy string
+	Phase   Phase
+	// Unused means that neither PostgreSQL nor NATS has a trace of the source.
+	Unused bool
+	// Rival says why another process may be publishing the source, or replaying it. It is empty if there is no sign of one.
+	Rival string
+	// Divergences are the ways in which database, streams and checkpoint disagree. A bridge does not start until they are accepted.
+	Divergences []Incident
+	// ForeignEvents is the number of events that the streams hold and the database lacks.
+	ForeignEvents int64
+	// Publication is the statement that makes the publication yield every row again, if it does not.
+	Publication Statement
+	// Grants are the statements that let the role read the outboxes.
+	Grants []string
+	// Gap describes the gap that is open; it is empty if there is none.
+	Gap      string
+	Streams  []Stream
+	Outboxes []Outbox
+	Tables   []Table
+	// Counted means that the outboxes were compared with their streams.
+	Counted bool
+	// Dismiss is the operator's choice not to publish doubtful rows.
+	Dismiss bool
+	// All is the operator's choice to publish every row that the streams lack, whatever its age.
+	All bool
+}
+
+// Slot is the state of the replication slot.
+type Slot int
+
+// The states of a slot.
+const (
+	Polled  Slot = iota // the source polls, and has no slot
+	Free                // usable, and no bridge holds it
+	Held                // a bridge is running
+	Missing             // it does not exist
+	Lost                // the server has removed WAL that it needs
+	Stuck               // it cannot pass WAL that was written while the publication did not exist
+)
+
+// Phase is how far the checkpoint has come.
+type Phase int
+
+// The phases of a checkpoint. Without a checkpoint of this database, the phase is Streaming.
+const (
+	Streaming  Phase = iota
+	FirstStart       // the first start is unfinished
+	Replaying        // a replay is unfinished
+)
+
+// Statement is SQL that has to be run.
+type Statement struct {
+	SQL, Why   string
+	Allowed    bool // the bridge may run it
+	Overwrites bool // it replaces settings on which another reader may rely
+}
+
+// Stream is a configured stream that outboxes or tables are published to.
+type Stream struct {
+	Name     string
+	Subjects []string
+	Missing  bool
+	Create   bool // the configuration lets the bridge create it
+	// Emptied means that the stream has lost messages, which consumers may have read before.
+	Emptied bool
+	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
+	Consumed bool
+	Trimmed  bool // it has removed older messages
+}
+
+// Table is a table whose changes are published.
+type Table struct {
+	Name, Stream string
+	// Problem says why its changes are not published, if the bridge cannot fix that itself. Fix is the advice for it, or else SQL the statement.
+	Problem, Fix, SQL string
+}
+
+// Outbox is an outbox, and the result of its comparison with its stream.
+type Outbox struct {
+	Table, Stream string
+	Kept          bool // published rows stay in the table
+	Unordered     bool // no column defines the order of its rows
+
+	Missing  int64 // rows that the stream lacks and should have
+	Doubtful int64 // rows that it lacks, and that may have been published before
+	Older    int64 // rows that were not examined, because the stream cannot show whether they were published
+	Pending  int64 // rows that polling has not marked
+	Unsent   int64 // rows without a message that the slot has not sent; they are among the missing and the doubtful ones
+	Unproven int64 // rows without a message that are older than the record of what was published
+	Extra    int64 // messages without a row
+	Settles  bool  // rows that count as unsent or unproven have been found in the stream, which a repair records
+}
+
+// CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy
+// slot still holds would seem to be missing.
+func (s *State) CanCount() bool {
+	return !s.Unused && s.Rival == "" && len(s.Grants) == 0 && s.Phase != FirstStart && (s.Slot != Free || len(happened(s)) > 0)
+}
+
+func (s *State) diverges(k Kind) bool {
+	return slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Kind == k })
+}
+
+func (s *State) stream(name string) Stream {
+	if i := slices.IndexFunc(s.Streams, func(st Stream) bool { return st.Name == name }); i >= 0 {
+		return s.Streams[i]
+	}
+	return Stream{}
+}
+
+func (s *State) needsAccept() bool {
+	return len(s.Divergences) > 0 || s.Publication.SQL != "" || slices.ContainsFunc(s.Streams, func(st Stream) bool { return st.Missing })
+}
+
+// needsSlot reports whether the slot has to be created again.
+func (s *State) needsSlot() bool {
+	return s.Slot == Missing || s.Slot == Lost || s.Slot == Stuck || s.Slot == Free && s.Phase == Replaying
+}
+
+// toPublish returns the number of an outbox's rows that a recovery publishes.
+func (s *State) toPublish(o *Outbox) int64 {
+	if s.Dismiss {
+		return o.Missing
+	}
+	return o.Missing + o.Doubtful
+}

@@ -1,0 +1,148 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Result is what a recovery has done.
+type Result struct {
+	Done      bool              `json:"done"`
+	Published int64             `json:"published"`         // rows, from their tables
+	Refused   map[string]string `json:"refused,omitempty"` // why rows cannot be published, by "schema.table:id"
+	// Verified is the last comparison. It leaves out streams that remove consumed messages.
+	Verified []missing.Counts `json:"verified,omitempty"`
+}
+
+// Apply carries out the plan, unless it is blocked. Each step leaves a state from which a new plan goes on, so it may be interrupted at
+// any moment. Errors are *exitcode.Error.
+func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
+	for !r.Blocked() {
+		again, err := r.carryOut(ctx, &done)
+		stuck := isStuck(err) && r.State.Slot == incident.Free
+		if !again && !stuck {
+			done.Done = err == nil && !r.Has(incident.FixTable)
+			return done, errorpolicy.ToExit(err)
+		}
+		if err := r.observe(ctx, stuck); err != nil {
+			return done, errorpolicy.ToExit(err)
+		}
+		r.o.OnPlan(r.Plan)
+	}
+	return done, nil
+}
+
+// isStuck reports whether the server has refused to decode WAL that was written while the publication did not exist.
+func isStuck(err error) bool {
+	var drift *slot.DriftError
+	return errors.As(err, &drift) && errors.As(drift.Err, new(*pgconn.PgError))
+}
+
+// carryOut carries out the steps. again means that the rest needs a new plan.
+func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err error) {
+	for _, step := range r.Steps {
+		r.o.OnStep(step)
+		switch step.Action {
+		case incident.FixPublication:
+			again, err = r.fixPublication(ctx, step.SQL)
+		case incident.Accept:
+			err = r.accepted.ApplyToRestore(ctx)
+		case incident.CreateStream:
+			err = r.accepted.CreateStreams(ctx)
+		case incident.DropSlot:
+			err = r.withSQL(ctx, func(sql *pgx.Conn) error { return slot.DropSlot(ctx, sql, r.State.SlotName) })
+		case incident.Replay:
+			err = r.replay(ctx, done)
+		case incident.Repair:
+			err = r.restore(ctx, done, false)
+		case incident.Verify:
+			if r.Has(incident.Replay) { // a repair has compared already
+				err = r.restore(ctx, done, true)
+			}
+		case incident.Wait, incident.Grant, incident.AddStream, incident.Start: // not for this process
+		}
+		if err != nil || again {
+			return again, err
+		}
+	}
+	return false, nil
+}
+
+func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error {
+	sql, err := slot.ConnectSQL(ctx, r.verifier.Slot, "recover")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	return do(sql)
+}
+
+// fixPublication runs the statement, and surveys again, because the new checkpoint records the publication. again means that another
+// fault has become visible.
+func (r *Recovery) fixPublication(ctx context.Context, statement string) (again bool, err error) {
+	err = r.withSQL(ctx, func(sql *pgx.Conn) error {
+		_, err := sql.Exec(ctx, "SET LOCAL lock_timeout = '5s'; "+statement)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("run %s: %w", statement, err)
+	}
+	if err := r.survey(ctx); err != nil {
+		return false, err
+	}
+	now := &r.accepted.State
+	if now.Publication.SQL == statement {
+		return false, fmt.Errorf("run %s: it has not helped: %s", statement, now.Publication.Why)
+	}
+	return now.Publication.SQL != "" || now.Slot != r.State.Slot || now.Rival != "", nil
+}
+
+func (r *Recovery) replay(ctx context.Context, done *Result) error {
+	b, err := relay.New(r.verifier.Config, r.verifier.Log)
+	if err != nil {
+		return err
+	}
+	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress}
+	b.SetReplay(o)
+	if err := b.RunSessions(ctx); err != nil {
+		return err
+	}
+	done.Published += o.Missing
+	return ctx.Err()
+}
+
+// restore publishes the missing rows unless they are replayed, compares, and closes the gap.
+func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) error {
+	repaired, err := r.verifier.Restore(ctx, verify.RepairOptions{
+		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
+		OnPublished: func(p verify.Published) {
+			r.o.Progress(missing.Progress{Doing: "publishing rows", Done: p.Rows, Of: p.Given})
+		},
+	}, replayed)
+	if err != nil {
+		return err
+	}
+	done.Published, done.Refused = done.Published+repaired.Published.Rows, repaired.Published.Refused
+	for i := range repaired.After.Tables {
+		c := &repaired.After.Tables[i]
+		if !slices.ContainsFunc(r.State.Streams, func(st incident.Stream) bool { return st.Name == c.Stream && st.Consumed }) {
+			done.Verified = append(done.Verified, *c)
+		}
+	}
+	return repaired.Close()
+}

@@ -1,0 +1,162 @@
+// Package recovery is tidegate recover. It observes a source, and carries out the plan of package incident with the code of accept,
+// replay and repair.
+package recovery
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Options are the operator's choices.
+type Options struct {
+	Dismiss bool          // do not publish rows that may have been published before
+	All     bool          // publish every row that the streams lack
+	Rate    float64       // rows a second at most; 0 is unlimited
+	Timeout time.Duration // how long to wait for the bridge to catch up
+
+	Progress func(missing.Progress)
+	OnStep   func(incident.Step) // called before a step is carried out
+	// OnPlan is called with a plan that replaces the earlier one, before it is carried out.
+	OnPlan func(*incident.Plan)
+}
+
+// Recovery is the plan for a source as it was found. The caller closes it.
+type Recovery struct {
+	*incident.Plan
+	State incident.State
+
+	o        Options
+	verifier *verify.Verifier
+	accepted *accept.Acceptance
+}
+
+// Observe inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
+// *exitcode.Error.
+func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) (*Recovery, error) {
+	v, err := verify.New(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	r := &Recovery{o: o, verifier: v}
+	if err := r.observe(ctx, false); err != nil {
+		r.Close()
+		return nil, errorpolicy.ToExit(err)
+	}
+	return r, nil
+}
+
+// Close closes the connections.
+func (r *Recovery) Close() {
+	r.verifier.Close()
+	if r.accepted != nil {
+		r.accepted.Close()
+	}
+}
+
+// observe sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
+func (r *Recovery) observe(ctx context.Context, stuck bool) error {
+	if err := r.survey(ctx); err != nil {
+		return err
+	}
+	s := &r.State
+	*s = r.accepted.State
+	s.Dismiss, s.All = r.o.Dismiss, r.o.All
+	if stuck && s.Slot == incident.Free {
+		s.Slot, s.SlotWhy = incident.Stuck, "it cannot pass the time in which the publication did not exist"
+	}
+	if err := r.observeOutboxes(ctx); err != nil {
+		return err
+	}
+	if !s.CanCount() {
+		r.Plan = incident.Make(s)
+		return nil
+	}
+	o := r.comparison(false)
+	o.Gap, o.AsIs, o.Absent = r.accepted.WholeGap(), s.Slot != incident.Held, r.accepted.Absent()
+	found, err := r.verifier.Verify(ctx, o)
+	if err != nil {
+		return err
+	}
+	for i := range found.Tables {
+		c := &found.Tables[i]
+		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Table == c.Table })]
+		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
+		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, c.Settles()
+	}
+	s.Counted = true
+	r.Plan = incident.Make(s)
+	return found.Close()
+}
+
+func (r *Recovery) survey(ctx context.Context) error {
+	a, err := accept.Observe(ctx, r.verifier.Config, r.verifier.Log)
+	if err != nil {
+		return err
+	}
+	if r.accepted != nil {
+		r.accepted.Close()
+	}
+	r.accepted = a
+	return nil
+}
+
+func (r *Recovery) comparison(doubtful bool) verify.Options {
+	return verify.Options{Window: missing.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress}
+}
+
+// observeOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
+func (r *Recovery) observeOutboxes(ctx context.Context) error {
+	sql, err := slot.ConnectSQL(ctx, r.verifier.Slot, "recover")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	for _, o := range r.verifier.Outboxes {
+		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil}
+		if out.Kept {
+			grants, err := grantsToRead(ctx, sql, o)
+			if err != nil {
+				return err
+			}
+			if r.State.Grants = append(r.State.Grants, grants...); len(grants) == 0 {
+				if out.Unordered, err = isUnordered(ctx, sql, o); err != nil {
+					return err
+				}
+			}
+		}
+		r.State.Outboxes = append(r.State.Outboxes, out)
+	}
+	return nil
+}
+
+func isUnordered(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (bool, error) {
+	t, err := o.Fitting(ctx, sql)
+	if t == nil {
+		return false, err
+	}
+	_, unordered := t.Order()
+	return unordered != nil, nil
+}
+
+func grantsToRead(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (grants []string, err error) {
+	schema, name, _ := strings.Cut(o.Table.Name, ".")
+	rows, _ := sql.Query(ctx, `SELECT statement FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, LATERAL (VALUES
+			(has_schema_privilege(n.oid, 'USAGE'), format('GRANT USAGE ON SCHEMA %I TO %I', n.nspname, current_user)),
+			(has_table_privilege(c.oid, 'SELECT'), format('GRANT SELECT ON %I.%I TO %I', n.nspname, c.relname, current_user))) AS g (has, statement)
+		WHERE n.nspname = $1 AND c.relname = $2 AND NOT has`, schema, name)
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}

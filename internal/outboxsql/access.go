@@ -1,0 +1,75 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// marked returns the columns that Finish sets.
+func (s Spec) marked() []string {
+	if s.Published.At != "" {
+		return []string{s.MarkColumn(), s.Published.At}
+	}
+	return []string{s.MarkColumn()}
+}
+
+// Rights returns the statements that let a role poll the table, and nothing else.
+func (s Spec) Rights(role string) []string {
+	schema, _, _ := strings.Cut(s.Name, ".")
+	writes := "DELETE"
+	if s.Marks {
+		writes = "UPDATE (" + list(s.marked(), markName) + ")"
+	}
+	return []string{
+		"GRANT USAGE ON SCHEMA " + ident(schema) + " TO " + ident(role),
+		"GRANT SELECT, " + writes + " ON " + s.Quoted() + " TO " + ident(role),
+	}
+}
+
+// Access is what the connected role may do with a polled table, and whether the table has the index of unpublished rows.
+type Access struct {
+	Role                                string
+	Reads, Writes, RowSecurity, Indexed bool
+	Cached                              string   // the sequence of the column Sequenced, if sessions cache its values; else ""
+	CreateIndex                         []string // the statements that create the index
+}
+
+// Sequenced returns the first of the order columns that a sequence may fill.
+func (t *Table) Sequenced(order []string) string { return append(t.lasting(order), t.Due)[0] }
+
+// Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added.
+func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
+	writes := "has_table_privilege(c.oid, 'DELETE')"
+	if t.Marks {
+		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + list(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
+   FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
+	}
+	id := t.partitionField()
+	indexed := func(oid string) string {
+		return t.hasIndex(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text")
+	}
+	var (
+		partitioned, nameTaken bool
+		large                  []string // partitions that lack the index, quoted
+	)
+	schema, name, _ := strings.Cut(t.Name, ".")
+	err = q.QueryRow(ctx, `SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), `+writes+`, row_security_active(c.oid),
+ `+indexed("c.oid")+`, c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
+ ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`),
+ coalesce((SELECT format('%I.%I', sn.nspname, sc.relname) FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
+   JOIN pg_class sc ON sc.oid = s.seqrelid JOIN pg_namespace sn ON sn.oid = sc.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
+   WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $6 AND s.seqcache > 1 LIMIT 1), '')
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName(), t.Sequenced(order)).
+		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &partitioned, &nameTaken, &large, &a.Cached)
+	if err != nil {
+		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
+	}
+	keys := t.indexKeys(id, list(order, t.sortKey), t.flagged())
+	for _, leaf := range large { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
+		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
+	}
+	a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+	return a, nil
+}

@@ -1,0 +1,117 @@
+package outboxsql
+
+import (
+	"strconv"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// Partitions is the number of partitions into which polling divides an outbox. Indexes contain it, and indexes and parked rows contain
+// the hashes of this file, so none of them may change.
+const Partitions = 64
+
+// aggregateFields returns where the type and the id of a row's aggregate come from.
+func (t *Table) aggregateFields() (typ, id event.Field) {
+	if t.Kind == event.KindFeature {
+		return event.Field{Value: t.Collection}, t.Binding.Field("feature_id")
+	}
+	return t.Binding.Field("aggregate_type"), t.Binding.Field("aggregate_id")
+}
+
+// whole reports whether a field is a whole column or a constant, so that SQL knows its value.
+func whole(f event.Field) bool { return f.Path == "" && f.Before == "" && f.After == "" }
+
+// ifNull returns the text that stands for NULL in a hash.
+func ifNull(f event.Field) string {
+	if f.Default != nil {
+		return *f.Default
+	}
+	return ""
+}
+
+// partitionField returns the aggregate's id if it is a whole column, else a field without a column.
+func (t *Table) partitionField() event.Field {
+	if _, id := t.aggregateFields(); whole(id) {
+		return id
+	}
+	return event.Field{}
+}
+
+// Partitioned reports whether rows are spread over the Partitions. Otherwise all are in partition 0.
+func (t *Table) Partitioned() bool { return t.partitionField().Column != "" }
+
+// Partition returns the expression for a row's partition. All rows of an aggregate have the same.
+func (t *Table) Partition() string {
+	if !t.Partitioned() {
+		return "0"
+	}
+	id := t.partitionField()
+	return partition(hash(Column(id.Column), Literal(ifNull(id))))
+}
+
+// IDHash returns the expression for a hash of a row's id.
+func (t *Table) IDHash() string { return hash(t.ID(), "''") }
+
+// AggregateHash returns the expression for a hash of a row's aggregate. A row whose aggregate is unknown gets a hash of the expression
+// own, so that no other waits behind it. ok is false if only event.Binding.Fill can tell the aggregate.
+func (t *Table) AggregateHash(own string) (sql string, ok bool) {
+	typ, id := t.aggregateFields()
+	if !whole(typ) || !whole(id) {
+		return "", false
+	}
+	sql = hash(Column(id.Column), Literal(ifNull(id)))
+	if typ.Column != "" {
+		sql = "hashtextextended(coalesce(" + Column(typ.Column) + "::text, " + Literal(ifNull(typ)) + "), " + sql + ")"
+	}
+	var known []string
+	for _, f := range []event.Field{id, typ} {
+		if f.Column != "" && f.Default == nil {
+			known = append(known, Column(f.Column)+" IS NOT NULL")
+		}
+	}
+	return "CASE WHEN " + And(known...) + " THEN " + sql + " ELSE hashtextextended(" + own + "::text, 1) END", true
+}
+
+func partition(hash string) string { return "(" + hash + " & " + strconv.Itoa(Partitions-1) + ")::int" }
+
+// hash returns the expression for the hash of a column. NULL has a hash too, so that rows without an aggregate id are found.
+func hash(column, null string) string {
+	return "hashtextextended(coalesce(" + column + "::text, " + null + "), 0)"
+}
+
+// Identity returns a list for SELECT like All, with NULL for the columns that neither a row's key nor its aggregate is read from.
+// event.Binding.Fill finds both in such a row, although it returns an error. Unless parts is set, an aggregate that is only a part of a
+// column is left out, because that column may be the payload.
+func (t *Table) Identity(parts bool) string {
+	typ, id := t.aggregateFields()
+	if !parts && (!whole(typ) || !whole(id)) {
+		typ, id = event.Field{}, event.Field{}
+	}
+	return list(t.names(), func(name string) string {
+		switch name {
+		case t.IDName(), t.CreatedName(), typ.Column, id.Column:
+			return Column(name)
+		}
+		return "NULL"
+	})
+}
+
+// OfAggregate returns a condition that all rows of an aggregate meet. Unless exact is true, others do too.
+func (t *Table) OfAggregate(typ, id string) (condition string, exact bool) {
+	typeField, idField := t.aggregateFields()
+	is := func(f event.Field, value string) string {
+		switch {
+		case !whole(f):
+			return "true"
+		case f.Column == "":
+			return strconv.FormatBool(f.Value == value)
+		case f.Default != nil && *f.Default == value:
+			return "(" + Column(f.Column) + "::text <> " + Literal(value) + ") IS NOT TRUE"
+		}
+		return Column(f.Column) + " = " + Literal(value)
+	}
+	if ofType := is(typeField, typ); ofType != "false" { // the id of another table's aggregate may not fit this column
+		return And(ofType, is(idField, id)), whole(typeField) && whole(idField)
+	}
+	return "false", true
+}

@@ -1,0 +1,194 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// ChunkQuery selects the next rows of a published table, in the order of its key. Only PostgreSQL compares keys.
+type ChunkQuery struct {
+	Shape       *changes.Shape
+	After, Upto []string   // the keys between which to read; nil: no bound
+	Keys        [][]string // unless nil, only these
+	Box         []float64  // unless nil, rows whose bounding box does not touch it are scanned and left out
+	AssumeSRID  int
+	Rows, Bytes int // limits; a chunk ends with the row that exceeds Bytes
+	MaxRow      int // unless 0, the values of a row whose text has more bytes stay in PostgreSQL
+}
+
+// Chunk holds rows as one snapshot sees them.
+type Chunk struct {
+	Rows     []decoder.Tuple // in the order of Shape.Columns
+	TooLarge map[int]error   // by index in Rows: those above MaxRow. Only their key and a small geometry are known.
+	Scanned  int
+	Last     []string // the last key that was scanned
+	More     bool     // a limit was reached
+	Greatest []string // the table's last key, if the query has no Upto
+	Estimate int64    // of the table's rows
+
+	Xmax    uint64   // the snapshot sees no transaction from this one on
+	Running []uint64 // nor these
+	// Rewritten means that the table got a new file after the snapshot was taken, which may then see no rows in it.
+	Rewritten bool
+}
+
+// Sees reports whether the snapshot sees a committed transaction. The stream sends ids without their epoch, but a slot keeps them within
+// 2^31 of the newest.
+func (c *Chunk) Sees(xid uint32) bool {
+	age := int32(uint32(c.Xmax) - xid) //nolint:gosec // ids wrap around
+	return age > 0 && !slices.Contains(c.Running, c.Xmax-uint64(age))
+}
+
+// chunkCatalog also makes the key's operators visible. Otherwise > may compare a type such as citext as text, and disagree with ORDER BY.
+var chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, ARRAY(SELECT pg_snapshot_xip(pg_current_snapshot())::text::int8),
+	bool_or(relfilenode <> pg_relation_filenode(oid)) IS TRUE, COALESCE(sum(reltuples) FILTER (WHERE relkind = 'r' AND reltuples > 0), 0)::int8,
+	bool_or(relkind = 'p') IS TRUE,
+	ARRAY(SELECT format_type(COALESCE(NULLIF(typbasetype, 0), atttypid), -1) FROM pg_attribute JOIN pg_type y ON y.oid = atttypid
+		WHERE attrelid = $1 AND attrelid = to_regclass($2) AND attname = ANY ($3::text[])
+		ORDER BY array_position($3::text[], attname::text)),
+	COALESCE((SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'postgis'), ''),
+	set_config('search_path', concat_ws(',', NULLIF(current_setting('search_path'), ''), (SELECT string_agg(opcnamespace::regnamespace::text, ',')
+		FROM pg_index, pg_opclass o WHERE indrelid = $1 AND indisunique AND o.oid = ANY (indclass) AND opcnamespace <> 'pg_catalog'::regnamespace)), true)
+	FROM pg_class WHERE oid IN (` + PartsSQL("$1") + `)`
+
+// ReadChunk reads a chunk in one short transaction.
+func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error) {
+	c := &Chunk{}
+	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms'; SET LOCAL jit = off; " + strings.Join(AsReplicated, "; ") +
+		"; SELECT FROM " + Quote(q.Shape.Name) + " LIMIT 0" // locks the table
+	_, err := conn.Exec(ctx, begin)
+	if err == nil {
+		err = q.read(ctx, conn, c)
+	}
+	if _, ended := conn.Exec(ctx, "ROLLBACK"); err == nil {
+		err = ended
+	}
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "XX000" && q.Box != nil {
+		q.Box = nil // PostGIS cannot transform some row. Too many rows do no harm.
+		return ReadChunk(ctx, conn, q)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read table %s: %w", q.Shape.Name, err)
+	}
+	return c, nil
+}
+
+func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
+	var (
+		names, types []string
+		partitioned  bool
+		postgis      string
+	)
+	s := q.Shape
+	for _, i := range s.Key {
+		names = append(names, s.Columns[i].Name)
+	}
+	err := conn.QueryRow(ctx, chunkCatalog, s.OID, Quote(s.Name), names).Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &types, &postgis, nil)
+	if err != nil {
+		return err
+	}
+	if len(types) != len(names) {
+		return errors.New("it was replaced, or has lost a column of its key")
+	}
+	from := Quote(s.Name) + " AS t"
+	if !partitioned {
+		from = "ONLY " + from
+	}
+	key, descending := list(names, Column), list(names, func(name string) string { return Column(name) + " DESC" })
+	if q.Upto == nil {
+		err = Rows(ctx, conn, "SELECT "+key+" FROM "+from+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
+			for _, v := range row {
+				c.Greatest = append(c.Greatest, string(v.Data))
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, key, types, postgis) })
+}
+
+// scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.
+func (q *ChunkQuery) scan(from, key string, types []string, postgis string) string {
+	literal := func(values []string) string {
+		typed := make([]string, len(values))
+		for i, v := range values {
+			typed[i] = Literal(v) + "::" + types[i]
+		}
+		return "(" + strings.Join(typed, ", ") + ")"
+	}
+	where := "true"
+	if q.After != nil {
+		where += " AND (" + key + ") > " + literal(q.After)
+	}
+	if q.Upto != nil {
+		where += " AND (" + key + ") <= " + literal(q.Upto)
+	}
+	if q.Keys != nil {
+		keys := make([]string, len(q.Keys))
+		for i, k := range q.Keys {
+			keys[i] = literal(k)
+		}
+		where += " AND (" + key + ") IN (" + strings.Join(keys, ", ") + ")"
+	}
+	columns := make([]string, len(q.Shape.Columns))
+	for i, c := range q.Shape.Columns {
+		columns[i] = Column(c.Name)
+	}
+	return fmt.Sprintf("(SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d) AS t, LATERAL (%s) AS wanted(yes)",
+		strings.Join(columns, ", "), from, where, key, q.Rows, q.inBox(postgis))
+}
+
+// inBox transforms the row and not the box, which may reach beyond the area of the row's SRID. Longitudes may differ by whole turns.
+func (q *ChunkQuery) inBox(postgis string) string {
+	if q.Box == nil {
+		return "SELECT true"
+	}
+	east := q.Box[2]
+	if q.Box[0] > q.Box[2] { // across the antimeridian
+		east += 360
+	}
+	return fmt.Sprintf(`SELECT ceil((%[4]v - %[1]s.ST_XMax(g)) / 360) <= floor((%[6]v - %[1]s.ST_XMin(g)) / 360)
+		AND %[1]s.ST_YMax(g) >= %[5]v AND %[1]s.ST_YMin(g) <= %[7]v
+		FROM %[1]s.ST_Transform(%[1]s.ST_SetSRID(%[2]s::%[1]s.geometry, COALESCE(NULLIF(%[1]s.ST_SRID(%[2]s), 0), NULLIF(%[3]d, 0))), 4326) AS g OFFSET 0`,
+		postgis, Column(q.Shape.Columns[q.Shape.Geometry].Name), q.AssumeSRID, q.Box[0], q.Box[1], east, q.Box[3])
+}
+
+// Writers returns the transactions that may have written to a table and have not ended, and their processes. Unless among is nil, it
+// returns only those in it.
+func Writers(ctx context.Context, conn *pgx.Conn, oid uint32, among []string) (transactions []string, processes string, err error) {
+	err = conn.QueryRow(ctx, `SELECT array_agg(DISTINCT virtualtransaction), COALESCE(string_agg(DISTINCT COALESCE('pid ' || pid, 'prepared'), ', '), '')
+		FROM pg_locks WHERE granted AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND ($2::text[] IS NULL OR virtualtransaction = ANY ($2))
+		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND relation IN (`+PartsSQL("$1")+`)`, oid, among).Scan(&transactions, &processes)
+	return transactions, processes, err
+}
+
+// InsertLSN returns an LSN before which every visible transaction has committed. The flushed LSN would miss asynchronous commits.
+func InsertLSN(ctx context.Context, conn *pgx.Conn) (decoder.LSN, error) {
+	var lsn string
+	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
+		return 0, err
+	}
+	return decoder.ParseLSN(lsn)
+}
+
+// FlushWAL lets the stream reach an LSN. It sends only flushed WAL, and an idle server leaves its last page unflushed for many seconds. So
+// this commits an empty message, or only a transaction id, which needs no privilege and is flushed after wal_writer_delay.
+func FlushWAL(ctx context.Context, conn *pgx.Conn, upto decoder.LSN) error {
+	behind := " WHERE pg_current_wal_flush_lsn() < " + Literal(upto.String())
+	_, err := conn.Exec(ctx, "SELECT set_config('synchronous_commit', 'local', true), pg_logical_emit_message(true, 'tidegate.flush', '')"+behind)
+	if err != nil {
+		_, err = conn.Exec(ctx, "SELECT pg_current_xact_id()"+behind)
+	}
+	return err
+}

@@ -1,0 +1,169 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// A statement cannot end when its rows have reached a size. So that of a chunk sends the values of small rows only. Each larger row that
+// the chunk has room for is then read with a statement of its own, in the same snapshot.
+
+// spare is how many times ChunkQuery.Bytes the small rows may have together. With less, more rows would need their own statement.
+const spare = 16
+
+// scanned is a row of the statement of a chunk.
+type scanned struct {
+	values  decoder.Tuple
+	wanted  bool
+	omitted bool // it is wanted, but its values were not sent
+	size    int  // in bytes, if omitted
+}
+
+// readRows fills the chunk with the rows that scan selects.
+func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, scan func(*ChunkQuery) string) error {
+	most := q.MaxRow
+	if most == 0 {
+		most = math.MaxInt
+	}
+	rows, err := q.query(ctx, conn, scan(q), min(most, q.Bytes, spare*q.Bytes/max(q.Rows, 1)), true)
+	if err != nil {
+		return err
+	}
+	size := 0
+	for _, row := range rows {
+		if row.omitted {
+			one := &ChunkQuery{Shape: q.Shape, Keys: [][]string{q.Shape.KeyValues(row.values)}, Rows: 1}
+			again, err := one.query(ctx, conn, scan(one), most, false)
+			if err != nil {
+				return err
+			}
+			if len(again) == 0 || !slices.Equal(q.Shape.KeyValues(again[0].values), one.Keys[0]) {
+				return errors.New("a large row cannot be found by its key")
+			}
+			row = again[0]
+		}
+		if row.omitted {
+			c.leaveOut(q, row)
+		}
+		if row.wanted {
+			c.Rows, size = append(c.Rows, row.values), size+max(changes.Memory(row.values), row.size)
+		}
+		if c.Scanned++; size > q.Bytes {
+			break
+		}
+	}
+	if c.Scanned > 0 {
+		c.Last, c.More = q.Shape.KeyValues(rows[c.Scanned-1].values), size > q.Bytes || c.Scanned == q.Rows
+	}
+	return nil
+}
+
+// leaveOut records that the next row is too large.
+func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
+	if c.TooLarge == nil {
+		c.TooLarge = map[int]error{}
+	}
+	c.TooLarge[len(c.Rows)] = &changes.TooLargeError{Size: row.size, Max: q.MaxRow}
+	for i, v := range row.values {
+		if v.Kind == decoder.ValueNull {
+			row.values[i].Kind = decoder.ValueUnchanged
+		}
+	}
+}
+
+// query returns the scanned rows until those with values exceed q.Bytes. For most and estimate see sql.
+func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, most int, estimate bool) (rows []scanned, err error) {
+	size := 0
+	err = Rows(ctx, conn, q.sql(scan, most, estimate), nil, func(row decoder.Tuple) (err error) {
+		if size > q.Bytes {
+			return nil
+		}
+		r := scanned{values: clone(row[2:]), wanted: IsTrue(row[0])}
+		if r.omitted = r.wanted && row[1].Data != nil; r.omitted {
+			r.size, err = strconv.Atoi(string(row[1].Data))
+		} else if r.wanted {
+			size += changes.Memory(r.values)
+		}
+		rows = append(rows, r)
+		return err
+	})
+	return rows, err
+}
+
+// clone copies a row, and all of its values into one allocation.
+func clone(row decoder.Tuple) decoder.Tuple {
+	size := 0
+	for _, v := range row {
+		size += len(v.Data)
+	}
+	row, all := slices.Clone(row), make([]byte, 0, size)
+	for i, v := range row {
+		if v.Data != nil {
+			all = append(all, v.Data...)
+			row[i].Data = slices.Clip(all[len(all)-len(v.Data):])
+		}
+	}
+	return row
+}
+
+// sql selects whether a row is wanted, its size if its text has more than most bytes, and its columns. Of such a row only the key and a
+// small geometry are sent. With estimate, a row also counts as too large if a stored value is, and PostgreSQL then does not read that.
+//
+// The stored size says little about the text, which may be hundreds of times longer. So values are converted, once, and then measured.
+// A string tells its length without being read. Keys and values of a fixed size are short, and do not count.
+func (q *ChunkQuery) sql(scan string, most int, estimate bool) string {
+	s := q.Shape
+	var (
+		values, keys = make([]string, len(s.Columns)), make([]string, len(s.Key))
+		sizes, texts = []string{"0::int8"}, []string{}
+		stored       = math.MaxInt32 // bytes up to which a value is converted
+	)
+	if estimate {
+		stored = most
+	}
+	for n, i := range s.Key {
+		keys[n] = Column(s.Columns[i].Name)
+	}
+	for i, c := range s.Columns {
+		column := Column(c.Name)
+		switch values[i] = column; {
+		case slices.Contains(s.Key, i) || slices.Contains(shortTypes, c.TypeOID):
+		case c.TypeOID == pgtype.TextOID || c.TypeOID == pgtype.VarcharOID:
+			sizes = append(sizes, "COALESCE(octet_length("+column+"::text), 0)")
+		default: // concat writes what the slot sends; a cast to text may not
+			texts = append(texts, fmt.Sprintf("CASE WHEN wanted.yes AND pg_column_size(%s) <= %d THEN concat(%[1]s) END AS v%[3]d", column, stored, i))
+			values[i] = "texts.v" + strconv.Itoa(i)
+			sizes = append(sizes, "COALESCE(octet_length("+values[i]+"), pg_column_size("+column+"), 0)")
+		}
+	}
+	if len(texts) > 0 {
+		scan += ", LATERAL (SELECT " + strings.Join(texts, ", ") + " OFFSET 0) AS texts"
+	}
+	for i, v := range values {
+		switch {
+		case slices.Contains(s.Key, i):
+		case i == s.Geometry:
+			values[i] = fmt.Sprintf("CASE WHEN large.size IS NULL OR octet_length(%s) <= %d THEN %[1]s END", v, min(most, changes.MaxPlace))
+		default:
+			values[i] = "CASE WHEN wanted.yes AND large.size IS NULL THEN " + v + " END"
+		}
+	}
+	return fmt.Sprintf("SELECT wanted.yes, large.size, %s FROM %s, LATERAL (SELECT NULLIF(GREATEST(%s, %d), %[4]d) OFFSET 0) AS large(size) ORDER BY %s",
+		strings.Join(values, ", "), scan, strings.Join(sizes, " + "), most, strings.Join(keys, ", "))
+}
+
+var shortTypes = []uint32{
+	pgtype.BoolOID, pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.Float4OID, pgtype.Float8OID,
+	pgtype.DateOID, pgtype.TimestampOID, pgtype.TimestamptzOID, pgtype.UUIDOID,
+}

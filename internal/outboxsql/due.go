@@ -1,0 +1,121 @@
+package outboxsql
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+func (t *Table) checkDue() error {
+	if err := t.require("due", t.Due); err != nil || t.Due == "" {
+		return err
+	}
+	if !isTime(t.typeOf(t.Due)) {
+		return &event.SchemaError{Table: t.Name, Column: t.Due, Reason: "set as due, but no time: name a column of type timestamptz, timestamp or date"}
+	}
+	return nil
+}
+
+// reached returns the condition that the time in the due column has come. It can use an index. Without a zone, the time is read as
+// created_at is, and a date begins at midnight there.
+//
+// now() would not do: a transaction may have begun before the last batch of its partitions, and must see all rows of that one as due.
+func (t *Table) reached() string {
+	if t.typeOf(t.Due) == pgtype.TimestamptzOID {
+		return Column(t.Due) + " <= statement_timestamp()"
+	}
+	return Column(t.Due) + " <= (statement_timestamp()" + t.inZone() + ")"
+}
+
+// IsDue returns the condition for rows that need not wait for their time. It is never NULL.
+func (t *Table) IsDue() string {
+	if t.Due == "" {
+		return "true"
+	}
+	return "(" + Column(t.Due) + " IS NULL OR " + t.reached() + ")"
+}
+
+// dueRanges returns IsDue as ranges of an index, in the table's order. With OR, a scan would not end at the first row that has to wait.
+func (t *Table) dueRanges() []string {
+	switch {
+	case t.Due == "":
+		return []string{"true"}
+	case t.order.Nullable:
+		return []string{Column(t.Due) + " IS NULL", t.reached()}
+	}
+	return []string{t.reached()}
+}
+
+// DueAt returns when a row is due, as a timestamptz. It is NULL if the row has no such time.
+func (t *Table) DueAt() string {
+	if t.Due == "" || t.typeOf(t.Due) == pgtype.TimestamptzOID {
+		return Column(t.Due) + "::timestamptz"
+	}
+	return "(" + Column(t.Due) + "::timestamp" + t.inZone() + ")"
+}
+
+// notBefore returns the time for which a row waits, as text in the form of RFC 3339, or NULL.
+func (t *Table) notBefore() string {
+	return "CASE WHEN NOT " + t.IsDue() + " THEN coalesce(to_char(" + t.DueAt() + ` AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'infinity') END`
+}
+
+// ReadyAt returns since when a row could be published: the later of CreatedAt and DueAt.
+func (t *Table) ReadyAt() string {
+	if t.Due == "" {
+		return t.CreatedAt()
+	}
+	return "greatest(" + t.DueAt() + ", " + t.CreatedAt() + ")"
+}
+
+// Ready is Created for ReadyAt. With a due column, it uses no index.
+func (t *Table) Ready(operator string, at time.Time) string {
+	if t.Due == "" {
+		return t.Created(operator, at)
+	}
+	return t.ReadyAt() + " " + operator + " " + timestamptz(at)
+}
+
+// lasting returns those of some columns that stay as they are when a row is postponed.
+func (t *Table) lasting(columns []string) []string {
+	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return name == t.Due })
+}
+
+// eachDueRange joins a query for each of the dueRanges.
+func (t *Table) eachDueRange(query func(within string) string) string {
+	var all []string
+	for _, within := range t.dueRanges() {
+		all = append(all, query(within))
+	}
+	if len(all) == 1 {
+		return all[0]
+	}
+	return "(" + strings.Join(all, ") UNION ALL (") + ")"
+}
+
+// firsts returns FROM for a value s.value of the first unpublished rows in a range of each partition. It reads no other rows.
+func (p *Polling) firsts(value, within, limit string) string {
+	parts, from := everyPartition()+", LATERAL ", p.unpublished("p.part")
+	if p.Whole {
+		parts, from = "", p.t.From()+" WHERE "+p.t.Unpublished()
+	}
+	return " FROM " + parts + "(SELECT " + value + " AS value" + And(from, within) + " ORDER BY " + p.by + " LIMIT " + limit + ") AS s"
+}
+
+// countDue is Count for a table with a due column.
+func (p *Polling) countDue() string {
+	rows := p.t.eachDueRange(func(within string) string { return "SELECT 1" + p.firsts("1", within, "$1") })
+	heads := p.t.eachDueRange(func(within string) string {
+		return "SELECT s.value" + p.firsts(p.t.ReadyAt(), within, "1")
+	})
+	return "SELECT (SELECT count(*) FROM (SELECT FROM (" + rows + ") AS r LIMIT $1) AS s), " +
+		"(SELECT extract(epoch FROM statement_timestamp() - min(h.value))::float8 FROM (" + heads + ") AS h WHERE isfinite(h.value))"
+}
+
+// CountNotDue returns the number of unpublished rows that wait for their time, up to $1. The table must have a due column.
+func (p *Polling) CountNotDue() string {
+	return "SELECT count(*) FROM (SELECT" + p.firsts("1", "NOT ("+p.t.reached()+")", "$1") + " LIMIT $1) AS r"
+}

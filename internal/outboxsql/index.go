@@ -1,0 +1,151 @@
+package outboxsql
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// smallBytes is the size up to which a table is indexed without CONCURRENTLY, which blocks its writers for a moment.
+const smallBytes = "16777216"
+
+// Index returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
+// none. id is the column of the aggregate's id, and order the one that orders the rows.
+func Index(table, id, order string, marks bool) string {
+	s := Spec{Table: &event.Table{Name: table}, Marks: marks}
+	return s.createIndex(s.indexKeys(event.Field{Column: id}, ident(order), false), true, true)
+}
+
+func (s Spec) createIndex(keys string, concurrently, named bool) string {
+	create := "CREATE INDEX "
+	if concurrently {
+		create += "CONCURRENTLY "
+	}
+	if named { // else PostgreSQL chooses a name
+		create += ident(s.indexName()) + " "
+	}
+	return create + "ON " + s.Quoted() + keys
+}
+
+func (s Spec) indexName() string {
+	suffix := "_polling_idx"
+	if s.Marks {
+		suffix = "_unpublished_idx"
+	}
+	_, name, _ := strings.Cut(s.Name, ".")
+	return strings.ToValidUTF8(name[:min(len(name), 63-len(suffix))], "") + suffix
+}
+
+// indexKeys returns what follows the table in CREATE INDEX.
+func (s Spec) indexKeys(id event.Field, order string, flag bool) string {
+	if id.Column != "" {
+		order = "(" + partition(hash(ident(id.Column), Literal(ifNull(id)))) + "), " + order
+	}
+	return " (" + order + ")" + s.indexWhere(flag)
+}
+
+func (s Spec) indexWhere(flag bool) string {
+	if s.MarkColumn() == "" {
+		return ""
+	}
+	return " WHERE " + s.Published.isPending(markName(s.MarkColumn()), flag)
+}
+
+// hasIndex returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
+// the partition or NULL, the text for NULL in that column, and the name of the first order column.
+func (s Spec) hasIndex(table, id, null, order string) string {
+	rows := "i.indpred IS NULL"
+	if mark := s.MarkColumn(); mark != "" {
+		printed := "quote_ident(" + Literal(mark) + ")"
+		switch pending := s.Published.Pending; { // an index from before NULL was added lacks rows, so PostgreSQL cannot use it
+		case !slices.Contains(pending, event.Null):
+		case len(notNull(pending)) == 0:
+			printed = "(" + printed + " || ' IS NULL')"
+		default:
+			printed = "(" + printed + " || ' IS NULL) OR ')"
+		}
+		rows = "coalesce(position(" + printed + " IN pg_get_expr(i.indpred, i.indrelid)) > 0, k = 1)"
+	}
+	return "EXISTS (SELECT FROM pg_index i, pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(" + id + `) AS k
+      WHERE i.indrelid = ` + table + " AND i.indisvalid AND " + rows + `
+      AND (k = 0 OR def LIKE '%hashtextextended(COALESCE(%' AND position(quote_ident(` + id + `) IN def) > 0
+        AND position('''' || replace(` + null + `, '''', '''''') || '''::text' IN def) > 0)
+      AND pg_get_indexdef(i.indexrelid, k + 1, false) = quote_ident(` + order + `) AND i.indcollation[k] IN (0, '"C"'::regcollation))`
+}
+
+// IndexBlock returns a PL/pgSQL block that creates the index if it is missing, for a caller that cannot look at the table. A block
+// cannot use CONCURRENTLY, so it only warns about a large table.
+func (s Spec) IndexBlock() string {
+	// among selects from those of the named columns that the table has, as c with the type y.
+	among := func(what string, names ...string) string {
+		return "(SELECT " + what + " FROM unnest(ARRAY[" + list(names, Literal) + `]) WITH ORDINALITY AS u(c, n)
+    JOIN pg_attribute a ON a.attrelid = tbl AND a.attname = c JOIN pg_type y ON y.oid = a.atttypid`
+	}
+	const first = " ORDER BY n LIMIT 1)"
+	ids, types, null := s.likelyAggregate()
+	if types != nil {
+		null = "coalesce(" + among("''::text", types...) + first + ", " + null + ")"
+	}
+	order, keys := among("c", Seq, cmp.Or(s.Fields["id"].Column, s.Columns.ID, "id"))+" AND y.typcategory = 'N'"+first, "quote_ident(ord)"
+	if s.Due != "" && len(s.OrderBy) == 0 {
+		order, keys = "CASE WHEN "+order+" IS NOT NULL THEN "+among("c", s.Due)+") END", "quote_ident(ord) || ', ' || quote_ident("+order+")"
+	}
+	if len(s.OrderBy) > 0 {
+		order = among("c", s.OrderBy[0]) + ")"
+		keys = among("string_agg(quote_ident(c) || CASE y.typcategory WHEN 'S' THEN '"+bytewise+"' ELSE '' END, ', ' ORDER BY n)", s.OrderBy...) + ")"
+	}
+	where := Literal(s.indexWhere(false))
+	if m := s.Published; m.Column != "" && !m.hasValues() {
+		where = "coalesce(" + among(Literal(s.indexWhere(true)), m.Column) + " AND y.typcategory = 'B'), " + where + ")"
+	}
+	schema, _, _ := strings.Cut(s.Name, ".")
+	return `DECLARE
+  tbl regclass := ` + Literal(s.Quoted()) + `;
+  agg text := ` + among("c", ids...) + first + `;
+  nul text := ` + null + `;
+  ord text := ` + order + `;
+  idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(s.indexName())) + `) IS NULL THEN quote_ident(` + Literal(s.indexName()) + `) END;
+BEGIN
+  IF ` + s.hasIndex("tbl", "agg", "nul", "ord") + ` THEN
+    RETURN;
+  ELSIF ord IS NULL THEN
+    RAISE WARNING 'index not created: no integer column orders the rows of %', tbl USING HINT = 'tidegate doctor prints the SQL that adds both';
+  ELSIF coalesce((SELECT sum(pg_relation_size(relid)) FROM pg_partition_tree(tbl)), pg_relation_size(tbl)) > ` + smallBytes + ` THEN
+    RAISE WARNING 'index not created: % is large', tbl USING HINT = 'tidegate doctor prints SQL that creates it concurrently';
+  ELSE
+    SET LOCAL lock_timeout = '2s';
+    EXECUTE format('CREATE INDEX %s ON %s (%s%s)%s', idx, tbl,
+      CASE WHEN agg IS NOT NULL THEN format('(` + partition(hash("%I", "%L")) + `), ', agg, nul) END,
+      ` + keys + `, ` + where + `);
+  END IF;
+END`
+}
+
+// likelyAggregate is partitionField without the table's columns. The first of ids that exists gives the partition. null is the literal
+// for NULL in it, unless one of the columns types exists.
+func (s Spec) likelyAggregate() (ids, types []string, null string) {
+	usual := event.DefaultColumns(s.Kind)
+	key, typ := "aggregate_id", s.Fields["aggregate_type"]
+	ids, types = []string{s.Columns.AggregateID}, []string{s.Columns.AggregateType}
+	switch {
+	case s.Kind == event.KindFeature:
+		key, ids = "feature_id", []string{cmp.Or(s.Columns.FeatureID, usual.FeatureID)}
+	case s.Columns == event.Columns{}:
+		ids, types = []string{usual.AggregateID, "aggregateid"}, []string{usual.AggregateType, "aggregatetype"}
+	}
+	id, mapped := s.Fields[key]
+	if mapped {
+		ids = []string{id.Column}
+	}
+	switch {
+	case !whole(id):
+		return []string{""}, nil, "''"
+	case id.Default != nil || s.Kind == event.KindFeature:
+		return ids, nil, Literal(ifNull(id))
+	case typ.Column != "" || typ.Value != "":
+		types = []string{typ.Column}
+	}
+	return ids, types, "'all'"
+}

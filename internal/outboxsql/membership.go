@@ -1,0 +1,144 @@
+package outboxsql
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+)
+
+// Membership is how the tables' publication holds a table.
+type Membership struct {
+	Signature  changes.Signature
+	Seen, Fix  string // why it does not send every change under the table's name, and the SQL for that; "" if it does
+	Absent     bool   // Fix only creates or extends the publication
+	Overwrites bool   // Fix replaces settings on which another reader of the publication may rely
+}
+
+// membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
+// a time, which only its file shows. A partition that was detached for a time has a new row in pg_inherits.
+const membershipSQL = `
+WITH RECURSIVE roots AS (
+	SELECT $1::oid AS oid UNION SELECT inhparent FROM roots JOIN pg_class c USING (oid) JOIN pg_inherits ON inhrelid = c.oid AND c.relispartition
+), parts(oid) AS (%s), covers AS (
+	SELECT p.pubname, p.pubviaroot, c.oid AS rel, x.* FROM pg_publication p, roots JOIN pg_class c USING (oid), LATERAL (
+		SELECT r.oid || '/' || r.xmin::text AS version, true AS named, coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL AS partial
+		  FROM pg_publication_rel r WHERE prpubid = p.oid AND prrelid = c.oid
+		UNION ALL SELECT 'all', false, false WHERE p.puballtables %s) x
+	 WHERE p.pubname = $2 OR p.pubname = ANY ($3)
+), own AS (SELECT * FROM covers WHERE pubname = $2
+), columns AS (SELECT attname, attnum, atttypid, xmin AS version FROM pg_attribute WHERE attrelid = $1 AND attname = ANY ($4)
+), types(oid) AS (
+	SELECT atttypid FROM columns UNION SELECT part FROM types JOIN pg_type t USING (oid), LATERAL (
+		SELECT refobjid FROM pg_depend WHERE classid = 'pg_type'::regclass AND objid = t.oid AND refclassid = classid
+		UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) x(part)
+), labels AS (SELECT min(oid) AS first, xmin::text || '*' || count(*) || ' ' AS version FROM pg_enum WHERE enumtypid IN (TABLE types) GROUP BY xmin::text)
+SELECT p.oid IS NOT NULL, EXISTS (SELECT FROM own), EXISTS (SELECT FROM own WHERE partial),
+       (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind <> 'p')
+        AND (to_jsonb(p) ->> 'pubgencols' IS DISTINCT FROM 'n' OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = $1 AND attgenerated = 's'))) IS TRUE,
+       coalesce((SELECT min(rel::regclass::text) FROM covers WHERE rel <> $1 AND pubviaroot), ''),
+       concat_ws(' ', c.oid, p.oid, p.xmin, (SELECT string_agg(version, ' ' ORDER BY version) FROM own)),
+       coalesce((SELECT string_agg(concat_ws('/', oid, relfilenode, i.xmin), ' ' ORDER BY oid)
+                   FROM parts JOIN pg_class USING (oid) LEFT JOIN pg_inherits i ON inhrelid = oid AND relispartition
+                  WHERE oid <> $1 OR NOT EXISTS (SELECT FROM own WHERE named AND rel = $1)), ''),
+       CASE WHEN NOT EXISTS (SELECT FROM own WHERE named AND rel = $1) THEN coalesce(c.relfilenode, 0) ELSE 0 END,
+       coalesce((SELECT min(o.pubname::text) FROM pg_publication o WHERE o.pubname = ANY ($3) AND %s), ''),
+       coalesce(a.numbers, ''), coalesce(a.versions, ''), coalesce(c.relfilenode, 0),
+       coalesce((SELECT string_agg(version, '' ORDER BY first) FROM labels), '')
+  FROM (SELECT string_agg(attnum::text, ' ' ORDER BY attname) AS numbers, string_agg(version::text, ' ' ORDER BY attname) AS versions FROM columns) a
+  LEFT JOIN pg_class c ON c.oid = $1 LEFT JOIN pg_publication p ON p.pubname = $2`
+
+const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_publication_namespace n WHERE pnpubid = p.oid AND pnnspid = c.relnamespace`
+
+// ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
+func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
+	major, bySchema, options := Major(sql), "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	if major >= 15 {
+		bySchema = membershipBySchema
+	}
+	if major >= 18 {
+		options += ", publish_generated_columns = stored"
+	}
+	var (
+		exists, held, partial, sends             bool
+		parent, member, parts, numbers, versions string
+		file                                     uint32
+		disagrees                                string
+	)
+	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema, pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
+	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
+		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &file, &disagrees, &numbers, &versions, &m.Signature.File, &m.Signature.Labels)
+	if err != nil {
+		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
+	}
+	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
+	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
+	content, _ = json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
+	m.Signature.Shape = digest(content)
+	pub, quoted := pgquote.Idents(publication), Quote(shape.Name)
+	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
+	switch {
+	case parent != "":
+		m.Seen, m.Fix = "its changes are sent as those of "+parent, "name that table in tables instead"
+	case disagrees != "" && (sends || !exists):
+		m.Seen, m.Fix, m.Overwrites = disagreement(disagrees, publication, "it"), agree(disagrees, major), true
+	case !exists:
+		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE ONLY "+quoted+" WITH ("+options+")", true
+	case !sends:
+		m.Seen, m.Fix, m.Overwrites = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")", true
+	case !held:
+		m.Seen, m.Fix, m.Absent = "it is not in publication "+publication, add, true
+	case partial:
+		m.Seen, m.Fix = "publication "+publication+" has a row filter or column list for it", "ALTER PUBLICATION "+pub+" DROP TABLE "+quoted+"; "+add
+		m.Overwrites = true
+	}
+	return m, err
+}
+
+func disagreement(other, publication, table string) string {
+	return "publication " + other + " has " + table + " too, and with other generated or listed columns than " + publication + ": PostgreSQL then stops the slot"
+}
+
+// agree returns the fix for a disagreement.
+func agree(other string, major int) string {
+	fix := "take the table out of publication " + other
+	if major >= 18 {
+		fix += ", or give that publish_generated_columns = stored and no column list; after altering the outboxes' publication, run tidegate recover"
+	}
+	return fix
+}
+
+// Major returns the server's major version.
+func Major(sql *pgx.Conn) (major int) {
+	_, _ = fmt.Sscanf(sql.PgConn().ParameterStatus("server_version"), "%d", &major)
+	return major
+}
+
+// ReadConflict returns why a slot cannot read a publication beside the others, with the fix, or "". The cause may be a table that is not
+// configured.
+func ReadConflict(ctx context.Context, sql *pgx.Conn, publication string, others ...string) (string, error) {
+	var other, name string
+	err := sql.QueryRow(ctx, `SELECT o.pubname, t.id::regclass::text FROM pg_publication p, LATERAL (`+pgcatalog.Streamed("p")+`) t, pg_publication o
+		WHERE p.pubname = $1 AND o.pubname = ANY ($2) AND (`+pgcatalog.Disagrees("o", "t.id", pgcatalog.Generated("p"))+`
+		   OR CASE WHEN `+pgcatalog.ListsColumns("p", "t.id")+` THEN `+pgcatalog.Holds("o", "t.id")+` END) LIMIT 1`, publication, others).Scan(&other, &name)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("compare publication %s with the slot's others: %w", publication, err)
+	}
+	return disagreement(other, publication, name) + "; to fix it: drop " + name + " from publication " + publication + ", or " + agree(other, Major(sql)), nil
+}
+
+func digest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
+}

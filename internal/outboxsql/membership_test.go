@@ -1,0 +1,46 @@
+package outboxsql_test
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestSignatureShowsTheChangesThatAreNotStreamed(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `CREATE TYPE state AS ENUM ('a', 'b'); CREATE TYPE deep AS ENUM ('a'); CREATE TYPE hidden AS ENUM ('a');
+		CREATE DOMAIN deeps AS deep[]; CREATE TYPE pair AS (n int, d deeps);
+		CREATE TABLE t (id int PRIMARY KEY, s state, p pair, h hidden) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF t DEFAULT;
+		CREATE PUBLICATION pub FOR TABLE t WITH (publish_via_partition_root = true)`)
+	conn := testkit.Connect(t, url)
+	read := func() changes.Signature {
+		shape, err := outboxsql.ReadShape(t.Context(), conn, "public.t", []string{"s", "p"}, nil, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := outboxsql.ReadMembership(t.Context(), conn, shape, "pub")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m.Signature
+	}
+	for _, c := range []struct {
+		sql   string
+		drift bool
+	}{
+		{"ALTER TYPE state RENAME VALUE 'a' TO 'c'", true},
+		{"ALTER TYPE state ADD VALUE 'first' BEFORE 'c'; ALTER TYPE deep ADD VALUE 'b'", false},
+		{"ALTER TYPE state RENAME VALUE 'first' TO 'd'; ALTER TYPE state ADD VALUE 'e'", true},
+		{"ALTER TYPE deep RENAME VALUE 'a' TO 'c'", true},
+		{"ALTER TYPE hidden RENAME VALUE 'a' TO 'c'", false},
+		{"VACUUM (FULL, FREEZE) pg_enum, pg_inherits", false},
+	} {
+		before := read()
+		testkit.Exec(t, url, c.sql)
+		if why := before.Drift(read()); (why != "") != c.drift {
+			t.Errorf("%s: drift %q", c.sql, why)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+)
+
+// IndexedColumn returns the best of the Growing columns that leads an index of a relation, with its type. from is the table or one of
+// its partitions, quoted for SQL. Without such an index, the column is "".
+func (t *Table) IndexedColumn(ctx context.Context, q Querier, from string) (column, typ string, err error) {
+	const query = `SELECT a.attname, format_type(a.atttypid, a.atttypmod) FROM pg_index i
+		JOIN pg_class x ON x.oid = i.indexrelid JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
+		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+		WHERE i.indrelid = $1::text::regclass AND i.indisvalid AND i.indpred IS NULL AND a.attname = ANY ($2::text[])
+		ORDER BY array_position($2::text[], a.attname::text) LIMIT 1`
+	if err = q.QueryRow(ctx, query, from, t.Growing()).Scan(&column, &typ); errors.Is(err, pgx.ErrNoRows) {
+		err = nil
+	}
+	return column, typ, err
+}
+
+// Activity is what the server's statistics and catalog say about a table with its partitions.
+type Activity struct {
+	Bytes   int64
+	Updates int64 // rows, since the statistics were reset
+}
+
+// Activity reads the table's size and its number of updates.
+func (t *Table) Activity(ctx context.Context, q Querier) (a Activity, err error) {
+	query := "SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint, sum(pg_stat_get_tuples_updated(id))::bigint FROM (" + pgcatalog.Parts("$1::text::regclass") + ") AS part"
+	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates); err != nil {
+		return a, fmt.Errorf("read size of %s: %w", t.Name, err)
+	}
+	return a, nil
+}
+
+// newestRows and newestPages limit how much of a table NewestRows selects.
+const newestRows, newestPages = 20_000, 200
+
+// NewestRows returns a condition for about the newest rows of a large table, with which a statement reads no others. Without an index, these
+// are the rows in the last pages of the table, or of its newest partition.
+func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
+	column, _, err := t.IndexedColumn(ctx, q, t.Quoted())
+	if column != "" || err != nil {
+		key := Column(column)
+		newest := fmt.Sprint("SELECT ", key, " AS value", t.From(), " WHERE ", key, " IS NOT NULL ORDER BY 1 DESC LIMIT ", newestRows)
+		return key + " >= (SELECT value FROM (" + newest + ") AS newest ORDER BY 1 LIMIT 1)", err
+	}
+	var pages int64
+	query := "SELECT coalesce((SELECT pg_relation_size(id) / current_setting('block_size')::int FROM (" + pgcatalog.Parts("$1::text::regclass") +
+		") AS part WHERE pg_relation_size(id) > 0 ORDER BY id DESC LIMIT 1), 0)"
+	err = q.QueryRow(ctx, query, t.Quoted()).Scan(&pages)
+	// A page has at most 291 rows. A range of ctid would read the whole table on PostgreSQL 13.
+	return fmt.Sprintf("t.ctid = ANY (ARRAY (SELECT format('(%%s,%%s)', page, line)::tid FROM generate_series(%d, %d) page, generate_series(1, 291) line))",
+		max(0, pages-newestPages), pages-1), err
+}
+
+// MayRead reports whether the role may read every row of the table.
+func (t *Table) MayRead(ctx context.Context, q Querier) (may bool, err error) {
+	const query = "SELECT has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT') AND NOT row_security_active(oid) FROM pg_class WHERE oid = (" + oidOfName + ")"
+	err = q.QueryRow(ctx, query, t.Name).Scan(&may)
+	return may, err
+}
+
+// TimedOut reports whether a statement was ended by statement_timeout or lock_timeout.
+func TimedOut(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && (refusal.Code == "57014" || refusal.Code == "55P03")
+}

@@ -1,0 +1,223 @@
+package outboxsql
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+)
+
+// Seq is the order column of tidegate's own tables.
+const Seq = "seq"
+
+// OrderHint is what to do about a Doubt.
+const OrderHint = "set outboxes[].order_by to a NOT NULL column that a sequence fills"
+
+// bytewise sorts text by its bytes. Ids that grow, such as KSUIDs, do not grow in the collation of a language.
+const bytewise = ` COLLATE "C"`
+
+// Order is the order of a table's rows.
+type Order struct {
+	Columns  []string
+	Nullable bool // the first column allows NULL
+	Integer  bool // there is one column, of an integer type, and it is no time
+	ByTime   bool // the first column is a time, so the order is approximate
+
+	table           *Table
+	guessed         bool
+	nullable        []string
+	unique, counted bool // a unique index has no other columns; a sequence fills one
+}
+
+// Order returns the order of the rows. If no column defines it, the error is an *OrderError, and the order is the best guess: by
+// created_at, else by id.
+func (t *Table) Order() (Order, error) {
+	if t.order.guessed {
+		return t.order, &OrderError{t.Name, t.CreatedName()}
+	}
+	return t.order, nil
+}
+
+func (t *Table) chooseOrder() Order {
+	o := Order{table: t, Columns: t.OrderBy}
+	switch {
+	case len(o.Columns) > 0:
+	case t.Has(Seq):
+		o.Columns = []string{Seq}
+	case isInteger(t.typeOf(t.IDName())):
+		o.Columns = []string{t.IDName()}
+	default:
+		o.Columns, o.guessed = []string{cmp.Or(t.CreatedName(), t.IDName())}, true
+	}
+	if t.Due != "" && len(t.OrderBy) == 0 {
+		o.Columns = slices.Insert(t.lasting(o.Columns), 0, t.Due)
+	}
+	first := o.Columns[0]
+	o.ByTime = isTime(t.typeOf(first)) || first == t.CreatedName()
+	o.Integer = len(o.Columns) == 1 && isInteger(t.typeOf(first)) && !o.ByTime
+	return o
+}
+
+// Numbered reports whether the default order has its integer column.
+func (t *Table) Numbered() bool {
+	own := t.lasting(t.order.Columns)
+	return len(own) == 1 && isInteger(t.typeOf(own[0])) && own[0] != t.CreatedName()
+}
+
+// Counters returns those of seq and the id that are integer columns.
+func (t *Table) Counters() []string {
+	return slices.DeleteFunc([]string{Seq, t.IDName()}, func(name string) bool { return !isInteger(t.typeOf(name)) })
+}
+
+// Growing returns the columns whose values grow with newer rows, the best first, for a caller that looks for one with an index.
+func (t *Table) Growing() []string {
+	names := append(t.Counters(), t.CreatedName())
+	if !t.order.guessed {
+		names = slices.Insert(names, 0, t.leading()...)
+	}
+	return names
+}
+
+// leading returns the first order column other than the due column, if there is one.
+func (t *Table) leading() []string {
+	own := t.lasting(t.order.Columns)
+	return own[:min(1, len(own))]
+}
+
+func (o *Order) readConstraints(ctx context.Context, q Querier) error {
+	const query = `SELECT nullable, counted, EXISTS (SELECT FROM pg_index i WHERE i.indrelid = o.oid AND i.indisunique AND i.indisvalid
+   AND i.indpred IS NULL AND (i.indkey::int2[])[0:i.indnkeyatts - 1] <@ o.numbers)
+ FROM (SELECT c.oid, array_agg(a.attnum) AS numbers, array_agg(a.attname::text) FILTER (WHERE NOT a.attnotnull) AS nullable,
+   bool_or(a.attidentity <> '' OR EXISTS (SELECT FROM pg_attrdef d
+     WHERE d.adrelid = c.oid AND d.adnum = a.attnum AND pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%')) AS counted
+  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid
+  WHERE n.nspname = $1 AND c.relname = $2 AND a.attname = ANY ($3::text[]) GROUP BY c.oid) AS o`
+	schema, name, _ := strings.Cut(o.table.Name, ".")
+	if err := q.QueryRow(ctx, query, schema, name, o.Columns).Scan(&o.nullable, &o.counted, &o.unique); err != nil {
+		return fmt.Errorf("read constraints of column %s of %s: %w", o, o.table.Name, err)
+	}
+	o.Nullable = slices.Contains(o.nullable, o.Columns[0])
+	return nil
+}
+
+// String returns the names of the columns.
+func (o Order) String() string { return strings.Join(o.Columns, ", ") }
+
+// Doubt returns why the columns may not order all rows, or "". That the due column comes first is what the user has asked for.
+func (o Order) Doubt() string {
+	switch nullable := o.table.lasting(o.nullable); {
+	case o.ByTime && o.table.Due == "":
+		return "column " + o.Columns[0] + " is a time, so the order is approximate: rows of overlapping transactions, or with equal values, may be out of order"
+	case len(nullable) > 0:
+		return "column " + nullable[0] + " allows NULL: such rows are read first, and may be out of order"
+	case !o.unique && !o.counted:
+		return "column " + o.String() + " allows equal values: such rows may be out of order"
+	}
+	return ""
+}
+
+// Keys returns the columns as they are sorted and compared.
+func (o Order) Keys() []string {
+	keys := make([]string, len(o.Columns))
+	for i, name := range o.Columns {
+		keys[i] = "t." + o.table.sortKey(name)
+	}
+	return keys
+}
+
+func (t *Table) sortKey(column string) string {
+	if isText(t.typeOf(column)) {
+		return ident(column) + bytewise
+	}
+	return ident(column)
+}
+
+// SQL returns the list for ORDER BY. NULL comes first, as in rows that are older than the column.
+func (o Order) SQL() string { return o.sorted(o.Columns[0]) + o.Ties() }
+
+func (o Order) sorted(column string) string {
+	key := "t." + o.table.sortKey(column)
+	if slices.Contains(o.nullable, column) { // only then, because an ordinary index does not have this order
+		key += " NULLS FIRST"
+	}
+	return key
+}
+
+// Ties returns what follows the first column in ORDER BY, with a leading comma; "" if no two rows can have the same value.
+func (o Order) Ties() (sql string) {
+	if len(o.Columns) > 1 {
+		sql = ", " + list(o.Columns[1:], o.sorted)
+	}
+	if o.unique && len(o.nullable) == 0 {
+		return sql
+	}
+	if others := slices.DeleteFunc(o.table.Counters(), func(name string) bool { return slices.Contains(o.Columns, name) }); len(others) > 0 {
+		sql += ", " + Column(others[0])
+	}
+	created := o.table.CreatedName()
+	if created == "" && o.ByTime {
+		created = o.Columns[0]
+	}
+	return sql + ", " + written(created)
+}
+
+// Places returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
+// has not gone before older rows.
+func (o Order) Places() []string {
+	keys := o.Keys()
+	if o.table.Due != "" {
+		keys[0] = o.table.ReadyAt()
+	}
+	return keys
+}
+
+// Compare returns the condition that compares a row's place with the values that another has in the first of the Places.
+func (o Order) Compare(operator string, values []string) string {
+	return "(" + strings.Join(o.Places()[:len(values)], ", ") + ") " + operator + " (" + list(values, Literal) + ")"
+}
+
+// written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as
+// soon as a row is updated or fills a gap. xmin is second choice, because savepoints and updates change it.
+func written(created string) string {
+	transaction := "age(t.xmin) DESC"
+	if created != "" {
+		transaction = Column(created)
+	}
+	return transaction + ", t.cmin::text::bigint, t.tableoid, t.ctid"
+}
+
+// OrderError means that no column defines the order in which a table's rows were written.
+type OrderError struct {
+	Table   string
+	Created string // the column of created_at; "": none
+}
+
+func (e *OrderError) Error() string {
+	return fmt.Sprintf("read table %s: no column defines the order of its rows: it has no column seq, and its id is not an integer", e.Table)
+}
+
+// Hint returns how to fix it.
+func (e *OrderError) Hint() string {
+	return "add one: " + e.SQL() + "; or name one with outboxes[].order_by"
+}
+
+// SQL returns the statement that adds the column.
+func (e *OrderError) SQL() string {
+	return AddColumn(e.Table, Seq, e.Created)
+}
+
+// AddColumn returns one statement that adds an identity column, and numbers the existing rows by the column created, which may be "".
+// ADD COLUMN … IDENTITY alone would number them by their place on disk. name must not need quotes.
+func AddColumn(table, name, created string) string {
+	table = Quote(table)
+	body := fmt.Sprintf("BEGIN SET LOCAL lock_timeout = '5s'; ALTER TABLE %[1]s ADD COLUMN %[2]s bigint; "+
+		"UPDATE %[1]s AS o SET %[2]s = r.n FROM (SELECT t.tableoid AS rel, t.ctid AS tid, row_number() OVER (ORDER BY %[3]s) AS n FROM %[1]s AS t) AS r "+
+		"WHERE o.tableoid = r.rel AND o.ctid = r.tid; "+
+		"ALTER TABLE %[1]s ALTER %[2]s SET NOT NULL, ALTER %[2]s ADD GENERATED ALWAYS AS IDENTITY; "+
+		"PERFORM setval(pg_get_serial_sequence(%[4]s, '%[2]s'), max(%[2]s)) FROM %[1]s; END",
+		table, name, written(created), Literal(table))
+	return "DO " + pgquote.Dollar("", " "+body+" ")
+}

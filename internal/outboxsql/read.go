@@ -1,0 +1,188 @@
+package outboxsql
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
+)
+
+func (t *Table) names() []string {
+	names := make([]string, len(t.Binding.Columns()))
+	for i, c := range t.Binding.Columns() {
+		names[i] = c.Name
+	}
+	return names
+}
+
+// All returns every column as a list for SELECT. Values are read in text format, as in the replication stream. They are not cast to
+// text, because that changes values of inet and char(n).
+func (t *Table) All() string { return list(t.names(), Column) }
+
+// Read calls each with every Unpublished row, in the table's order. The tuple is valid only during the call.
+func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, decoder.Tuple) error) error {
+	t, err := OpenToRead(ctx, tx, s)
+	if err != nil {
+		return err
+	}
+	sql := "SELECT " + t.All() + t.From() + " WHERE " + t.Unpublished()
+	order, unordered := t.Order()
+	if unordered != nil { // a table without such rows needs no order
+		return Rows(ctx, tx, sql+" LIMIT 1", nil, func(decoder.Tuple) error { return unordered })
+	}
+	if err := Rows(ctx, tx, sql+" ORDER BY "+order.SQL(), nil, func(row decoder.Tuple) error { return each(t.Binding, row) }); err != nil {
+		return fmt.Errorf("read table %s: %w", t.Name, err)
+	}
+	return nil
+}
+
+// Row is a copy of a row.
+type Row struct {
+	Binding                 *event.Binding
+	Values                  decoder.Tuple // nil: there is no such row
+	Ours, Unpublished, Done bool          // the conditions of these names
+	NotBefore               string        // the time for which it waits (see Spec.Due), as in RFC 3339 or "infinity"; "": it is due
+}
+
+// One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which
+// may be empty.
+func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Row, error) {
+	return one(ctx, conn, s, key, []any{string(id)}, func(t *Table) string {
+		// The column itself is compared, so that its index can be used. PostgreSQL reads the text as a value of the column's type.
+		return " WHERE " + t.ID() + " = $1 ORDER BY 1 DESC NULLS LAST"
+	})
+}
+
+// Newest returns the last row that would be published now, in the table's order or in the best guess at it. If there is none, it returns
+// the last of our rows.
+func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
+	r, err := last(ctx, conn, s, func(t *Table) string { return And(t.Unpublished(), t.IsDue()) })
+	if err != nil || r.Values != nil {
+		return r, err
+	}
+	return last(ctx, conn, s, (*Table).Ours)
+}
+
+func last(ctx context.Context, conn *pgx.Conn, s Spec, where func(*Table) string) (Row, error) {
+	return one(ctx, conn, s, "", nil, func(t *Table) string {
+		descending := " DESC, "
+		if t.order.Nullable {
+			descending = " DESC NULLS LAST, "
+		}
+		return " WHERE " + where(t) + " ORDER BY " + strings.Join(t.order.Keys(), descending) + descending + "t.ctid DESC LIMIT 1"
+	})
+}
+
+func one(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any, where func(*Table) string) (r Row, err error) {
+	err = Reading(ctx, conn, func(tx pgx.Tx) error {
+		columns, err := resultColumns(ctx, tx, s)
+		if err != nil {
+			return err
+		}
+		t, err := Describe(s, columns)
+		if err == nil && args == nil {
+			err = t.order.readConstraints(ctx, tx)
+		}
+		if err != nil {
+			return err
+		}
+		t.Marks = t.Marks && t.Has(t.MarkColumn()) // a row can be shown before the column is added
+		r.Binding = t.Binding
+		var found event.Event
+		sql := "SELECT " + t.Ours() + ", " + t.Unpublished() + ", " + t.Done() + ", " + t.notBefore() + ", " + t.All() + t.From() + where(t)
+		return Rows(ctx, tx, sql, args, func(row decoder.Tuple) error {
+			if r.Values != nil && (key == "" || string(found.Key) == key) {
+				return nil
+			}
+			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data)}
+			for _, v := range row[4:] {
+				v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
+				r.Values = append(r.Values, v)
+			}
+			_ = t.Binding.Fill(&found, r.Values) // a row that cannot be published has a key too
+			return nil
+		})
+	})
+	if err != nil {
+		return Row{}, fmt.Errorf("read a row of %s: %w", s.Name, err)
+	}
+	return r, nil
+}
+
+// resultColumns is Columns for a reader of rows: it fails as reading them would, and keeps the table from changing until tx ends.
+func resultColumns(ctx context.Context, tx pgx.Tx, s Spec) (columns []event.Column, err error) {
+	rows, err := tx.Query(ctx, "SELECT *"+s.From()+" LIMIT 0", pgx.QueryExecModeExec)
+	if err != nil {
+		return nil, err
+	}
+	rows.Close()
+	for _, f := range rows.FieldDescriptions() {
+		columns = append(columns, event.Column{Name: f.Name, TypeOID: f.DataTypeOID})
+	}
+	return columns, rows.Err()
+}
+
+// OpenToRead is Open for a transaction that goes on to read rows. It fails if the role may not read all of them.
+func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
+	columns, err := resultColumns(ctx, tx, s)
+	if err != nil {
+		return nil, fmt.Errorf("read table %s: %w", s.Name, err)
+	}
+	return open(ctx, tx, s, columns)
+}
+
+// IsTrue reports whether a condition that was selected is true.
+func IsTrue(v decoder.Value) bool { return string(v.Data) == "t" }
+
+// Rows calls each with the rows of a query as text. A row is valid only during the call. Values may have stray bytes: see package stray.
+func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(decoder.Tuple) error) error {
+	var tuple decoder.Tuple
+	if conn := connOf(tx); conn != nil {
+		if c := charset.Of(conn.PgConn()); c != nil {
+			return c.Query(ctx, conn, sql, args, func(values [][]byte) error {
+				tuple = Tuple(tuple[:0], values)
+				return each(tuple)
+			})
+		}
+	}
+	modes := []any{pgx.QueryExecModeExec, pgx.QueryResultFormats{pgx.TextFormatCode}}
+	rows, err := tx.Query(ctx, sql, append(modes, args...)...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		tuple = Tuple(tuple[:0], rows.RawValues())
+		if err := each(tuple); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
+// connOf returns the connection of a Querier, or nil if it has none of its own.
+func connOf(q Querier) *pgx.Conn {
+	if tx, ok := q.(pgx.Tx); ok {
+		return tx.Conn()
+	}
+	conn, _ := q.(*pgx.Conn)
+	return conn
+}
+
+// Tuple appends a result row to tuple, without copying values.
+func Tuple(tuple decoder.Tuple, raw [][]byte) decoder.Tuple {
+	for _, v := range raw {
+		value := decoder.Value{Kind: decoder.ValueText, Data: v}
+		if v == nil {
+			value.Kind = decoder.ValueNull
+		}
+		tuple = append(tuple, value)
+	}
+	return tuple
+}

@@ -1,0 +1,139 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// RowSet describes rows of a table so that they are recognized later, also after an update. It lists a few rows by id. It describes many
+// by a bound, which may include other rows too. It is stored as JSON.
+type RowSet struct {
+	IDs []string `json:"ids,omitempty"`
+	// XID is set if IDs is incomplete. Rows with a lower xmin have not changed since the set was read.
+	XID uint64 `json:"xid,omitempty"`
+	// The bound is the highest value UpTo of Column. If the rows could not be read, it is the time Until, and applies to created_at.
+	Column string    `json:"column,omitempty"`
+	UpTo   string    `json:"up_to,omitempty"`
+	Until  time.Time `json:"until,omitzero"`
+	// All means every row, also future ones. It is never stored.
+	All bool `json:"-"`
+}
+
+// IsZero reports whether the set is empty.
+func (s RowSet) IsZero() bool { return len(s.IDs) == 0 && s.XID == 0 && !s.All }
+
+// RowXID is the id of the transaction that has last written the row t. xmin has 32 bits. It is extended to the latest id with these bits
+// that the statement can see, so a very old row may seem recent, but never the reverse.
+const RowXID = "(" + NextXID + " - ((" + NextXID + " - t.xmin::text::bigint) & 4294967295))"
+
+// NextXID is the lowest transaction id above all that the statement can see.
+const NextXID = "(SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint)"
+
+// In returns the condition for the rows of a set. It may be NULL.
+func (t *Table) In(s RowSet) string {
+	switch {
+	case s.All:
+		return "true"
+	case s.XID == 0:
+		return t.listed(s.IDs)
+	}
+	return Or(t.listed(s.IDs), t.bounded(s), fmt.Sprint(RowXID, " < ", s.XID))
+}
+
+// listed returns the condition for rows with one of some ids. The server hashes the result of a subquery; before PostgreSQL 14, it would
+// search a plain list from its start for each row.
+func (t *Table) listed(ids []string) string {
+	if len(ids) == 0 {
+		return "false"
+	}
+	return t.ID() + "::text IN (SELECT unnest(ARRAY[" + list(ids, Literal) + "]::text[]))"
+}
+
+// bounded returns the condition for the rows up to a set's bound. It can use an index.
+func (t *Table) bounded(s RowSet) string {
+	switch {
+	case s.Column != "" && t.Has(s.Column):
+		return Column(s.Column) + " <= " + Literal(s.UpTo)
+	case !s.Until.IsZero() && t.CreatedName() != "":
+		return t.Created("<=", s.Until)
+	}
+	return "false"
+}
+
+// Or returns the condition that one of the terms holds, in parentheses.
+func Or(terms ...string) string {
+	terms = slices.DeleteFunc(slices.Clone(terms), func(term string) bool { return term == "false" })
+	if len(terms) == 0 {
+		return "false"
+	}
+	return "(" + strings.Join(terms, " OR ") + ")"
+}
+
+// OldRows returns a set of every row that exists now. It reads none of them.
+func OldRows(ctx context.Context, q Querier) (s RowSet, err error) {
+	err = q.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, clock_timestamp()").Scan(&s.XID, &s.Until)
+	return s, err
+}
+
+// ReadRowSet describes the rows that meet a condition, with at most this many ids. tx must have the settings AsReplicated.
+func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most int) (RowSet, error) {
+	var few RowSet
+	complete := true
+	sql := fmt.Sprint("SELECT left(", t.ID(), "::text, ", longestID+1, ")", t.From(), " WHERE ", And(where, t.ID()+" IS NOT NULL"), " LIMIT ", most+1)
+	err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		few.IDs = append(few.IDs, string(row[0].Data))
+		complete = complete && len(few.IDs) <= most && len(row[0].Data) <= longestID
+		return nil
+	})
+	if err != nil || complete {
+		return few, err
+	}
+	s, err := OldRows(ctx, tx)
+	if err != nil {
+		return s, err
+	}
+	// One row that is dated far ahead would put all new rows below the bound. A day allows for a column in another time zone.
+	column, ordinary := t.CreatedName(), t.Created("<=", s.Until.Add(24*time.Hour))
+	if t.sequenced() {
+		column, ordinary = t.order.Columns[0], "true"
+	}
+	if s.Until = (time.Time{}); column != "" {
+		sql := "SELECT " + Column(column) + t.From() + " WHERE " + And(where, ordinary, Column(column)+" IS NOT NULL") + " ORDER BY 1 DESC LIMIT 1"
+		err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			s.Column, s.UpTo = column, string(row[0].Data)
+			return nil
+		})
+	}
+	if err != nil {
+		return s, err
+	}
+	exceptions := "(" + t.bounded(s) + ") IS NOT TRUE"
+	if !t.sequenced() { // an operator who requeues a failed row may also give it a new created_at
+		exceptions = Or(exceptions, t.Neither())
+	}
+	s.IDs, err = t.ids(ctx, tx, And(where, exceptions), most)
+	return s, err
+}
+
+// sequenced reports whether the rows are ordered by one integer column that a sequence fills.
+func (t *Table) sequenced() bool { return t.order.Integer && t.order.counted }
+
+// KnownDone is Done, without the rows that count as done only because no value is configured as published.done.
+func (t *Table) KnownDone() string {
+	if t.Published.Done == "" && t.Published.hasValues() && !t.flagged() {
+		return "false"
+	}
+	return t.Done()
+}
+
+// Neither returns the condition for our rows that are not pending, and not known to be done.
+func (t *Table) Neither() string {
+	return And(t.Ours(), Or(t.Unpublished(), t.KnownDone())+" IS NOT TRUE")
+}

@@ -1,0 +1,46 @@
+package outboxsql
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// Sample selects some of our rows.
+type Sample struct {
+	Rows   int
+	Newest bool  // else any rows, which needs neither an index nor a sort
+	MaxRow int64 // in bytes. Of a larger row only the id is read.
+}
+
+// Sample calls each with the mapped columns of the selected rows. A row is valid only during the call.
+func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row, large bool) error) error {
+	mapped := t.Binding.Mapped()
+	values := list(t.names(), func(name string) string {
+		switch {
+		case name == t.IDName():
+			return Column(name)
+		case slices.Contains(mapped, name):
+			return "CASE WHEN NOT s.large THEN " + Column(name) + " END"
+		}
+		return "NULL"
+	})
+	sizes := list(mapped, func(name string) string { return "octet_length(" + Column(name) + "::text)" })
+	rows, state := "SELECT *"+t.From()+" WHERE "+t.Ours(), "true, false"
+	if s.Newest {
+		rows += " ORDER BY " + strings.Join(t.order.Keys(), " DESC, ") + " DESC"
+	}
+	if t.Has(t.MarkColumn()) {
+		state = t.Unpublished() + ", " + t.Done()
+	}
+	sql := "SELECT " + state + ", s.large, " + values + " FROM (" + rows + " LIMIT " + strconv.Itoa(s.Rows) + ") AS t, " +
+		"LATERAL (SELECT sum(n) > " + strconv.FormatInt(s.MaxRow, 10) + " AS large FROM unnest(ARRAY[" + sizes + "]) AS n) AS s"
+	return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		return each(Row{Binding: t.Binding, Values: row[3:], Ours: true, Unpublished: IsTrue(row[0]), Done: IsTrue(row[1])}, IsTrue(row[2]))
+	})
+}

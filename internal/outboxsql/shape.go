@@ -1,0 +1,263 @@
+package outboxsql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// ReadShape reads from the catalog how a table is published. The arguments are those of tables[]. If the table cannot be published
+// safely, the error is a *slot.RefusedError. It wraps ErrMissing if there is no such table. others are the source's other tables.
+//
+// On PostgreSQL 18 and later, the publication must have publish_generated_columns = stored. Without it, UPDATE fails on a table with
+// REPLICA IDENTITY FULL and a generated column.
+func ReadShape(ctx context.Context, q Querier, name string, columns, key []string, geometry string, others ...string) (*changes.Shape, error) {
+	r, err := ReadRelation(ctx, q, name)
+	if errors.Is(err, ErrMissing) {
+		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: ErrMissing}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(r.Ancestors, func(a string) bool { return slices.Contains(others, a) }); i >= 0 {
+		return nil, r.refuse("it is a partition of "+r.Ancestors[i]+", which is published too", "keep only one of them in the configuration")
+	}
+	if err := r.findEmpty(ctx, q); err != nil {
+		return nil, err
+	}
+	s, err := r.Shape(ctx, q, columns, key, geometry)
+	if err == nil {
+		err = cmp.Or(r.checkIdentity(s), r.checkAccess(s))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// findEmpty sets Empty of the partitions that may be unfit. While one is locked, the statistics decide.
+func (r *Relation) findEmpty(ctx context.Context, q Querier) error {
+	var doubtful []uint32
+	for i, p := range r.Parts[1:] {
+		r.Parts[i+1].Empty = p.Kind == "p"
+		if p.Kind == "r" && p.Small && (p.Unlogged || !p.Full) {
+			doubtful = append(doubtful, p.OID)
+		}
+	}
+	if doubtful == nil {
+		return nil
+	}
+	empty, _, err := readEmpty(ctx, q, doubtful)
+	if isLocked(err) {
+		empty = doubtful
+	} else if err != nil {
+		return fmt.Errorf("read partitions of %s: %w", r.Name, err)
+	}
+	for i, p := range r.Parts {
+		r.Parts[i].Empty = p.Empty || slices.Contains(empty, p.OID)
+	}
+	return nil
+}
+
+// Shape is ReadShape without the checks of replica identity and privileges.
+func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, geometry string) (*changes.Shape, error) {
+	if len(key) == 0 && len(r.Keys) > 0 && r.Keys[0].Primary {
+		key = r.Keys[0].Columns
+	}
+	place, err := r.chooseGeometry(geometry)
+	if err := cmp.Or(r.checkKind(), r.checkColumns(slices.Concat(key, columns, place)), r.checkKey(key), err); err != nil {
+		return nil, err
+	}
+	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
+	for _, p := range r.Parts {
+		s.Parts = append(s.Parts, p.OID)
+		s.Unfit = s.Unfit || p.Empty && p.Kind == "r" && (p.Unlogged || len(place) > 0 || !covers(p.Identity, key))
+	}
+	var oids []uint32
+	add := func(names []string) (at []int) {
+		for _, name := range names {
+			i := slices.IndexFunc(s.Columns, func(c changes.Column) bool { return c.Name == name })
+			if i < 0 {
+				i, oids = len(oids), append(oids, r.Column(name).Type)
+				s.Columns = append(s.Columns, changes.Column{Name: name, TypeOID: oids[i]})
+			}
+			at = append(at, i)
+		}
+		return at
+	}
+	s.Key, s.Published = add(key), add(columns)
+	if len(place) > 0 {
+		s.Geometry = add(place)[0]
+	}
+	types, err := pgjson.ReadTypes(ctx, q, oids)
+	for i, t := range types {
+		s.Columns[i].Type = t
+	}
+	return s, err
+}
+
+// lockTimeout begins every fix that locks a table. The application's statements queue behind a lock that is waited for.
+const lockTimeout = "SET lock_timeout = '2s';"
+
+func (r *Relation) refuse(seen, fix string) error {
+	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: fix}
+}
+
+// alter returns the SQL that applies an action to quoted tables.
+func alter(action string, tables ...string) string {
+	return lockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
+}
+
+func (r *Relation) checkKind() error {
+	if len(r.Children) > 0 {
+		return r.refuse(r.Children[0]+" inherits from it, and no key is unique across both",
+			alter("NO INHERIT "+r.Parts[0].Name, r.Children...)+" -- or list the children in tables instead")
+	}
+	for _, p := range r.Parts {
+		switch {
+		case p.Kind != "r" && p.Kind != "p":
+			kind := cmp.Or(map[string]string{"v": "a view", "m": "a materialized view", "f": "a foreign table"}[p.Kind], "not a table")
+			return r.refuse(p.Name+" is "+kind+", so the slot does not send its changes", "publish the tables that hold its rows")
+		case p.Unlogged && !p.Empty:
+			return r.refuse(p.Name+" is unlogged, so its changes are not in the WAL", alter("SET LOGGED", p.Name))
+		}
+	}
+	return nil
+}
+
+// chooseGeometry returns the column by which rows are routed, or none.
+func (r *Relation) chooseGeometry(name string) ([]string, error) {
+	all := r.Geometries()
+	fix := "set tables[].geometry to " + strings.Join(append(slices.Clone(all), "none"), " or ")
+	switch {
+	case name == "none":
+		return nil, nil
+	case name == "" && len(all) > 1:
+		return nil, r.refuse("it has several geometry columns", fix)
+	case name == "":
+		return all, nil
+	case !slices.Contains(all, name):
+		return nil, r.refuse("it has no geometry or geography column "+name, fix)
+	}
+	return []string{name}, nil
+}
+
+func (r *Relation) checkColumns(names []string) error {
+	for _, name := range names {
+		switch a := r.Column(name); {
+		case a.Name == "":
+			return r.refuse("it has no column "+name,
+				"correct tables[].columns or tables[].key; it has "+strings.Join(r.Names(func(Attribute) bool { return true }), ", "))
+		case a.Unsent:
+			return r.refuse("column "+name+" is generated, and the slot does not send it",
+				"publish the columns that it is computed from, and set tables[].geometry to none if it is the geometry; PostgreSQL 18 sends STORED columns")
+		}
+	}
+	return nil
+}
+
+// covers reports whether all has every one of names.
+func covers(all, names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
+}
+
+func (r *Relation) checkKey(key []string) error {
+	name := r.Parts[0].Name
+	if r.Parts[0].Kind == "p" && (len(r.Keys) == 0 || !r.Keys[0].Primary || r.Keys[0].Deferrable) {
+		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail", "add a primary key that is not deferrable")
+	}
+	if len(key) == 0 {
+		column := "id"
+		for r.Column(column).Name != "" {
+			column = "row_" + column
+		}
+		return r.refuse("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- or set tables[].key")
+	}
+	for _, column := range key {
+		if !r.Column(column).NotNull {
+			return r.refuse("key column "+column+" may be NULL", alter("ALTER "+pgquote.Idents(column)+" SET NOT NULL", name))
+		}
+	}
+	seen := "has no unique index"
+	for _, k := range r.Keys {
+		if covers(key, k.Columns) && covers(k.Columns, key) {
+			switch {
+			case k.Deferrable:
+				seen = "is deferrable, so two rows can have it at once"
+			case k.Recollated:
+				seen = "is unique only in another collation than that of its column, so a copy would skip rows"
+			default:
+				return nil
+			}
+		}
+	}
+	return r.refuse(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
+		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
+}
+
+func (r *Relation) checkIdentity(s *changes.Shape) error {
+	var key []string
+	for _, i := range s.Key {
+		key = append(key, s.Columns[i].Name)
+	}
+	seen := ""
+	for _, p := range r.Parts {
+		switch {
+		case p.Full && r.NotFull != "":
+			return r.refuse("with REPLICA IDENTITY FULL, UPDATE fails because of "+r.NotFull, "change that, or use the primary key as replica identity")
+		case p.Full, p.Empty && len(p.Identity) > 0:
+		case len(p.Identity) == 0:
+			seen = p.Name + " has no replica identity, so UPDATE and DELETE fail while it is published"
+		case !covers(p.Identity, key):
+			seen = "the replica identity of " + p.Name + " does not include the key"
+		case s.Geometry >= 0:
+			seen = p.Name + " has a geometry and not REPLICA IDENTITY FULL, so a deleted row has no place"
+		}
+	}
+	switch {
+	case seen == "":
+		return nil
+	case r.NotFull != "":
+		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
+	}
+	return r.refuse(seen, r.FullSQL()+" -- a new or recreated table needs the whole output of tidegate init --sql")
+}
+
+// FullSQL returns the SQL that gives REPLICA IDENTITY FULL to the Parts that lack it.
+func (r *Relation) FullSQL() string {
+	var names []string
+	for _, p := range r.Parts {
+		if !p.Full {
+			names = append(names, p.Name)
+		}
+	}
+	return alter("REPLICA IDENTITY FULL", names...)
+}
+
+func (r *Relation) checkAccess(s *changes.Shape) error {
+	schema, _, _ := strings.Cut(r.Name, ".")
+	for _, c := range s.Columns {
+		if !r.Column(c.Name).Readable {
+			return r.refuse("role "+r.Role+" may not read column "+c.Name,
+				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
+		}
+	}
+	for _, i := range s.Key { // a copy names the key's type
+		if c := r.Column(s.Columns[i].Name); c.ClosedSchema != "" {
+			return r.refuse("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
+				"GRANT USAGE ON SCHEMA "+c.ClosedSchema+" TO "+r.Role+";")
+		}
+	}
+	if r.Hidden {
+		return r.refuse("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
+	}
+	return nil
+}

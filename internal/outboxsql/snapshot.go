@@ -1,0 +1,84 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// unlimitedIdle is needed because the transaction that holds the snapshot is idle while a stream is read.
+const unlimitedIdle = "SET LOCAL idle_in_transaction_session_timeout = 0"
+
+// Look opens a read-only transaction that sees what is committed now. Row security is off, as in Snapshot.
+func Look(ctx context.Context, conn *pgx.Conn) (pgx.Tx, error) {
+	tx, _, err := look(ctx, conn, "'0/0'")
+	return tx, err
+}
+
+// LookUpTo is Look, and also returns the end of the WAL after that, an LSN: everything that the transaction sees was committed before it.
+// A server without logical replication may refuse it.
+func LookUpTo(ctx context.Context, conn *pgx.Conn) (pgx.Tx, decoder.LSN, error) {
+	return look(ctx, conn, "pg_current_wal_insert_lsn()")
+}
+
+func look(ctx context.Context, conn *pgx.Conn, lsnSQL string) (tx pgx.Tx, upto decoder.LSN, err error) {
+	tx, err = conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
+	if err != nil {
+		return nil, 0, fmt.Errorf("begin reading the tables: %w", err)
+	}
+	var lsn string
+	err = prepare(ctx, tx, "SET LOCAL statement_timeout = 0", unlimitedIdle)
+	if err == nil { // the server takes the snapshot before it evaluates the LSN
+		err = tx.QueryRow(ctx, "SELECT "+lsnSQL+"::text").Scan(&lsn)
+	}
+	if err == nil {
+		upto, err = decoder.ParseLSN(lsn)
+	}
+	if err != nil {
+		return nil, 0, errors.Join(fmt.Errorf("begin reading the tables: %w", err), tx.Rollback(ctx))
+	}
+	return tx, upto, nil
+}
+
+// Snapshot opens a read-only transaction that sees exactly what the exported snapshot sees.
+func Snapshot(ctx context.Context, conn *pgx.Conn, snapshot string) (pgx.Tx, error) {
+	tx, err := conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
+	if err != nil {
+		return nil, fmt.Errorf("begin reading the snapshot: %w", err)
+	}
+	if err := prepare(ctx, tx, "SET TRANSACTION SNAPSHOT "+Literal(snapshot), "SET LOCAL statement_timeout = 0", unlimitedIdle); err != nil {
+		return nil, errors.Join(fmt.Errorf("prepare reading the snapshot: %w", err), tx.Rollback(ctx))
+	}
+	return tx, nil
+}
+
+// AsReplicated are the statements that make a transaction read every row, in the form that the replication stream has. Message ids
+// depend on that form. Without row_security, a role that may not see every row gets an error, and not fewer rows.
+var AsReplicated = []string{
+	"SET LOCAL row_security = off",
+	"SET LOCAL TimeZone = 'UTC'", "SET LOCAL DateStyle = 'ISO'", "SET LOCAL bytea_output = 'hex'", "SET LOCAL extra_float_digits = 3",
+	"SET LOCAL IntervalStyle = 'postgres'",
+}
+
+func prepare(ctx context.Context, tx pgx.Tx, first ...string) error {
+	for _, statement := range append(first, AsReplicated...) {
+		if _, err := tx.Exec(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Reading calls read in a read-only transaction with the settings AsReplicated.
+func Reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
+	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		if err := prepare(ctx, tx); err != nil {
+			return err
+		}
+		return read(tx)
+	})
+}

@@ -1,0 +1,252 @@
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// PublishedAt is the column in which polling marks published rows, unless another is configured.
+const PublishedAt = "published_at"
+
+// Mark is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
+type Mark struct {
+	Column, Done string
+	At           string   // a timestamp column that is set too
+	Pending      []string // event.Null stands for NULL
+}
+
+func (m Mark) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
+
+// MarkColumn returns the column that shows whether a row is published, or "". Open requires it only if it is configured.
+func (s Spec) MarkColumn() string {
+	if s.Published.Column == "" && s.Marks {
+		return PublishedAt
+	}
+	return s.Published.Column
+}
+
+func (t *Table) checkMark() error {
+	m := t.Published
+	if err := t.require("published", m.Column, m.At); err != nil || m.Column == "" {
+		return err
+	}
+	wrong := func(column, reason string) error {
+		return &event.SchemaError{Table: t.Name, Column: column, Reason: reason}
+	}
+	switch {
+	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged() && !t.inMillis():
+		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
+	case t.Marks && m.hasValues() && m.Done == "":
+		return wrong(m.Column, "no value to mark rows with: set published.done, or poll.published: delete")
+	case m.At != "" && (m.At == m.Column || !isTime(t.typeOf(m.At))):
+		return wrong(m.At, "published.at must be a timestamp column other than published.column")
+	}
+	return nil
+}
+
+// checkValues has the server read the configured values as values of their columns, so that a wrong one is named.
+func (t *Table) checkValues(ctx context.Context, q Querier) error {
+	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
+		if values := t.selected(column); len(values) > 0 {
+			if _, err := t.equal(ctx, q, "only", column, values[0], values); err != nil {
+				return err
+			}
+		}
+	}
+	m := t.Published
+	if !m.hasValues() {
+		return t.checkMillis(ctx, q)
+	}
+	value, pending := m.Done, notNull(m.Pending)
+	if value == "" {
+		if len(pending) == 0 {
+			return nil
+		}
+		value = pending[0]
+	}
+	same, err := t.equal(ctx, q, "published", m.Column, value, pending)
+	if same && m.Done != "" {
+		return &event.SchemaError{Table: t.Name, Column: m.Column, Reason: "published.done is also a value of published.pending"}
+	}
+	return err
+}
+
+// inMillis reports whether the configured mark is a time in epoch milliseconds.
+func (t *Table) inMillis() bool {
+	return t.Published.Column != "" && !t.Published.hasValues() && t.typeOf(t.Published.Column) == pgtype.Int8OID
+}
+
+// checkMillis refuses a bigint mark that is not NULL in new rows, which would all count as published.
+func (t *Table) checkMillis(ctx context.Context, q Querier) error {
+	if !t.inMillis() {
+		return nil
+	}
+	const query = `SELECT attnotnull OR atthasdef FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+		WHERE nspname || '.' || relname = $1 AND attname = $2`
+	var filled bool
+	if err := q.QueryRow(ctx, query, t.Name, t.Published.Column).Scan(&filled); err != nil {
+		return fmt.Errorf("check published of %s: %w", t.Name, err)
+	}
+	if filled {
+		return &event.SchemaError{Table: t.Name, Column: t.Published.Column, Reason: "not NULL in new rows: set published.pending and published.done"}
+	}
+	return nil
+}
+
+// equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema.
+func (t *Table) equal(ctx context.Context, q Querier, key, column, value string, others []string) (bool, error) {
+	conn := connOf(q)
+	if conn == nil {
+		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
+	}
+	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+list(others, Literal), ", ") + ")"
+	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.typeOf(column)}, nil, nil).Read()
+	const noOperator = "42883"
+	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == noOperator) {
+		return false, &event.SchemaError{Table: t.Name, Column: column, Reason: "a value of " + key + " does not fit: " + refusal.Message}
+	}
+	if result.Err != nil {
+		return false, fmt.Errorf("check %s of %s: %w", key, t.Name, result.Err)
+	}
+	return string(result.Rows[0][0]) == "t", nil
+}
+
+// NotOfType reports whether a statement failed because a text was not a value of its type.
+func NotOfType(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && strings.HasPrefix(refusal.Code, "22")
+}
+
+// firstUserOID is the lowest OID of a type that is not built in.
+const firstUserOID = 16384
+
+// Ours returns the condition of outboxes[].only. Like the other conditions it may be NULL: negate it with IS NOT TRUE.
+func (t *Table) Ours() string {
+	var terms []string
+	for _, name := range slices.Sorted(maps.Keys(t.Only)) {
+		switch values, null := t.selected(name), Column(name)+" IS NULL"; len(values) {
+		case len(t.Only[name]):
+			terms = append(terms, t.isOneOf(name, values))
+		case 0:
+			terms = append(terms, null)
+		default:
+			terms = append(terms, "("+null+" OR "+t.isOneOf(name, values)+")")
+		}
+	}
+	return And(terms...)
+}
+
+// selected returns the values of a column of outboxes[].only, without NULL.
+func (t *Table) selected(column string) []string { return notNull(t.Only[column]) }
+
+func notNull(values []string) []string {
+	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return value == event.Null })
+}
+
+func (t *Table) isOneOf(column string, values []string) string {
+	in := " IN (" + list(values, Literal) + ")"
+	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
+	if oid := t.typeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
+		return And(Column(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
+	}
+	return Column(column) + in
+}
+
+func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
+
+// isPending returns the condition for pending rows. column is the mark's column as SQL.
+func (m Mark) isPending(column string, flag bool) string {
+	values := notNull(m.Pending)
+	in := column + " IN (" + list(values, Literal) + ")"
+	switch {
+	case len(values) > 0 && len(values) < len(m.Pending):
+		return "(" + column + " IS NULL OR " + in + ")"
+	case len(values) > 0:
+		return in
+	case len(m.Pending) > 0:
+	case m.Done != "":
+		return column + " IS DISTINCT FROM " + Literal(m.Done)
+	case flag:
+		return column + " IS NOT TRUE"
+	}
+	return column + " IS NULL"
+}
+
+// Unpublished returns the condition for our rows that are pending. Without a mark, all are.
+func (t *Table) Unpublished() string {
+	if t.MarkColumn() == "" {
+		return t.Ours()
+	}
+	return And(t.Published.isPending(Column(t.MarkColumn()), t.flagged()), t.Ours())
+}
+
+// Done returns the condition for our rows that are marked as published. Without a mark, none is.
+func (t *Table) Done() string {
+	column := Column(t.MarkColumn())
+	switch {
+	case t.MarkColumn() == "":
+		return "false"
+	case t.Published.Done != "":
+		return And(column+" = "+Literal(t.Published.Done), t.Ours())
+	}
+	return And("NOT ("+t.Published.isPending(column, t.flagged())+")", t.Ours())
+}
+
+// Stays returns the condition for rows that must not be deleted, however old: those of others, those in a third state and, if polling
+// marks rows, pending ones. It is never NULL.
+func (t *Table) Stays() string {
+	switch {
+	case !t.Marks:
+		return "(" + t.Unpublished() + " OR " + t.Done() + ") IS NOT TRUE"
+	case len(t.Only) == 0 && !t.Published.hasValues(): // the same, in the form that the index has
+		return t.Unpublished()
+	}
+	return "(" + t.Done() + ") IS NOT TRUE"
+}
+
+// Finish returns the statement that marks published rows, or deletes them. The caller adds WHERE, with Unpublished.
+func (t *Table) Finish() string {
+	if t.Deletes {
+		return "DELETE" + t.From()
+	}
+	value := t.now(t.MarkColumn())
+	switch {
+	case t.Published.Done != "":
+		value = Literal(t.Published.Done)
+	case t.flagged():
+		value = "true"
+	case t.inMillis():
+		value = "(extract(epoch FROM now()) * 1000)::bigint"
+	}
+	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
+	if t.Published.At != "" {
+		sql += ", " + ident(t.Published.At) + " = " + t.now(t.Published.At)
+	}
+	return sql
+}
+
+// Lock returns a statement that takes the table locks of Finish. LOCK TABLE needs more than a privilege on one column. EXPLAIN locks the
+// table, its partitions and their indexes, and fires no trigger.
+func (t *Table) Lock() string {
+	if t.Deletes || t.Published.Column != "" { // this also fails for a value that is too long, before a row is sent
+		return "EXPLAIN " + t.Finish()
+	}
+	return "EXPLAIN UPDATE " + t.Quoted() + " SET " + PublishedAt + " = NULL"
+}
+
+// markName quotes a column of the mark, unless it is the usual one.
+func markName(column string) string {
+	if column == PublishedAt {
+		return column
+	}
+	return ident(column)
+}

@@ -1,0 +1,205 @@
+// Package outboxsql knows the SQL of an outbox table: its columns, the order of its rows, which rows are to be published, and how they
+// are read and marked. Expressions and conditions are for the alias t. They never look into JSON, because one invalid row would fail the
+// statement. They contain configured values as literals, so they must not become part of a format string.
+package outboxsql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+)
+
+// Spec is an outbox table as it is configured.
+type Spec struct {
+	*event.Table
+	OrderBy   []string // empty: Due, and then seq or an integer id
+	Due       string   // the column with the time before which polling leaves a row alone, or ""
+	TimeZone  string   // of the times that have none; "": the default of the session
+	Published Mark     // outboxes[].published; see MarkColumn
+	Marks     bool     // polling marks published rows
+	Deletes   bool     // polling deletes them. With a slot, neither is set.
+}
+
+// Quoted returns the table's name, quoted for SQL.
+func (s Spec) Quoted() string { return Quote(s.Name) }
+
+// Table is a Spec with the columns that the table has.
+type Table struct {
+	Spec
+	Binding *event.Binding
+	order   Order
+}
+
+// Querier is a connection or a transaction.
+type Querier interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+}
+
+// ErrMissing is the error of Open for a table that does not exist.
+var ErrMissing = errors.New("the table does not exist")
+
+// Open describes a table from the catalog, which needs no privilege on it. If the table does not fit s, the error is an
+// *event.SchemaError.
+func Open(ctx context.Context, q Querier, s Spec) (*Table, error) {
+	columns, err := Columns(ctx, q, s.Name)
+	if err == nil && len(columns) == 0 {
+		err = ErrMissing
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read columns of %s: %w", s.Name, err)
+	}
+	return open(ctx, q, s, columns)
+}
+
+func open(ctx context.Context, q Querier, s Spec, columns []event.Column) (*Table, error) {
+	t, err := Describe(s, columns)
+	if err == nil {
+		err = t.checkValues(ctx, q)
+	}
+	if err == nil {
+		err = t.checkZone(ctx, q)
+	}
+	if err == nil {
+		err = t.order.readConstraints(ctx, q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// Describe is Open without a server. It knows no constraints, and does not check configured values against their columns' types.
+func Describe(s Spec, columns []event.Column) (*Table, error) {
+	binding, err := s.BindColumns(columns)
+	if err != nil {
+		return nil, err
+	}
+	t := &Table{Spec: s, Binding: binding}
+	if err := t.checkDue(); err != nil {
+		return nil, err
+	}
+	if err := t.require("order_by", s.OrderBy...); err != nil {
+		return nil, err
+	}
+	if err := t.checkMark(); err != nil {
+		return nil, err
+	}
+	t.order = t.chooseOrder()
+	return t, nil
+}
+
+// Partial is Describe for a caller that only counts rows, also while the table does not fit s.
+func Partial(s Spec, columns []event.Column) *Table {
+	t := &Table{Spec: s}
+	t.Binding, _ = s.BindColumns(columns) // it has the columns that fit
+	t.order = t.chooseOrder()
+	return t
+}
+
+// Columns reads the columns of a table from the catalog. It returns none if the table does not exist. For a domain, it returns the base
+// type.
+func Columns(ctx context.Context, q Querier, table string) ([]event.Column, error) {
+	schema, name, _ := strings.Cut(table, ".")
+	const query = `WITH RECURSIVE typed AS (
+		SELECT a.attnum, a.attname, t.oid, t.typbasetype FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
+		JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE n.nspname = $1 AND c.relname = $2 AND a.attnum > 0 AND NOT a.attisdropped
+		UNION ALL SELECT d.attnum, d.attname, t.oid, t.typbasetype FROM typed d JOIN pg_type t ON t.oid = d.typbasetype)
+		SELECT attname, oid FROM typed WHERE typbasetype = 0 ORDER BY attnum`
+	rows, err := q.Query(ctx, query, schema, name)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[event.Column])
+}
+
+// require returns an error unless the table has the columns that a key names.
+func (t *Table) require(key string, columns ...string) error {
+	for _, name := range columns {
+		if name != "" && !t.Has(name) {
+			return &event.SchemaError{Table: t.Name, Column: name, Reason: "set as " + key + ", but not in the table"}
+		}
+	}
+	return nil
+}
+
+// Has reports whether the table has a column.
+func (t *Table) Has(column string) bool { return t.typeOf(column) != 0 }
+
+func (t *Table) typeOf(column string) uint32 {
+	columns := t.Binding.Columns()
+	if i := slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == column }); i >= 0 {
+		return columns[i].TypeOID
+	}
+	return 0
+}
+
+// IsInteger reports whether a column has one of the integer types.
+func IsInteger(c event.Column) bool { return isInteger(c.TypeOID) }
+
+func isInteger(oid uint32) bool {
+	return oid == pgtype.Int8OID || oid == pgtype.Int4OID || oid == pgtype.Int2OID
+}
+
+func isTime(oid uint32) bool {
+	return oid == pgtype.TimestamptzOID || oid == pgtype.TimestampOID || oid == pgtype.DateOID
+}
+
+func isText(oid uint32) bool {
+	return oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid == pgtype.BPCharOID
+}
+
+// IDName returns the name of the id's column.
+func (t *Table) IDName() string { return t.Binding.IDColumn() }
+
+// ID returns the id's column as SQL.
+func (t *Table) ID() string { return Column(t.IDName()) }
+
+// Key returns the two values that event.Binding.AppendKey takes, as a list for SELECT.
+func (t *Table) Key() string { return t.ID() + ", " + Column(t.CreatedName()) }
+
+// From returns the table with its alias, after the word FROM and a leading space.
+func (s Spec) From() string { return " FROM " + s.Quoted() + " AS t" }
+
+// Quote returns schema.table, quoted for SQL.
+func Quote(table string) string { return pgquote.Table(table) }
+
+// Column returns a column of t as SQL; NULL if name is "".
+func Column(name string) string {
+	if name == "" {
+		return "NULL"
+	}
+	return "t." + ident(name)
+}
+
+func ident(name string) string { return pgquote.Ident(name) }
+
+// Literal quotes a value for either setting of standard_conforming_strings. PostgreSQL reads it as a value of the type that it is compared with.
+func Literal(value string) string { return pgquote.Literal(value) }
+
+// list applies sql to each item, and joins the results with commas.
+func list(items []string, sql func(string) string) string {
+	all := make([]string, len(items))
+	for i, item := range items {
+		all[i] = sql(item)
+	}
+	return strings.Join(all, ", ")
+}
+
+// And returns the condition that all terms hold. A term with OR needs parentheses.
+func And(terms ...string) string {
+	terms = slices.DeleteFunc(slices.Clone(terms), func(term string) bool { return term == "true" })
+	if len(terms) == 0 {
+		return "true"
+	}
+	return strings.Join(terms, " AND ")
+}

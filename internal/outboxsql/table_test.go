@@ -1,0 +1,199 @@
+package outboxsql_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+// odd is a value that breaks careless quoting.
+const odd = `it's 100%s \ $1`
+
+const mixed = `CREATE TYPE state AS ENUM ('NEW', 'SENT', 'FAILED');
+CREATE TABLE "Out" ("Id" text COLLATE "en-x-icu" PRIMARY KEY, "Body" text, "Key" text, "State" state, "Flag" bool, "Sent" timestamp, "N" smallint,
+	"Code" char(4), "Millis" bigint, "Local" timestamp, "Tx" xid8 NOT NULL);
+INSERT INTO "Out" VALUES ('A', 'no JSON', $q$` + odd + `$q$, 'NEW', NULL, NULL, 0, 'x', 1000, '1970-01-01 09:00:01', '10'),
+	('B', '{}', 'all', 'SENT', true, now(), 1, 'y', 2000, '1970-01-01 09:00:02', '10'),
+	('a', '{}', NULL, 'FAILED', false, NULL, NULL, NULL, 9223372036854775807, NULL, '9')`
+
+func spec(change func(*outboxsql.Spec)) outboxsql.Spec {
+	s := outboxsql.Spec{Table: &event.Table{Name: "public.Out", Kind: event.KindEvent, Columns: event.Columns{ID: "Id", Payload: "Body"}}, OrderBy: []string{"Id"}}
+	s.Fields = map[string]event.Field{"aggregate_type": {Value: "t"}, "aggregate_id": {Value: "i"}, "event_type": {Value: "e"}}
+	change(&s)
+	return s
+}
+
+// scene is a transaction on the table of mixed.
+type scene struct {
+	*outboxsql.Table
+	t  *testing.T
+	tx pgx.Tx
+}
+
+func (s scene) exec(sql string) {
+	s.t.Helper()
+	if _, err := s.tx.Exec(s.t.Context(), sql); err != nil {
+		s.t.Fatalf("%s: %v", sql, err)
+	}
+}
+
+// column returns the first values of a query's rows, joined.
+func (s scene) column(sql string) (all string) {
+	s.t.Helper()
+	if err := outboxsql.Rows(s.t.Context(), s.tx, sql, nil, func(row decoder.Tuple) error { all += string(row[0].Data); return nil }); err != nil {
+		s.t.Fatalf("%s: %v", sql, err)
+	}
+	return all
+}
+
+func (s scene) want(condition, ids string) {
+	s.t.Helper()
+	order, _ := s.Order()
+	if got := s.column("SELECT " + s.ID() + s.From() + " WHERE " + condition + " ORDER BY " + order.SQL()); got != ids {
+		s.t.Errorf("%s: rows %q, want %q", condition, got, ids)
+	}
+}
+
+// scenes creates the table, and returns a function that checks it with a Spec and rolls back. Its error is that of Open.
+func scenes(t *testing.T) func(func(*outboxsql.Spec), func(scene)) error {
+	t.Helper()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, mixed+"; DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET TimeZone = ''Asia/Tokyo''', current_database()); END $$")
+	conn := testkit.Connect(t, url)
+	return func(change func(*outboxsql.Spec), check func(scene)) (err error) {
+		s := scene{t: t}
+		if s.tx, err = conn.Begin(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = s.tx.Rollback(t.Context()) }()
+		s.exec(strings.Join(outboxsql.AsReplicated, ";"))
+		if s.Table, err = outboxsql.Open(t.Context(), s.tx, spec(change)); err == nil {
+			check(s)
+		}
+		return err
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEachKindOfMarkSelectsAndFinishesRows(t *testing.T) {
+	with := scenes(t)
+	for _, c := range []struct {
+		mark           outboxsql.Mark
+		pending, after string
+	}{
+		{outboxsql.Mark{Column: "Sent"}, "Aa", "ABa"},
+		{outboxsql.Mark{Column: "Flag"}, "Aa", "ABa"},
+		{outboxsql.Mark{Column: "N", Done: "1"}, "Aa", "ABa"},
+		{outboxsql.Mark{Column: "State", Pending: []string{"NEW"}, Done: "SENT", At: "Sent"}, "A", "AB"},
+		{outboxsql.Mark{Column: "Key", Pending: []string{odd, "other"}, Done: "all"}, "A", "AB"},
+	} {
+		must(t, with(func(s *outboxsql.Spec) { s.Marks, s.Published = true, c.mark }, func(s scene) {
+			s.want(s.Unpublished(), c.pending)
+			s.want(s.Done(), "B")
+			s.want(s.Stays(), "Aa")
+			s.exec(s.Lock() + ";" + s.Finish() + " WHERE " + s.Unpublished())
+			s.want(s.Unpublished(), "")
+			s.want(s.Done(), c.after)
+		}))
+	}
+}
+
+func TestOnlySelectsTheSameRowsInSQLAndFromASlot(t *testing.T) {
+	with := scenes(t)
+	for _, c := range [][3]string{{"Key", odd, "A"}, {"Flag", "true", "B"}, {"Flag", "no", "a"}, {"N", "01", "B"}, {"Code", "x", "A"}, {"State", "FAILED", "a"}} {
+		must(t, with(func(s *outboxsql.Spec) { s.Only = map[string][]string{c[0]: {c[1]}} }, func(s scene) {
+			s.want(s.Ours(), c[2])
+			s.want("NOT ("+s.Stays()+")", c[2])
+			must(t, outboxsql.Rows(t.Context(), s.tx, "SELECT "+s.All()+s.From(), nil, func(row decoder.Tuple) error {
+				if s.Binding.Selects(row) != (string(row[0].Data) == c[2]) {
+					t.Errorf("%v: Selects differs for row %s", c, row[0].Data)
+				}
+				return nil
+			}))
+		}))
+	}
+}
+
+func TestValueThatDoesNotFitIsNamed(t *testing.T) {
+	with := scenes(t)
+	for want, change := range map[string]func(*outboxsql.Spec){
+		`"new"`: func(s *outboxsql.Spec) { s.Only = map[string][]string{"State": {"NEW", "new"}} },
+		`"yes"`: func(s *outboxsql.Spec) { s.Published = outboxsql.Mark{Column: "N", Done: "yes"} },
+		"also a value": func(s *outboxsql.Spec) {
+			s.Published = outboxsql.Mark{Column: "Flag", Done: "t", Pending: []string{"true"}}
+		},
+		"neither":          func(s *outboxsql.Spec) { s.Published.Column = "State" },
+		"set as published": func(s *outboxsql.Spec) { s.Published.Column = "sent" },
+		"set published.done": func(s *outboxsql.Spec) {
+			s.Marks, s.Published = true, outboxsql.Mark{Column: "N", Pending: []string{"0"}}
+		},
+	} {
+		var schema *event.SchemaError
+		if err := with(change, func(scene) {}); !errors.As(err, &schema) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestTimesAndListsOfColumnsAreCompared(t *testing.T) {
+	with := scenes(t)
+	for _, created := range []string{"Millis", "Local"} {
+		must(t, with(func(s *outboxsql.Spec) { s.Columns.CreatedAt, s.OrderBy = created, []string{"Tx", "Id"} }, func(s scene) {
+			s.want(s.Created("<", time.Unix(2, 0)), "A")
+			s.want(s.CreatedAt()+" = to_timestamp(2)", "B")
+			order, _ := s.Order()
+			s.want(order.Compare("<=", []string{"10", "A"}), "aA")
+			if doubt := order.Doubt(); doubt != "" {
+				t.Error(doubt)
+			}
+		}))
+	}
+}
+
+func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
+	with, fallback := scenes(t), odd
+	for _, id := range []event.Field{{Value: "i"}, {Column: "Key"}, {Column: "Key", Default: &fallback}, {Column: "Body", Path: "a"}} {
+		for _, mark := range []outboxsql.Mark{{Column: "Flag"}, {Column: "State", Pending: []string{"NEW"}, Done: "SENT"}} {
+			must(t, with(func(s *outboxsql.Spec) { s.Fields["aggregate_id"], s.Published, s.Marks = id, mark, true }, func(s scene) {
+				before, err := s.Access(t.Context(), s.tx, "Id")
+				must(t, err)
+				for _, create := range []string{strings.Replace(before.CreateIndex[0], "CONCURRENTLY", "", 1), "DO $x$" + s.IndexBlock() + "$x$"} {
+					s.exec("SAVEPOINT s; SET LOCAL enable_sort = off; " + create)
+					after, err := s.Access(t.Context(), s.tx, "Id")
+					order, _ := s.Order()
+					plan := s.column("EXPLAIN SELECT" + s.From() + " WHERE " + s.Unpublished() + " AND " + s.Partition() + " = 0 ORDER BY " + order.SQL())
+					if err != nil || before.Indexed || !after.Indexed || strings.Contains(plan, "Sort") {
+						t.Errorf("%s: found before %v, after %v, %v: %s", create, before.Indexed, after.Indexed, err, plan)
+					}
+					s.exec("ROLLBACK TO s")
+				}
+			}))
+		}
+	}
+}
+
+func TestZonelessMarkIsWrittenInServerZone(t *testing.T) {
+	with := scenes(t)
+	for _, mark := range []outboxsql.Mark{{Column: "Sent"}, {Column: "Flag", At: "Sent"}} {
+		if err := with(func(s *outboxsql.Spec) { s.Published, s.Marks = mark, true }, func(s scene) {
+			s.exec(s.Finish() + " WHERE " + s.Unpublished())
+			s.want(`"Sent" = now() AT TIME ZONE 'Asia/Tokyo'`, "Aa")
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package outboxsql
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// Takeover describes the rows that were no longer pending when tidegate first published a table: another relay has dealt with them. It
+// holds values of these rows and not the time, because created_at may come from another clock or time zone. It is stored as JSON.
+type Takeover struct {
+	Rows bool `json:"rows"` // there were such rows
+	// UpTo holds their highest created_at, and their highest value in the due column and the first other order column, by column.
+	UpTo map[string]string `json:"up_to,omitempty"`
+	// Pending holds the ids of up to maxPending pending rows between them.
+	Pending []string `json:"pending,omitempty"`
+	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
+	Others []string `json:"others,omitempty"`
+	// Recorded is false if NATS has no such record.
+	Recorded bool `json:"-"`
+}
+
+const maxPending, maxOthers = 500, 2000
+
+// longestID is the length in bytes up to which records list an id.
+const longestID = 100
+
+// settled returns the condition for our rows that are done, or in a third state.
+func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
+
+// ReadTakeover describes the rows that are not pending now. tx must have the settings AsReplicated.
+func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
+	k := Takeover{UpTo: map[string]string{}}
+	columns := []string{t.CreatedName()}
+	if !t.order.guessed {
+		columns = append(append(columns, t.Due), t.leading()...)
+	}
+	from := t.From() + " WHERE " + t.settled()
+	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {
+		return k, err
+	}
+	for _, name := range slices.Compact(columns) {
+		if name == "" {
+			continue
+		}
+		sql := "SELECT t." + t.sortKey(name) + from + " AND " + Column(name) + " IS NOT NULL ORDER BY 1 DESC LIMIT 1"
+		err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			k.UpTo[name] = string(row[0].Data)
+			return nil
+		})
+		if err != nil {
+			return k, err
+		}
+	}
+	var err error
+	if k.Pending, err = t.ids(ctx, tx, And(t.Unpublished(), t.upTo(k)), maxPending); err == nil && t.Published.Done != "" {
+		k.Others, err = t.ids(ctx, tx, And(t.settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
+	}
+	return k, err
+}
+
+// ids returns the ids of some rows that meet a condition. It leaves out long ones.
+func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids []string, err error) {
+	id := t.ID() + "::text"
+	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= "+strconv.Itoa(longestID)) + " LIMIT " + strconv.Itoa(most)
+	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		ids = append(ids, string(row[0].Data))
+		return nil
+	})
+	return ids, err
+}
+
+func (t *Table) upTo(k Takeover) string {
+	var terms []string
+	for _, name := range slices.Sorted(maps.Keys(k.UpTo)) {
+		if t.Has(name) {
+			terms = append(terms, "(t."+t.sortKey(name)+" > "+Literal(k.UpTo[name])+") IS NOT TRUE")
+		}
+	}
+	return And(terms...)
+}
+
+// Before returns the condition for the rows that k describes.
+func (t *Table) Before(k Takeover) string {
+	if !k.Rows {
+		return "false"
+	}
+	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + list(ids, Literal) + "]::text[])" }
+	before := And(t.settled(), t.upTo(k), isNot(k.Pending))
+	if t.Marks && len(k.Others) > 0 { // if such a row is done now, polling has published it
+		before = And(before, "(("+t.Done()+") IS NOT TRUE OR "+isNot(k.Others)+")")
+	}
+	return before
+}
+
+// Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column
+// bounds them, or more rows were pending between them than k lists.
+func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
+	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
+		return false, nil
+	}
+	later, err := one(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
+		return " WHERE " + And(t.ID()+" = $1", t.Ours(), "("+t.Before(k)+") IS NOT TRUE")
+	})
+	return err == nil && later.Values == nil, err
+}
+
+// PendingSince returns the condition for the pending rows that may not have been pending at a takeover.
+func (t *Table) PendingSince(k Takeover) string {
+	if !k.Rows {
+		return "false"
+	}
+	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
+}

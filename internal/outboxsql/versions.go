@@ -1,0 +1,62 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Versions tells cheaply which tables may have changed in the catalog.
+type Versions struct {
+	// Tables has for each table a text that changes with its own catalog rows and those of its partitions, with any publication, and with
+	// any enum. It can miss a change of another type, or of the role.
+	Tables  []string
+	OIDs    []uint32 // of the tables that have the names
+	Checked uint64   // see changes.State
+}
+
+// An update gives a catalog row a new xmin. Sums and counts are far cheaper than lists.
+const versionsSQL = `
+WITH RECURSIVE wanted AS (
+	SELECT w.n, c.oid, concat_ws(' ', s.xmin, row_security_active(c.oid)) AS own
+	  FROM unnest($1::name[], $2::name[]) WITH ORDINALITY w(schema, name, n), pg_namespace s,
+	       LATERAL (SELECT oid FROM pg_class WHERE relname = w.name AND relnamespace = s.oid OFFSET 0) c
+	 WHERE s.nspname = w.schema
+), part(n, root, oid, version) AS (
+	SELECT n, oid, oid, concat_ws(' ', own,
+	       (SELECT count(*) || ' ' || sum(xmin::text::int8) FROM pg_attribute WHERE attrelid = wanted.oid AND attnum > 0)) FROM wanted
+	UNION ALL
+	SELECT n, root, i.inhrelid, i.xmin::text FROM part, LATERAL (SELECT inhrelid, xmin FROM pg_inherits WHERE inhparent = part.oid OFFSET 0) i
+), shared AS MATERIALIZED (
+	SELECT concat_ws(' ', (SELECT count(*) || ' ' || sum(xmin::text::int8) FROM pg_publication), (SELECT count(*) || ' ' || sum(xmin::text::int8) FROM pg_enum),
+	       (SELECT count(*) || ' ' || sum(xmin::text::int8) FROM pg_depend WHERE refclassid = 'pg_publication'::regclass)) AS version
+)
+SELECT n, root, md5((TABLE shared) || string_agg(concat_ws(' ', oid, version, (SELECT xmin FROM pg_class c WHERE c.oid = part.oid),
+           (SELECT count(*) || ' ' || sum(xmin::text::int8) FROM pg_index WHERE indrelid = part.oid)), ' ' ORDER BY oid)),
+       pg_snapshot_xmin(pg_current_snapshot())::text::int8
+  FROM part GROUP BY n, root`
+
+// ReadVersions reads the versions of tables, in the order of their names, with one query that takes no lock. That of a missing table is "".
+func ReadVersions(ctx context.Context, q Querier, tables []string) (v Versions, err error) {
+	schemas, names := make([]string, len(tables)), make([]string, len(tables))
+	for i, table := range tables {
+		schemas[i], names[i], _ = strings.Cut(table, ".")
+	}
+	var (
+		n       int
+		oid     uint32
+		version string
+	)
+	v.Tables, v.OIDs = make([]string, len(tables)), make([]uint32, len(tables))
+	rows, _ := q.Query(ctx, versionsSQL, schemas, names) // ForEachRow returns the error
+	_, err = pgx.ForEachRow(rows, []any{&n, &oid, &version, &v.Checked}, func() error {
+		v.Tables[n-1], v.OIDs[n-1] = version, oid
+		return nil
+	})
+	if err != nil {
+		return v, fmt.Errorf("read versions of the published tables: %w", err)
+	}
+	return v, nil
+}

@@ -1,0 +1,88 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+)
+
+// Fault is a reason why changes of a table get no events, or wrong ones.
+type Fault struct {
+	Table string
+	Why   string
+	Fix   string
+}
+
+// Again returns the advice to repeat the command.
+func Again(table string) string {
+	return "run tidegate migrate capture " + shquote.Word(table) + " with the options of the first run"
+}
+
+// Broken returns the captures that have ended, or whose events are taken for those of another table. layers has the configured outboxes,
+// each with its table of features or "". Captures into other outboxes are left out.
+func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[string]string) (faults []Fault, err error) {
+	for _, c := range all {
+		layer, ours := layers[c.Outbox]
+		renewed := slices.ContainsFunc(all, func(other Installed) bool { return other.Table == c.MadeFor })
+		switch {
+		case !ours, c.Table == "" && renewed:
+		case c.Table == "":
+			faults = append(faults, Fault{
+				c.MadeFor, "the capture has ended: the table or its triggers were dropped, as by ogr2ogr -overwrite or shp2pgsql -d",
+				fmt.Sprintf("%s; if the end was intended: DROP FUNCTION IF EXISTS %s(), %[2]s(integer)", Again(c.MadeFor), c.Function),
+			})
+		case c.Replaced && !renewed:
+			faults = append(faults, Fault{
+				c.MadeFor, "the capture has ended: the table was replaced, and the triggers are on " + c.Table,
+				"run tidegate migrate capture " + shquote.Word(c.Table) + " --remove, then " + Again(c.MadeFor),
+			})
+		case !c.Enabled:
+			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})
+		case c.Features && layer != "" && layer != c.Table:
+			var view bool // which may show the captured table
+			if err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_views WHERE schemaname || '.' || viewname = $1)", layer).Scan(&view); err != nil {
+				return nil, fmt.Errorf("look for view %s: %w", layer, err)
+			}
+			if !view {
+				faults = append(faults, Fault{
+					c.Table, "its captured changes in " + c.Outbox + " are published as changes of " + layer,
+					"correct outboxes[].feature.table, or " + OwnOutbox(c.Table, c.Outbox),
+				})
+			}
+		}
+	}
+	return faults, nil
+}
+
+// Faults returns what Broken does, and the tables whose changes wait in tidegate.uncaptured.
+func Faults(ctx context.Context, db *pgx.Conn, layers map[string]string) ([]Fault, error) {
+	all, err := List(ctx, db)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	faults, err := Broken(ctx, db, all, layers)
+	if err != nil {
+		return nil, err
+	}
+	tables, err := waiting(ctx, db)
+	for _, c := range all {
+		if _, ours := layers[c.Outbox]; ours && slices.Contains(tables, c.Table) {
+			faults = append(faults, Fault{c.Table, "changes wait in tidegate.uncaptured", "if that lasts, remove the cause in its column problem, then " + Again(c.Table)})
+		}
+	}
+	return faults, err
+}
+
+// waiting returns the tables that have changes in tidegate.uncaptured. Partitions count as their table.
+func waiting(ctx context.Context, db *pgx.Conn) (tables []string, err error) {
+	const query = `SELECT array(SELECT n.nspname || '.' || c.relname FROM (SELECT DISTINCT relation FROM tidegate.uncaptured_rows) AS u
+		JOIN pg_class c ON c.oid = coalesce(pg_partition_root(u.relation), u.relation) JOIN pg_namespace n ON n.oid = c.relnamespace)`
+	if err := db.QueryRow(ctx, query).Scan(&tables); err != nil {
+		return nil, fmt.Errorf("read tidegate.uncaptured: %w", err)
+	}
+	return tables, nil
+}

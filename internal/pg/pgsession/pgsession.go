@@ -1,0 +1,84 @@
+// Package pgsession gives a PostgreSQL connection settings that hold for all of its statements, and for no other client's.
+//
+// On a direct connection they are settings of the session. A pooler in transaction mode shares its sessions among clients, so
+// there they are sent at the start of each transaction, in the same round trip, and end with it. Behind a pooler, send a batch only
+// inside a transaction, and use neither pipelines nor statements that refuse to run in a transaction.
+package pgsession
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+)
+
+// Setting is a run-time parameter of PostgreSQL. Value has no quotes. An empty one is the default of the role.
+type Setting struct{ Name, Value string }
+
+// assignment returns what follows SET.
+func (s Setting) assignment() string {
+	if s.Value == "" {
+		return s.Name + " TO DEFAULT"
+	}
+	return s.Name + " = " + s.literal()
+}
+
+func (s Setting) literal() string {
+	if s.Value == "" {
+		return "NULL"
+	}
+	return pgquote.Literal(s.Value)
+}
+
+// dataKey is the key of the *prelude in the custom data of a pooled connection.
+const dataKey = "tidegate.prelude"
+
+// Detect finds out whether a new connection leads through a pooler, which reports process ids of its own. Without a call of
+// Detect, a connection counts as direct.
+func Detect(ctx context.Context, pg *pgconn.PgConn) error {
+	results, err := pg.Exec(ctx, "SET LOCAL statement_timeout = 0; "+readCommitted+
+		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery()").ReadAll()
+	if err != nil {
+		return err
+	}
+	if len(results) != 3 || len(results[2].Rows) != 1 || len(results[2].Rows[0]) != 2 {
+		return errors.New("read process id: unexpected result")
+	}
+	row := results[2].Rows[0]
+	if string(row[0]) == strconv.FormatUint(uint64(pg.PID()), 10) {
+		return nil
+	}
+	p := install(pg, string(row[1]) == "t")
+	pg.CustomData()[dataKey] = p
+	return p.set([]Setting{{"statement_timeout", ""}, {"role", ""}, {"search_path", ""}}) // another client may have changed them
+}
+
+// Pooled reports whether Detect has found a pooler. The connection must then keep nothing in its session, such as prepared
+// statements or locks.
+func Pooled(pg *pgconn.PgConn) bool { return pg.CustomData()[dataKey] != nil }
+
+// Set changes settings for all later transactions of a connection. Call it outside a transaction.
+func Set(ctx context.Context, pg *pgconn.PgConn, settings ...Setting) error {
+	p, pooled := pg.CustomData()[dataKey].(*prelude)
+	if pooled {
+		if err := p.set(settings); err != nil {
+			return err
+		}
+	}
+	var sql []string
+	for _, s := range settings {
+		// The server needs these two to read the message that contains the prelude. Poolers keep them for each client.
+		lexical := s.Name == "client_encoding" || s.Name == "standard_conforming_strings"
+		if !pooled || lexical && pg.ParameterStatus(s.Name) != s.Value {
+			sql = append(sql, "SET "+s.assignment())
+		}
+	}
+	if len(sql) == 0 {
+		return nil
+	}
+	return pg.Exec(ctx, strings.Join(sql, "; ")).Close()
+}

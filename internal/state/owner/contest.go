@@ -1,0 +1,48 @@
+package owner
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Contest is the note that a refused bridge leaves. It tells the owner, and outlives a restart of the refused bridge. It is the only
+// thing that such a bridge writes, and it has no effect on the owner's work.
+type Contest struct {
+	Owner Server    `json:"owner"`
+	Rival Server    `json:"rival"`
+	At    time.Time `json:"at"`
+}
+
+// Contest leaves the note.
+func (g *Guard) Contest(ctx context.Context, conn *publish.Conn, e *RivalError) error {
+	m, err := get(ctx, conn, parking.ContestKey(g.Source), &Contest{})
+	if err != nil {
+		return err
+	}
+	data, err := json.Marshal(Contest{e.Owner, e.Here, time.Now()})
+	if err == nil {
+		_, err = conn.Put(ctx, parking.ContestKey(g.Source), data, revisionOf(m))
+	}
+	return err
+}
+
+// LastContest returns the note. Its time is zero if there is none.
+func (g *Guard) LastContest(ctx context.Context, conn *publish.Conn) (c Contest, err error) {
+	_, err = get(ctx, conn, parking.ContestKey(g.Source), &c)
+	return c, err
+}
+
+// IsCopy reports whether a server is the rival of this contest, and still has no right to the source of a checkpoint. Otherwise a
+// waiting copy would take over at the owner's next restart. A server with a later timeline is a promoted standby.
+func (c *Contest) IsCopy(here *Server, cp *publish.Checkpoint) bool {
+	var owner Server
+	return cp != nil && json.Unmarshal(cp.Server, &owner) == nil && c.Rival.Is(here) && !owner.Is(here) && here.Timeline <= owner.Timeline
+}
+
+// ContestPrefix returns the prefix of the logical message with which a source tells the reader of a slot that it was refused. They need not
+// share NATS. The message has the name of the source.
+func ContestPrefix(slot string) string { return "tidegate.contest." + slot }

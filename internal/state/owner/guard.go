@@ -1,0 +1,213 @@
+package owner
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const (
+	// RenewEvery is how often a publishing bridge renews its claim.
+	RenewEvery = 2 * time.Second
+	// slotLease and pollLease are how long a claim has to stay unchanged before its bridge counts as stopped.
+	slotLease = 4 * RenewEvery
+	pollLease = 15 * time.Second
+	// clockDoubt is by how much the clocks of two bridges may differ. A claim that seems expired by less is still watched briefly.
+	clockDoubt = time.Minute
+	watchEvery = 250 * time.Millisecond
+)
+
+// claim says from which server a bridge publishes a source. With a slot, it is a part of the checkpoint.
+type claim struct {
+	Server
+	At time.Time `json:"at"`
+}
+
+// Guard compares the server of this process with the one that owns the source. It is safe for concurrent use.
+type Guard struct {
+	Source string
+	Polls  bool
+
+	mu      sync.Mutex
+	seen    []Server // to which postgres.url has led this process
+	renewAt time.Time
+	expired time.Time // when the last claim was written that Check has found expired
+}
+
+// Saw records that postgres.url leads to a server. If it leads to another one later, that is a restart or a failover, and no copy.
+func (g *Guard) Saw(here *Server) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !slices.ContainsFunc(g.seen, func(s Server) bool { return s.Is(here) }) {
+		g.seen = append(g.seen, *here)
+	}
+}
+
+// Reached reports whether postgres.url has led this process to a server.
+func (g *Guard) Reached(server *Server) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.ContainsFunc(g.seen, func(s Server) bool { return s.Is(server) })
+}
+
+func (g *Guard) knows(c *claim) bool { return c == nil || g.Reached(&c.Server) }
+
+// RivalError means that the source is being published from another server.
+type RivalError struct {
+	Source      string
+	Owner, Here Server
+}
+
+func (e *RivalError) Error() string {
+	return fmt.Sprintf("source %q is being published from %s, and this is another server: %s", e.Source, &e.Owner, &e.Here)
+}
+
+// Separate is the advice for a second environment.
+const Separate = "give it a source.name, streams and NATS credentials of its own: see docs/environments.md"
+
+// Hint returns what to change.
+func (e *RivalError) Hint() string {
+	return "if this is another database, such as a copy of production, " + Separate + ". If it replaces the other server, stop the bridge there first"
+}
+
+// Exit returns the error with its exit code.
+func (e *RivalError) Exit() error {
+	return &exitcode.Error{Code: exitcode.Drift, Err: e, Hint: e.Hint()}
+}
+
+// Check returns a rival if a bridge is publishing the source from a server that this process has never reached. To find that out, it
+// watches a recent claim of such a server until it is renewed or has expired, after a call of waits. It writes nothing.
+func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, waits func(owner *Server)) (*RivalError, error) {
+	g.Saw(here)
+	first, err := g.read(ctx, conn)
+	if err != nil || g.knows(first) {
+		return nil, err
+	}
+	lease := slotLease
+	if g.Polls {
+		lease = pollLease
+	}
+	left := min(lease, lease-time.Since(first.At))
+	if left < -clockDoubt {
+		g.outlive(first)
+		return nil, nil
+	}
+	waits(&first.Server)
+	for end := time.Now().Add(max(left, RenewEvery*3/2)); time.Now().Before(end); {
+		if err := retry.Sleep(ctx, watchEvery); err != nil {
+			return nil, err
+		}
+		now, err := g.read(ctx, conn)
+		if err != nil || g.knows(now) {
+			return nil, err
+		}
+		if !now.At.Equal(first.At) {
+			return &RivalError{g.Source, now.Server, *here}, nil
+		}
+	}
+	g.outlive(first)
+	return nil, nil
+}
+
+// read returns the claim, or nil if there is none.
+func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
+	c := &claim{}
+	if g.Polls {
+		m, err := get(ctx, conn, parking.OwnerKey(g.Source), c)
+		if m == nil || c.Started.IsZero() {
+			return nil, err
+		}
+		return c, nil
+	}
+	cp, err := ReadCheckpoint(ctx, conn, g.Source)
+	if cp == nil || json.Unmarshal(cp.Server, &c.Server) != nil {
+		return nil, err
+	}
+	c.At = cp.WrittenAt
+	return c, nil
+}
+
+// ReadCheckpoint is Conn.ReadCheckpoint, but answers at once if the bucket does not exist.
+func ReadCheckpoint(ctx context.Context, conn *publish.Conn, source string) (*publish.Checkpoint, error) {
+	if _, err := conn.JetStream().Stream(ctx, "KV_"+publish.Bucket); errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	return conn.ReadCheckpoint(ctx, source)
+}
+
+// get reads a record from the bucket of parked rows into a value. One that cannot be decoded leaves the value as it is.
+func get(ctx context.Context, conn *publish.Conn, key string, into any) (*publish.Message, error) {
+	m, err := conn.Get(ctx, key)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	if m != nil {
+		_ = json.Unmarshal(m.Data, into)
+	}
+	return m, err
+}
+
+// Due reports whether the caller is to call Renew now.
+func (g *Guard) Due() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if time.Now().Before(g.renewAt) {
+		return false
+	}
+	g.renewAt = time.Now().Add(RenewEvery)
+	return true
+}
+
+// Renew renews the claim of a polling source, whose server has just answered. It reports false, and writes nothing, if another server
+// has claimed the source since the Check that the caller has passed.
+func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (owns bool, err error) {
+	g.Saw(here)
+	for {
+		var old claim
+		m, err := get(ctx, conn, parking.OwnerKey(g.Source), &old)
+		if err != nil {
+			return true, err
+		}
+		if !old.Started.IsZero() && !g.knows(&old) && !g.hasOutlived(&old) {
+			return false, nil
+		}
+		data, err := json.Marshal(claim{Server: *here, At: time.Now()})
+		if err != nil {
+			return true, err
+		}
+		if _, err = conn.Put(ctx, parking.OwnerKey(g.Source), data, revisionOf(m)); !errors.Is(err, publish.ErrChanged) {
+			return true, err
+		}
+	}
+}
+
+// hasOutlived reports whether Check has seen a claim expire.
+func (g *Guard) hasOutlived(c *claim) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return c.At.Equal(g.expired)
+}
+
+func (g *Guard) outlive(c *claim) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.expired = c.At
+}
+
+func revisionOf(m *publish.Message) uint64 {
+	if m == nil {
+		return 0
+	}
+	return m.Seq
+}

@@ -1,0 +1,293 @@
+package parking
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nuid"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Action is what a command asks the bridge to do.
+type Action string
+
+// The actions.
+const (
+	Retry   Action = "retry"   // publish parked rows, and the rows that wait behind them
+	Discard Action = "discard" // never publish parked rows
+	Forget  Action = "forget"  // remove discarded rows from the bucket
+	Publish Action = "publish" // publish rows of a table again, or for the first time
+	Copy    Action = "copy"    // begin to copy the existing rows of a published table
+)
+
+// Request is an entry that a command writes. Only commands write requests and only the bridge writes answers, so neither
+// overwrites the other. Both survive restarts.
+type Request struct {
+	Action Action `json:"action"`
+	// Rows are the rows to retry, discard or forget. A row that has changed since the command read it is refused.
+	Rows []Ref `json:"rows,omitempty"`
+
+	// For Publish: the rows of Table with these keys (event.AppendKey), in this order. The bridge waits until its saved
+	// checkpoint has reached After.
+	Table string   `json:"table,omitempty"`
+	Keys  []string `json:"keys,omitempty"`
+	After string   `json:"after,omitempty"` // an LSN
+	Late  string   `json:"late,omitempty"`  // the value of Tidegate-Late
+	Run   string   `json:"run,omitempty"`   // names a deliberate redelivery
+	More  bool     `json:"more,omitempty"`  // the command has more rows to publish; no other command may begin before them
+
+	// For Copy: Table, Run, and optionally west, south, east and north. A refusal has index 0.
+	Box []float64 `json:"bbox,omitempty"`
+}
+
+// Answer is the progress of the bridge with a request. Its key contains the revision of the request.
+type Answer struct {
+	Finished int            `json:"finished,omitempty"` // number of rows, from the first of the request
+	Refused  map[int]string `json:"refused,omitempty"`  // why rows were refused, by index in Rows or Keys
+	Done     bool           `json:"done,omitempty"`
+	// From is set by a polling source while it publishes the next rows: their messages are stored from this stream sequence on.
+	From uint64 `json:"from,omitempty"`
+}
+
+// Ref identifies a row at the revision at which it was read.
+type Ref struct {
+	Name     string `json:"name"`
+	Revision uint64 `json:"revision"`
+}
+
+// Ref returns a reference to the row at its current revision.
+func (r *Row) Ref() Ref { return Ref{Name: r.Name, Revision: r.Revision} }
+
+// IsAsSeen reports whether the row is as an operator saw it at ref.
+func (r *Row) IsAsSeen(ref Ref) bool {
+	return r.Revision == ref.Revision || r.Remapped != 0 && r.Remapped <= ref.Revision && ref.Revision < r.Revision
+}
+
+// Requests returns the pattern of the keys of a source's requests.
+func Requests(source string) string { return requestKey + source + ".*" }
+
+// PublishingKey returns the key of a source's request to publish rows. There is only one at a time.
+func PublishingKey(source string) string { return requestKey + source + ".publish" }
+
+// AnswerKey returns the key of the answer to the request with a revision.
+func AnswerKey(source string, revision uint64) string {
+	return fmt.Sprintf("%s%s.%d", answerKey, source, revision)
+}
+
+// RequestOf returns the revision of the request to which the answer with a key belongs. ok is false if the key is not an answer's.
+func RequestOf(source, key string) (revision uint64, ok bool) {
+	revision, err := strconv.ParseUint(strings.TrimPrefix(key, answerKey+source+"."), 10, 64)
+	return revision, err == nil
+}
+
+// Answers returns the pattern of the keys of a source's answers.
+func Answers(source string) string { return answerKey + source + ".*" }
+
+// ReadRequest returns the request in an entry.
+func ReadRequest(e *publish.Message) (*Request, error) {
+	var r Request
+	if err := exactjson.Unmarshal(e.Data, &r); err != nil {
+		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
+	}
+	if r.Action != Retry && r.Action != Discard && r.Action != Forget && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
+		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
+	}
+	return &r, nil
+}
+
+// ReadAnswer returns the answer to the request with a revision, and the answer's own revision, which is 0 if there is none yet.
+// A revived request (see Settled) is Done, although its answer was removed.
+func ReadAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
+	if a, revision, err = storedAnswer(ctx, c, source, request); err != nil || a.Done {
+		return a, revision, err
+	}
+	settled, err := ReadSettled(ctx, c, source)
+	a.Done = err == nil && settled.Covers(request)
+	return a, revision, err
+}
+
+func storedAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
+	e, err := c.Get(ctx, AnswerKey(source, request))
+	if err != nil || e == nil || len(e.Data) == 0 {
+		return a, 0, err
+	}
+	if err := exactjson.Unmarshal(e.Data, &a); err != nil {
+		return a, 0, fmt.Errorf("read answer %s: %w", e.Key(), err)
+	}
+	return a, e.Seq, nil
+}
+
+// Fill turns m into the message that writes the answer to a subject.
+func (a *Answer) Fill(m *event.Message, source, subject string) {
+	for i, why := range a.Refused { // the answer has to fit into a message, as the request did
+		a.Refused[i] = short(why)
+	}
+	m.Reset()
+	m.Subject, m.Body = subject, encode(a)
+	m.Headers = append(m.Headers, event.Header{Name: event.HeaderMsgID})
+	m.SetID(WriteID(source))
+	if a.Done {
+		m.Headers = append(m.Headers, event.Header{Name: headerState, Value: answered})
+	}
+}
+
+func encode(v any) []byte {
+	data, err := exactjson.Marshal(v)
+	if err != nil {
+		panic("parking: " + err.Error()) // JSON holds all of these types
+	}
+	return data
+}
+
+// answered marks an answer that is Done, in the header headerState.
+const answered = "answered"
+
+// IsDone reports whether an entry is the last answer to its request. It needs only the headers.
+func IsDone(e *publish.Message) bool { return e.Header.Get(headerState) == answered }
+
+// Asked is a request that a command has written, with the last answer that it has read.
+type Asked struct {
+	Request
+	Answer
+	conn        *publish.Conn
+	source, key string
+	revision    uint64 // of the request
+	answer      uint64 // of the answer
+}
+
+// RowsOfRequest is the most rows that one request may name. The request has to fit into a message, and so does an answer that
+// refuses every row.
+const RowsOfRequest = 1000
+
+// Ask writes requests to retry, discard or forget rows, with up to RowsOfRequest rows in each.
+func Ask(ctx context.Context, c *publish.Conn, source string, action Action, rows []Ref) ([]*Asked, error) {
+	var requests []*Asked
+	for part := range slices.Chunk(rows, RowsOfRequest) {
+		a := &Asked{conn: c, source: source, key: requestKey + source + "." + nuid.Next()}
+		if err := a.write(ctx, Request{Action: action, Rows: part}); err != nil {
+			return nil, err
+		}
+		requests = append(requests, a)
+	}
+	return requests, nil
+}
+
+// AskCopy writes a request to copy a table, or the rows in a box. The bridge answers once the copy has begun.
+func AskCopy(ctx context.Context, c *publish.Conn, source, table string, box []float64) (*Asked, error) {
+	run := nuid.Next()
+	a := &Asked{conn: c, source: source, key: requestKey + source + "." + run}
+	return a, a.write(ctx, Request{Action: Copy, Table: table, Run: run, Box: box})
+}
+
+// Withdraw empties the request. A bridge that has read it already still carries it out.
+func (a *Asked) Withdraw(ctx context.Context) error {
+	_, err := a.conn.Put(ctx, a.key, nil, a.revision)
+	return err
+}
+
+// Publishing returns the source's last request to publish rows, finished or not. If there is none it returns an empty one that is
+// Done.
+func Publishing(ctx context.Context, c *publish.Conn, source string) (*Asked, error) {
+	a := &Asked{Answer: Answer{Done: true}, conn: c, source: source, key: PublishingKey(source)}
+	e, err := c.Get(ctx, a.key)
+	if err != nil || e == nil {
+		return a, err
+	}
+	a.revision = e.Seq
+	if len(e.Data) == 0 {
+		return a, nil
+	}
+	r, err := ReadRequest(e)
+	if err != nil {
+		return nil, err
+	}
+	a.Request = *r
+	a.Answer, a.answer, err = ReadAnswer(ctx, c, source, a.revision)
+	return a, err
+}
+
+// leftAfter is how long a command may take to write its next request.
+const leftAfter = 10 * time.Second
+
+// WaitForNext waits while the command that wrote a finished request may have more rows to publish. It returns nil if there are no
+// more, or if the command writes nothing for leftAfter, because it was killed. It returns ErrBusy if the command writes another
+// request.
+func (a *Asked) WaitForNext(ctx context.Context) error {
+	ticker := time.NewTicker(askEvery)
+	defer ticker.Stop()
+	for began := time.Now(); a.More && time.Since(began) < leftAfter; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ticker.C:
+		}
+		if e, err := a.conn.Get(ctx, a.key); err != nil {
+			return err
+		} else if e != nil && e.Seq != a.revision {
+			return ErrBusy
+		}
+	}
+	return nil
+}
+
+// Next replaces a finished request by the next one. It returns ErrBusy if another command was faster.
+func (a *Asked) Next(ctx context.Context, r Request) error { return a.write(ctx, r) }
+
+// ErrBusy means that another command is publishing rows of the source.
+var ErrBusy = errors.New("another verify --repair or replay of this source is running")
+
+func (a *Asked) write(ctx context.Context, r Request) error {
+	revision, err := a.conn.Put(ctx, a.key, encode(r), a.revision)
+	if errors.Is(err, publish.ErrChanged) {
+		return ErrBusy
+	}
+	if err == nil {
+		a.Request, a.revision, a.Answer, a.answer = r, revision, Answer{}, 0
+	}
+	return err
+}
+
+// askEvery is the interval at which a command looks for the answer.
+const askEvery = 100 * time.Millisecond
+
+// Wait returns when the bridge has finished the request, or when ctx ends. progress is called for each answer; it may be nil.
+func (a *Asked) Wait(ctx context.Context, progress func()) error {
+	ticker := time.NewTicker(askEvery)
+	defer ticker.Stop()
+	for {
+		answer, revision, err := storedAnswer(ctx, a.conn, a.source, a.revision)
+		if err != nil {
+			return err
+		}
+		if revision > a.answer {
+			a.Answer, a.answer = answer, revision
+			if progress != nil {
+				progress()
+			}
+		}
+		if a.Done {
+			return nil
+		}
+		if a.answer == 0 {
+			if e, err := a.conn.Get(ctx, a.key); err != nil || e == nil {
+				return cmp.Or(err, fmt.Errorf("wait for request %s: %w", a.key, errGone))
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ticker.C:
+		}
+	}
+}
+
+var errGone = errors.New("it was removed before the bridge answered it")

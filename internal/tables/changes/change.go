@@ -1,0 +1,76 @@
+// Package changes describes published tables and the changes of their rows. It does no I/O.
+package changes
+
+import (
+	"cmp"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+)
+
+// Shape is a published table as the catalog describes it. It must not change while it is in use.
+type Shape struct {
+	Name           string // "schema.table"
+	OID            uint32
+	Columns        []Column // the key, the published columns and the geometry, each once
+	Key, Published []int    // indexes in Columns
+	Geometry       int      // index in Columns; -1: none
+	Full           bool     // REPLICA IDENTITY FULL, also in every partition
+	Unfit          bool     // a partition may be fit only while it is empty
+	Parts          []uint32 // the OIDs of the table and its partitions
+}
+
+// Column is a column of a Shape. Its JSON is part of Signature.Content, so a new field must be omitted while it is empty.
+type Column struct {
+	Name    string
+	TypeOID uint32 // pg_attribute.atttypid
+	Type    pgjson.Type
+	As      string `json:",omitempty"` // its name in messages; "": Name
+}
+
+// appendName appends the column's name in messages as a JSON string.
+func (c *Column) appendName(dst []byte) []byte {
+	return pgjson.AppendString(dst, []byte(cmp.Or(c.As, c.Name)))
+}
+
+// Action is what a Change does. It is the event type of its message.
+type Action string
+
+// The actions. The last three are markers.
+const (
+	Created       Action = "created"
+	Changed       Action = "changed"
+	Removed       Action = "removed"
+	Existing      Action = "existing" // copied from the table
+	Truncated     Action = "truncated"
+	SnapshotBegin Action = "snapshot_begin"
+	SnapshotEnd   Action = "snapshot_end"
+)
+
+// IsMarker reports whether the action concerns the whole table.
+func (a Action) IsMarker() bool { return a == Truncated || a == SnapshotBegin || a == SnapshotEnd }
+
+// All is the aggregate id of a marker, and replaces the tokens of its subject that depend on a row.
+const All = "$all"
+
+// Change is one event of a table. A marker needs only its Action, and a copied row also Key and New.
+type Change struct {
+	Action Action
+	Key    []byte // the aggregate id: see Shape.AppendKey
+	// New and Old are in the order of Shape.Columns, with decoder.ValueUnchanged where a value is unknown. Removed has only Old.
+	// Created and Existing have only New.
+	New, Old decoder.Tuple
+	// NeedsCopy means that the row has a new key and lacks a value, which no consumer knows under that key.
+	NeedsCopy bool
+	// TooLarge is why values were left unread, or nil. Such a change is parked with its key.
+	TooLarge error
+
+	columns []Column // with the types that the values were written with; nil: those of the Shape
+	full    bool     // the whole old row was sent
+}
+
+// AppendKey appends the aggregate id of a row that is in the order of s.Columns.
+func (s *Shape) AppendKey(dst []byte, row decoder.Tuple) []byte {
+	return features.AppendKey(dst, row, s.Key)
+}

@@ -1,0 +1,110 @@
+package changes
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+)
+
+// A value of an enum that was added and then renamed looks, in the catalog, like one that was only added. The stream shows its first name.
+
+// Enum is a place in a table's rows that holds values of an enum.
+type Enum struct {
+	Column string
+	Path   []string // the fields of composite types that lead to it; arrays need no step
+	Labels []string
+}
+
+// digest identifies a label without showing it.
+func (e *Enum) digest(label string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", e.Column, e.Path, label))
+	return hex.EncodeToString(sum[:8])
+}
+
+func digestsOf(enums []Enum) map[string]bool {
+	all := map[string]bool{}
+	for _, e := range enums {
+		for _, label := range e.Labels {
+			all[e.digest(label)] = true
+			all[e.digest(strings.ToValidUTF8(label, "\uFFFD"))] = true // as Find sees it within an array or a composite
+		}
+	}
+	return all
+}
+
+// LabelFinder finds the labels in streamed rows that the enums did not have when the session began.
+type LabelFinder struct {
+	shape  *Shape
+	enums  []Enum
+	at     []int             // for each of enums its index in Shape.Columns
+	known  map[string]bool   // digests
+	values []map[string]bool // for each of enums some values that have no new label
+}
+
+const maxKnownValues, maxKnownBytes = 1024, 256
+
+// NewLabelFinder returns a finder for the enums of a shape.
+func NewLabelFinder(s *Shape, enums []Enum) *LabelFinder {
+	f := &LabelFinder{shape: s, enums: enums, known: digestsOf(enums)}
+	for _, e := range enums {
+		f.at = append(f.at, slices.IndexFunc(s.Columns, func(c Column) bool { return c.Name == e.Column }))
+		f.values = append(f.values, map[string]bool{})
+	}
+	return f
+}
+
+// Find returns the digests of the labels in a row that it has not met before. The row may be nil.
+func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
+	for n, i := range f.at {
+		if row == nil || row[i].Kind != decoder.ValueText || f.values[n][string(row[i].Data)] {
+			continue
+		}
+		var value any = string(row[i].Data)
+		if t := f.shape.Columns[i].Type; t.Kind != pgjson.Text {
+			_ = json.Unmarshal(t.Append(nil, row[i].Data), &value) // otherwise the text is an unknown label, and the table is copied
+		}
+		for _, label := range labelsIn(value, f.enums[n].Path) {
+			if d := f.enums[n].digest(label); !f.known[d] {
+				f.known[d], found = true, append(found, d)
+			}
+		}
+		if len(f.values[n]) < maxKnownValues && len(row[i].Data) <= maxKnownBytes {
+			f.values[n][string(row[i].Data)] = true
+		}
+	}
+	return found
+}
+
+func labelsIn(value any, path []string) (labels []string) {
+	switch value := value.(type) {
+	case string:
+		return []string{value}
+	case []any:
+		for _, element := range value {
+			labels = append(labels, labelsIn(element, path)...)
+		}
+	case map[string]any:
+		if len(path) > 0 {
+			return labelsIn(value[path[0]], path[1:])
+		}
+	}
+	return labels
+}
+
+// followLabels forgets the streamed labels, and returns why the table needs a copy, or "".
+func (s *State) followLabels(seen Seen) (why string) {
+	if len(s.Labels) > 0 {
+		exists := digestsOf(seen.Enums)
+		if slices.ContainsFunc(s.Labels, func(d string) bool { return !exists[d] }) {
+			why = renamedLabel
+		}
+	}
+	s.Labels = nil
+	return why
+}
