@@ -19,7 +19,7 @@ func (s Spec) Rights(role string) []string {
 	schema, _, _ := strings.Cut(s.Name, ".")
 	writes := "DELETE"
 	if s.Marks {
-		writes = "UPDATE (" + list(s.marked(), markName) + ")"
+		writes = "UPDATE (" + List(s.marked(), markName) + ")"
 	}
 	return []string{
 		"GRANT USAGE ON SCHEMA " + ident(schema) + " TO " + ident(role),
@@ -42,7 +42,7 @@ func (t *Table) Sequenced(order []string) string { return append(t.lasting(order
 func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Access, err error) {
 	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if t.Marks {
-		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + list(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
+		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + List(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
 	}
 	id := t.partitionField()
@@ -66,7 +66,7 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	if err != nil {
 		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
-	keys := t.indexKeys(id, list(order, t.sortKey), t.flagged())
+	keys := t.indexKeys(id, List(order, t.sortKey), t.flagged())
 	for _, leaf := range large { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
 		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
 	}

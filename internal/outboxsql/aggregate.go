@@ -87,7 +87,7 @@ func (t *Table) Identity(parts bool) string {
 	if !parts && (!whole(typ) || !whole(id)) {
 		typ, id = event.Field{}, event.Field{}
 	}
-	return list(t.names(), func(name string) string {
+	return List(t.names(), func(name string) string {
 		switch name {
 		case t.IDName(), t.CreatedName(), typ.Column, id.Column:
 			return Column(name)

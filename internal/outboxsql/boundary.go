@@ -97,7 +97,7 @@ func (t *Table) Requeued(b Boundary) string {
 // RequeuedByIndex returns Requeued as separate conditions, each of which can use an index.
 func (t *Table) RequeuedByIndex(b Boundary) (conditions []string) {
 	if ids := b.Withheld.IDs; len(ids) > 0 {
-		conditions = append(conditions, t.pendingIf(t.ID()+" IN ("+list(ids, Literal)+")"))
+		conditions = append(conditions, t.pendingIf(t.ID()+" IN ("+List(ids, Literal)+")"))
 	}
 	return append(conditions, t.pendingIf(t.changed(b.Withheld)))
 }

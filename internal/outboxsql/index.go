@@ -80,7 +80,7 @@ func (s Spec) hasIndex(table, id, null, order string) string {
 func (s Spec) IndexBlock() string {
 	// among selects from those of the named columns that the table has, as c with the type y.
 	among := func(what string, names ...string) string {
-		return "(SELECT " + what + " FROM unnest(ARRAY[" + list(names, Literal) + `]) WITH ORDINALITY AS u(c, n)
+		return "(SELECT " + what + " FROM unnest(ARRAY[" + List(names, Literal) + `]) WITH ORDINALITY AS u(c, n)
     JOIN pg_attribute a ON a.attrelid = tbl AND a.attname = c JOIN pg_type y ON y.oid = a.atttypid`
 	}
 	const first = " ORDER BY n LIMIT 1)"

@@ -149,7 +149,7 @@ func (o Order) sorted(column string) string {
 // Ties returns what follows the first column in ORDER BY, with a leading comma; "" if no two rows can have the same value.
 func (o Order) Ties() (sql string) {
 	if len(o.Columns) > 1 {
-		sql = ", " + list(o.Columns[1:], o.sorted)
+		sql = ", " + List(o.Columns[1:], o.sorted)
 	}
 	if o.unique && len(o.nullable) == 0 {
 		return sql
@@ -176,7 +176,7 @@ func (o Order) Places() []string {
 
 // Compare returns the condition that compares a row's place with the values that another has in the first of the Places.
 func (o Order) Compare(operator string, values []string) string {
-	return "(" + strings.Join(o.Places()[:len(values)], ", ") + ") " + operator + " (" + list(values, Literal) + ")"
+	return "(" + strings.Join(o.Places()[:len(values)], ", ") + ") " + operator + " (" + List(values, Literal) + ")"
 }
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as

@@ -60,8 +60,8 @@ func (t *Table) Polling(indexed bool) *Polling {
 		if len(columns) == 0 {
 			columns = append(t.Counters(), t.IDName())
 		}
-		p.stamp = hashOf(list(columns, Column))
-		own = hashOf(t.ID() + ", " + list(columns, Column))
+		p.stamp = hashOf(List(columns, Column))
+		own = hashOf(t.ID() + ", " + List(columns, Column))
 	}
 	if p.aggregate, _ = t.AggregateHash(own); p.Paged {
 		p.aggregate, p.part = own, "0"
@@ -190,7 +190,7 @@ func (p *Polling) Read(retried bool) string {
 	if retried {
 		ties = ", concat(" + p.t.ID() + ") <> ALL ($5::text[])" + ties
 		if len(o.Columns) > 1 {
-			ties = ", " + list(o.Columns[1:], o.sorted) + ties
+			ties = ", " + List(o.Columns[1:], o.sorted) + ties
 		}
 	}
 	first := func(within string) string { // the hashes are computed after a sort, for fewer rows
@@ -260,7 +260,7 @@ func (p *Polling) event() string {
 		columns = append(append(columns, f.Column), f.Columns...)
 	}
 	slices.Sort(columns)
-	return hashOf(list(slices.Compact(columns), Column))
+	return hashOf(List(slices.Compact(columns), Column))
 }
 
 // Finish marks or deletes the rows with the ColRelation $1, the ColCtid $2 and the ColXmin $3.

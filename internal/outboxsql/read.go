@@ -23,7 +23,7 @@ func (t *Table) names() []string {
 
 // All returns every column as a list for SELECT. Values are read in text format, as in the replication stream. They are not cast to
 // text, because that changes values of inet and char(n).
-func (t *Table) All() string { return list(t.names(), Column) }
+func (t *Table) All() string { return List(t.names(), Column) }
 
 // Read calls each with every Unpublished row, in the table's order. The tuple is valid only during the call.
 func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, decoder.Tuple) error) error {

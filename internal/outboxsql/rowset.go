@@ -53,7 +53,7 @@ func (t *Table) listed(ids []string) string {
 	if len(ids) == 0 {
 		return "false"
 	}
-	return t.ID() + "::text IN (SELECT unnest(ARRAY[" + list(ids, Literal) + "]::text[]))"
+	return t.ID() + "::text IN (SELECT unnest(ARRAY[" + List(ids, Literal) + "]::text[]))"
 }
 
 // bounded returns the condition for the rows up to a set's bound. It can use an index.

@@ -21,7 +21,7 @@ type Sample struct {
 // Sample calls each with the mapped columns of the selected rows. A row is valid only during the call.
 func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row, large bool) error) error {
 	mapped := t.Binding.Mapped()
-	values := list(t.names(), func(name string) string {
+	values := List(t.names(), func(name string) string {
 		switch {
 		case name == t.IDName():
 			return Column(name)
@@ -30,7 +30,7 @@ func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row
 		}
 		return "NULL"
 	})
-	sizes := list(mapped, func(name string) string { return "octet_length(" + Column(name) + "::text)" })
+	sizes := List(mapped, func(name string) string { return "octet_length(" + Column(name) + "::text)" })
 	rows, state := "SELECT *"+t.From()+" WHERE "+t.Ours(), "true, false"
 	if s.Newest {
 		rows += " ORDER BY " + strings.Join(t.order.Keys(), " DESC, ") + " DESC"

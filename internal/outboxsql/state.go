@@ -108,7 +108,7 @@ func (t *Table) equal(ctx context.Context, q Querier, key, column, value string,
 	if conn == nil {
 		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
 	}
-	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+list(others, Literal), ", ") + ")"
+	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+List(others, Literal), ", ") + ")"
 	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.typeOf(column)}, nil, nil).Read()
 	const noOperator = "42883"
 	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == noOperator) {
@@ -153,7 +153,7 @@ func notNull(values []string) []string {
 }
 
 func (t *Table) isOneOf(column string, values []string) string {
-	in := " IN (" + list(values, Literal) + ")"
+	in := " IN (" + List(values, Literal) + ")"
 	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
 	if oid := t.typeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
 		return And(Column(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
@@ -166,7 +166,7 @@ func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolO
 // isPending returns the condition for pending rows. column is the mark's column as SQL.
 func (m Mark) isPending(column string, flag bool) string {
 	values := notNull(m.Pending)
-	in := column + " IN (" + list(values, Literal) + ")"
+	in := column + " IN (" + List(values, Literal) + ")"
 	switch {
 	case len(values) > 0 && len(values) < len(m.Pending):
 		return "(" + column + " IS NULL OR " + in + ")"

@@ -186,8 +186,8 @@ func ident(name string) string { return pgquote.Ident(name) }
 // Literal quotes a value for either setting of standard_conforming_strings. PostgreSQL reads it as a value of the type that it is compared with.
 func Literal(value string) string { return pgquote.Literal(value) }
 
-// list applies sql to each item, and joins the results with commas.
-func list(items []string, sql func(string) string) string {
+// List applies sql to each item, and joins the results with commas.
+func List(items []string, sql func(string) string) string {
 	all := make([]string, len(items))
 	for i, item := range items {
 		all[i] = sql(item)

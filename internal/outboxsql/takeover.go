@@ -90,7 +90,7 @@ func (t *Table) Before(k Takeover) string {
 	if !k.Rows {
 		return "false"
 	}
-	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + list(ids, Literal) + "]::text[])" }
+	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + List(ids, Literal) + "]::text[])" }
 	before := And(t.settled(), t.upTo(k), isNot(k.Pending))
 	if t.Marks && len(k.Others) > 0 { // if such a row is done now, polling has published it
 		before = And(before, "(("+t.Done()+") IS NOT TRUE OR "+isNot(k.Others)+")")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -48,7 +49,7 @@ func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.T
 	for _, other := range s.Config.Tables {
 		others = append(others, other.Table)
 	}
-	shape, err := outboxsql.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
+	shape, err := catalog.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
 	if err != nil {
 		return nil, err
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -73,7 +73,7 @@ func (a *Acceptance) observeTables(ctx context.Context) error {
 		t := incident.Table{Name: o.Changes.Table, Stream: o.StreamName}
 		if refused := (*slot.RefusedError)(nil); errors.As(o.Refused, &refused) {
 			t.Problem, t.Fix = refused.Seen, refused.Fix
-		} else if in, err := outboxsql.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
+		} else if in, err := catalog.ReadMembership(ctx, sql, o.Shape, c.TablesPublication, c.Publication, a.source.Slot.Features); err != nil {
 			return err
 		} else if may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name}); err != nil {
 			return err

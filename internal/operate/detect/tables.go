@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -57,7 +57,7 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 	if strings.Contains(name, `"`) {
 		return Table{}, &slot.RefusedError{Check: "table " + name, Seen: "its name contains a double quote, which tables[].table does not allow", Fix: "rename it"}
 	}
-	r, err := outboxsql.ReadRelation(ctx, conn, name)
+	r, err := catalog.ReadRelation(ctx, conn, name)
 	if err != nil {
 		return Table{}, err
 	}
@@ -77,18 +77,18 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 		}
 	}
 	geometry := config.NoGeometry
-	if all := r.Names(func(a outboxsql.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 {
+	if all := r.Names(func(a catalog.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 {
 		geometry = all[0]
 		note("Rows are routed by "+geometry+". Other geometries are left out", all[1:])
 	}
 	if r.Column(geometry).NoSRID {
 		note("Geometries without an SRID are read as longitude and latitude, unless you set assume_srid. This column prescribes none", []string{geometry})
 	}
-	isSecret := func(a outboxsql.Attribute) bool { return secretName.MatchString(a.Name) }
-	note("Left out, because they look like secrets", r.Names(func(a outboxsql.Attribute) bool { return isSecret(a) && !slices.Contains(key, a.Name) }))
-	note("The key is in every message, and looks like a secret", r.Names(func(a outboxsql.Attribute) bool { return isSecret(a) && slices.Contains(key, a.Name) }))
-	note("Left out, because the slot does not send these generated columns", r.Names(func(a outboxsql.Attribute) bool { return a.Unsent }))
-	columns := r.Names(func(a outboxsql.Attribute) bool { return !a.Spatial && !a.Unsent && !isSecret(a) })
+	isSecret := func(a catalog.Attribute) bool { return secretName.MatchString(a.Name) }
+	note("Left out, because they look like secrets", r.Names(func(a catalog.Attribute) bool { return isSecret(a) && !slices.Contains(key, a.Name) }))
+	note("The key is in every message, and looks like a secret", r.Names(func(a catalog.Attribute) bool { return isSecret(a) && slices.Contains(key, a.Name) }))
+	note("Left out, because the slot does not send these generated columns", r.Names(func(a catalog.Attribute) bool { return a.Unsent }))
+	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && !isSecret(a) })
 	t.Keys["columns"], t.Keys["geometry"] = append([]string{}, columns...), geometry
 	_, err = r.Shape(ctx, conn, columns, key, geometry)
 	return t, err

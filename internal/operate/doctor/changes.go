@@ -7,9 +7,9 @@ import (
 	"regexp"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -30,7 +30,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 		return unseen("the table", f.tablesErr)
 	}
 	published := f.changesPublished(ctx, o)
-	r, err := outboxsql.ReadRelation(ctx, f.sql, o.Changes.Table)
+	r, err := catalog.ReadRelation(ctx, f.sql, o.Changes.Table)
 	switch {
 	case published.Level != OK:
 	case err != nil:
@@ -50,7 +50,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 
 // changesPublished checks that the tables' publication sends every change of a table, or that run can add it.
 func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding {
-	in, err := outboxsql.ReadMembership(ctx, f.sql, o.Shape, f.config.Slot.TablesPublication, f.slot.Publication, f.slot.Features)
+	in, err := catalog.ReadMembership(ctx, f.sql, o.Shape, f.config.Slot.TablesPublication, f.slot.Publication, f.slot.Features)
 	switch why := f.mayNotPublish([]string{o.Changes.Table}); {
 	case err != nil:
 		return unseen("whether the publication includes the table", err)

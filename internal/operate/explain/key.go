@@ -12,9 +12,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -82,7 +82,7 @@ func (x *explaining) readKey(ctx context.Context, geometry string) error {
 	if len(shape.Key) > 1 && (x.sql.QueryRow(ctx, "SELECT $1::text::text[]", x.out.ID).Scan(&key) != nil || len(key) != len(shape.Key)) {
 		return invalid
 	}
-	chunk, err := outboxsql.ReadChunk(ctx, x.sql, outboxsql.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
+	chunk, err := catalog.ReadChunk(ctx, x.sql, catalog.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: 1}) // only the key
 	if pg := (*pgconn.PgError)(nil); errors.As(err, &pg) && strings.HasPrefix(pg.Code, "22") {
 		return invalid
 	}

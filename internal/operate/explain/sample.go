@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -14,7 +15,7 @@ import (
 // table is empty.
 func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	c := x.outbox.Changes
-	relation, err := outboxsql.ReadRelation(ctx, x.sql, c.Table)
+	relation, err := catalog.ReadRelation(ctx, x.sql, c.Table)
 	if err != nil {
 		return nil, err
 	}

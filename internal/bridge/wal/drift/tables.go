@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -113,7 +114,7 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 	if known.Publication == "" { // a slot that reads the publication goes on until PostgreSQL objects
 		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 		defer cancel()
-		if s.Conflict, err = outboxsql.ReadConflict(bounded, sql, s.Publication, w.source.Config.Slot.Publication, w.source.Slot.Features); err != nil {
+		if s.Conflict, err = catalog.ReadConflict(bounded, sql, s.Publication, w.source.Config.Slot.Publication, w.source.Slot.Features); err != nil {
 			return s, err
 		}
 	}
@@ -121,10 +122,10 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 	return s, err
 }
 
-func (w *TableWatcher) readVersions(ctx context.Context, sql *pgx.Conn) (outboxsql.Versions, error) {
+func (w *TableWatcher) readVersions(ctx context.Context, sql *pgx.Conn) (catalog.Versions, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	return outboxsql.ReadVersions(ctx, sql, w.source.TableNames())
+	return catalog.ReadVersions(ctx, sql, w.source.TableNames())
 }
 
 // lookInto adds the partitions and enums of a table.
@@ -132,10 +133,10 @@ func lookInto(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, known ch
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if len(shape.Parts) > 1 && seen.Signature.Shape != "" {
-		seen.Parts, seen.Checked, err = outboxsql.ReadParts(ctx, sql, shape, known)
+		seen.Parts, seen.Checked, err = catalog.ReadParts(ctx, sql, shape, known)
 	}
 	if err == nil && seen.Signature.Labels != "" {
-		seen.Enums, err = outboxsql.ReadEnums(ctx, sql, shape)
+		seen.Enums, err = catalog.ReadEnums(ctx, sql, shape)
 	}
 	return err
 }
@@ -157,8 +158,8 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	c := w.source.Config.Slot
-	read := func() (outboxsql.Membership, error) {
-		return outboxsql.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
+	read := func() (catalog.Membership, error) {
+		return catalog.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}
 	in, err := read()
 	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // a restore drops the publication, and then creates it itself
@@ -229,7 +230,7 @@ func (w *TableWatcher) Part(ctx context.Context, shape *changes.Shape, oid uint3
 	if err != nil {
 		return changes.SeenPart{}, err
 	}
-	return outboxsql.ReadPart(ctx, sql, shape, oid)
+	return catalog.ReadPart(ctx, sql, shape, oid)
 }
 
 // Position returns an LSN after every commit so far. The stream passes it soon, even on an idle server.

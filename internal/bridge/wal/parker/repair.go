@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -98,7 +99,7 @@ func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *infl
 	if err != nil {
 		return nil, nil, err
 	}
-	chunk, err := outboxsql.ReadChunk(ctx, conn, outboxsql.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: most})
+	chunk, err := catalog.ReadChunk(ctx, conn, catalog.ChunkQuery{Shape: shape, Keys: [][]string{key}, Rows: 1, MaxRow: most})
 	switch {
 	case err != nil:
 		return nil, nil, err

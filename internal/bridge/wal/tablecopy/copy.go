@@ -5,7 +5,7 @@ package tablecopy
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -18,7 +18,7 @@ type world interface {
 	// recall reads what the stream has of the run after run.From. publish leaves that out.
 	recall(ctx context.Context, run *changes.Run) error
 	// read opens the window and reads the rows after run.After, up to a key.
-	read(ctx context.Context, run *changes.Run, upto []string) (*outboxsql.Chunk, error)
+	read(ctx context.Context, run *changes.Run, upto []string) (*catalog.Chunk, error)
 	// announce sets From to the end of the stream, and saves the run in the checkpoint. Unless oldest is nil, it saves that one's After,
 	// From and Rows instead.
 	announce(ctx context.Context, run, oldest *changes.Run) error
@@ -98,7 +98,7 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 }
 
 // send publishes a chunk. It returns false if the chunk has to be read again.
-func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *outboxsql.Chunk, flying *[]changes.Run) (bool, error) {
+func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *catalog.Chunk, flying *[]changes.Run) (bool, error) {
 	if ok, err := w.hold(chunk); !ok || len(chunk.Rows) == 0 {
 		return ok, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -144,7 +145,7 @@ func (j *job) awaitWriters(ctx context.Context) error {
 	for {
 		var processes string
 		err := j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
-			open, processes, err = outboxsql.Writers(ctx, conn, j.window.shape.OID, open)
+			open, processes, err = catalog.Writers(ctx, conn, j.window.shape.OID, open)
 			return err
 		})
 		if err != nil || len(open) == 0 {
@@ -199,7 +200,7 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 	return nil
 }
 
-func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *outboxsql.Chunk, err error) {
+func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *catalog.Chunk, err error) {
 	j.endTurn()
 	for j.unstored() >= turns || j.unstored() > 0 && j.IsCrowded() { // turns end after a while, even if a stream is full
 		if err := await(ctx, j.flying[0].done); err != nil {
@@ -224,7 +225,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		j.window.open()
-		chunk, err = outboxsql.ReadChunk(ctx, conn, outboxsql.ChunkQuery{
+		chunk, err = catalog.ReadChunk(ctx, conn, catalog.ChunkQuery{
 			Shape: j.window.shape, After: run.After, Upto: upto, Keys: run.Keys, Box: run.Box, AssumeSRID: j.outbox.Changes.AssumeSRID,
 			Rows: j.limit, Bytes: bytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
 		})

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -285,7 +285,7 @@ func (m *model) recall(_ context.Context, run *changes.Run) error {
 	return nil
 }
 
-func (m *model) read(ctx context.Context, run *changes.Run, upto []string) (*outboxsql.Chunk, error) {
+func (m *model) read(ctx context.Context, run *changes.Run, upto []string) (*catalog.Chunk, error) {
 	if m.IntN(20) == 0 {
 		return nil, errFailed
 	}
@@ -294,7 +294,7 @@ func (m *model) read(ctx context.Context, run *changes.Run, upto []string) (*out
 	}
 	m.window.open()
 	err := m.pause(ctx)
-	rows, c, limit := maps.Clone(m.first), &outboxsql.Chunk{Xmax: firstXID + uint64(len(m.wal))}, 1+m.IntN(4)
+	rows, c, limit := maps.Clone(m.first), &catalog.Chunk{Xmax: firstXID + uint64(len(m.wal))}, 1+m.IntN(4)
 	for i, tx := range m.wal {
 		if !tx.visible {
 			c.Running = append(c.Running, firstXID+uint64(i))

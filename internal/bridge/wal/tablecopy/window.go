@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -34,7 +34,7 @@ type content struct {
 	early   []streamedChange // what came since
 	bytes   int
 
-	chunk *outboxsql.Chunk
+	chunk *catalog.Chunk
 	held  []changes.Change // without an Action if the row is gone
 	index map[string]int   // in held, by key
 }
@@ -78,7 +78,7 @@ func (w *window) changed(xid uint32, c *changes.Change) {
 }
 
 // hold takes the chunk that was read since open. It returns false if the chunk lacks changes that the window does not have either.
-func (w *window) hold(chunk *outboxsql.Chunk) (bool, error) {
+func (w *window) hold(chunk *catalog.Chunk) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	read := w.content

@@ -1,4 +1,4 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -85,11 +87,11 @@ func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 // query returns the scanned rows until those with values exceed q.Bytes. For most and estimate see sql.
 func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, most int, estimate bool) (rows []scanned, err error) {
 	size := 0
-	err = Rows(ctx, conn, q.sql(scan, most, estimate), nil, func(row decoder.Tuple) (err error) {
+	err = outboxsql.Rows(ctx, conn, q.sql(scan, most, estimate), nil, func(row decoder.Tuple) (err error) {
 		if size > q.Bytes {
 			return nil
 		}
-		r := scanned{values: clone(row[2:]), wanted: IsTrue(row[0])}
+		r := scanned{values: clone(row[2:]), wanted: outboxsql.IsTrue(row[0])}
 		if r.omitted = r.wanted && row[1].Data != nil; r.omitted {
 			r.size, err = strconv.Atoi(string(row[1].Data))
 		} else if r.wanted {
@@ -133,10 +135,10 @@ func (q *ChunkQuery) sql(scan string, most int, estimate bool) string {
 		stored = most
 	}
 	for n, i := range s.Key {
-		keys[n] = Column(s.Columns[i].Name)
+		keys[n] = outboxsql.Column(s.Columns[i].Name)
 	}
 	for i, c := range s.Columns {
-		column := Column(c.Name)
+		column := outboxsql.Column(c.Name)
 		switch values[i] = column; {
 		case slices.Contains(s.Key, i) || slices.Contains(shortTypes, c.TypeOID):
 		case c.TypeOID == pgtype.TextOID || c.TypeOID == pgtype.VarcharOID:

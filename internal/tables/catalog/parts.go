@@ -1,10 +1,12 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -82,7 +84,7 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 }
 
 // ReadPart returns File, Link and Born of one partition. It is zero if the table does not have it.
-func ReadPart(ctx context.Context, q Querier, shape *changes.Shape, oid uint32) (p changes.SeenPart, err error) {
+func ReadPart(ctx context.Context, q outboxsql.Querier, shape *changes.Shape, oid uint32) (p changes.SeenPart, err error) {
 	err = q.QueryRow(ctx, partsSQL+" AND oid = $2", shape.OID, oid).Scan(nil, &p.File, &p.Link, &p.Born, nil, nil)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return p, nil
@@ -99,7 +101,7 @@ func isLocked(err error) bool {
 
 // readEmpty returns the tables whose files have never had a row, and an LSN after it has seen that. VACUUM can shrink a file to nothing, but
 // leaves the map of its free space.
-func readEmpty(ctx context.Context, q Querier, oids []uint32) (empty []uint32, at decoder.LSN, err error) {
+func readEmpty(ctx context.Context, q outboxsql.Querier, oids []uint32) (empty []uint32, at decoder.LSN, err error) {
 	var lsn string
 	err = q.QueryRow(ctx, `SELECT empty, pg_current_wal_insert_lsn()::text FROM (
 		SELECT ARRAY(SELECT id FROM unnest($1::oid[]) id WHERE timeout <> '' AND pg_relation_size(id) + pg_relation_size(id, 'fsm') = 0) AS empty
@@ -118,7 +120,7 @@ func readKept(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, oids []
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '"+briefly+"'; SET LOCAL enable_seqscan = off; SET LOCAL jit = off"); err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT tableoid FROM `+Quote(shape.Name)+`
+		return tx.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT tableoid FROM `+outboxsql.Quote(shape.Name)+`
 			WHERE ctid = ANY (ARRAY(SELECT format('(%s,%s)', page, line)::tid FROM generate_series(0, 3) page, generate_series(1, 64) line))
 			  AND tableoid = ANY ($1) AND age(xmin) > age($2::text::xid))`, oids, strconv.FormatUint(checked%(1<<32), 10)).Scan(&kept)
 	})

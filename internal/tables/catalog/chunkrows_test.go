@@ -1,4 +1,4 @@
-package outboxsql_test
+package catalog_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -27,7 +27,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 }
 
 // readCounted reads a chunk of public.c, and returns how many bytes PostgreSQL has sent for it.
-func readCounted(t *testing.T, url string, q outboxsql.ChunkQuery) (*outboxsql.Chunk, int) {
+func readCounted(t *testing.T, url string, q catalog.ChunkQuery) (*catalog.Chunk, int) {
 	t.Helper()
 	cfg, err := pgx.ParseConfig(url)
 	if err != nil {
@@ -43,11 +43,11 @@ func readCounted(t *testing.T, url string, q outboxsql.ChunkQuery) (*outboxsql.C
 		t.Fatal(err)
 	}
 	defer conn.Close(t.Context())
-	if q.Shape, err = outboxsql.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
+	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
 		t.Fatal(err)
 	}
 	before := counted.received
-	c, err := outboxsql.ReadChunk(t.Context(), conn, q)
+	c, err := catalog.ReadChunk(t.Context(), conn, q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestRowAboveMaxRowStaysInPostgreSQL(t *testing.T) {
 	} {
 		testkit.Exec(t, url, `DROP TABLE IF EXISTS c; CREATE TABLE c AS SELECT 1 AS k, `+value+` AS v, 'POINT(1 2)'::geometry AS g;
 			ALTER TABLE c ADD PRIMARY KEY (k), REPLICA IDENTITY FULL; INSERT INTO c VALUES (0), (2)`)
-		c, received := readCounted(t, url, outboxsql.ChunkQuery{Rows: 9, Bytes: 1 << 20, MaxRow: 100_000})
+		c, received := readCounted(t, url, catalog.ChunkQuery{Rows: 9, Bytes: 1 << 20, MaxRow: 100_000})
 		if len(c.Rows) != 3 || len(c.TooLarge) != 1 || c.TooLarge[1] == nil || received > 10_000 {
 			t.Fatalf("%s: %d rows, too large %v, %d bytes received", value, len(c.Rows), c.TooLarge, received)
 		}
@@ -76,7 +76,7 @@ func TestChunkReceivesFewRowsThatItHasNoRoomFor(t *testing.T) {
 	url := testkit.SharedPostgres(t).Database(t)
 	for _, value := range []string{"repeat('x', 60000)", "to_jsonb(repeat('x', 59998))"} {
 		testkit.Exec(t, url, "DROP TABLE IF EXISTS c; CREATE TABLE c AS SELECT generate_series(1, 100) AS k, "+value+" AS v; ALTER TABLE c ADD PRIMARY KEY (k)")
-		c, received := readCounted(t, url, outboxsql.ChunkQuery{Rows: 512, Bytes: 100_000, MaxRow: 60_000})
+		c, received := readCounted(t, url, catalog.ChunkQuery{Rows: 512, Bytes: 100_000, MaxRow: 60_000})
 		if len(c.Rows) != 2 || len(c.Rows[1][1].Data) != 60_000 || !c.More || fmt.Sprint(c.Last) != "[2]" || received > 150_000 {
 			t.Errorf("%s: %d rows up to %v, %d bytes received", value, len(c.Rows), c.Last, received)
 		}
@@ -93,7 +93,7 @@ func TestChunkHasValuesAsTheSlotSendsThem(t *testing.T) {
 	} {
 		testkit.Exec(t, url, "DROP TABLE IF EXISTS c; CREATE TABLE c AS SELECT 1 AS k, "+value+" AS v; ALTER TABLE c ADD PRIMARY KEY (k), ALTER v SET STORAGE PLAIN")
 		for _, bytes := range []int{0, 1 << 20} {
-			c, _ := readCounted(t, url, outboxsql.ChunkQuery{Rows: 1, Bytes: bytes, MaxRow: 1000})
+			c, _ := readCounted(t, url, catalog.ChunkQuery{Rows: 1, Bytes: bytes, MaxRow: 1000})
 			if v := c.Rows[0][1]; v.Kind == decoder.ValueNull != (want == "NULL") || v.Kind != decoder.ValueNull && string(v.Data) != want {
 				t.Errorf("%s: got %q, want %q", value, v.Data, want)
 			}

@@ -1,9 +1,9 @@
-package outboxsql_test
+package catalog_test
 
 import (
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -12,8 +12,8 @@ func TestVersionChangesWithTheCatalogAndNotWithRows(t *testing.T) {
 	testkit.Exec(t, url, `CREATE TYPE state AS ENUM ('a'); CREATE TABLE other (id int PRIMARY KEY);
 		CREATE TABLE t (id int PRIMARY KEY, s state, n int) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF t DEFAULT; CREATE PUBLICATION pub FOR TABLE t`)
 	conn := testkit.Connect(t, url)
-	read := func() outboxsql.Versions {
-		v, err := outboxsql.ReadVersions(t.Context(), conn, []string{"public.t", "public.other", "public.missing"})
+	read := func() catalog.Versions {
+		v, err := catalog.ReadVersions(t.Context(), conn, []string{"public.t", "public.other", "public.missing"})
 		if err != nil || v.Tables[2] != "" || v.OIDs[1] == 0 {
 			t.Fatalf("got %+v, %v", v, err)
 		}

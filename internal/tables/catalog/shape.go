@@ -1,4 +1,4 @@
-package outboxsql
+package catalog
 
 import (
 	"cmp"
@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -15,14 +17,14 @@ import (
 )
 
 // ReadShape reads from the catalog how a table is published. The arguments are those of tables[]. If the table cannot be published
-// safely, the error is a *slot.RefusedError. It wraps ErrMissing if there is no such table. others are the source's other tables.
+// safely, the error is a *slot.RefusedError. It wraps outboxsql.ErrMissing if there is no such table. others are the source's other tables.
 //
 // On PostgreSQL 18 and later, the publication must have publish_generated_columns = stored. Without it, UPDATE fails on a table with
 // REPLICA IDENTITY FULL and a generated column.
-func ReadShape(ctx context.Context, q Querier, name string, columns, key []string, geometry string, others ...string) (*changes.Shape, error) {
+func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, key []string, geometry string, others ...string) (*changes.Shape, error) {
 	r, err := ReadRelation(ctx, q, name)
-	if errors.Is(err, ErrMissing) {
-		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: ErrMissing}
+	if errors.Is(err, outboxsql.ErrMissing) {
+		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: outboxsql.ErrMissing}
 	}
 	if err != nil {
 		return nil, err
@@ -44,7 +46,7 @@ func ReadShape(ctx context.Context, q Querier, name string, columns, key []strin
 }
 
 // findEmpty sets Empty of the partitions that may be unfit. While one is locked, the statistics decide.
-func (r *Relation) findEmpty(ctx context.Context, q Querier) error {
+func (r *Relation) findEmpty(ctx context.Context, q outboxsql.Querier) error {
 	var doubtful []uint32
 	for i, p := range r.Parts[1:] {
 		r.Parts[i+1].Empty = p.Kind == "p"
@@ -68,7 +70,7 @@ func (r *Relation) findEmpty(ctx context.Context, q Querier) error {
 }
 
 // Shape is ReadShape without the checks of replica identity and privileges.
-func (r *Relation) Shape(ctx context.Context, q Querier, columns, key []string, geometry string) (*changes.Shape, error) {
+func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key []string, geometry string) (*changes.Shape, error) {
 	if len(key) == 0 && len(r.Keys) > 0 && r.Keys[0].Primary {
 		key = r.Keys[0].Columns
 	}

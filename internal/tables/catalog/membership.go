@@ -1,4 +1,4 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 
@@ -60,7 +62,7 @@ const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_p
 
 // ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
 func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
-	major, bySchema, options := Major(sql), "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	major, bySchema, options := outboxsql.Major(sql), "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
 	if major >= 15 {
 		bySchema = membershipBySchema
 	}
@@ -83,7 +85,7 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
 	content, _ = json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
-	pub, quoted := pgquote.Idents(publication), Quote(shape.Name)
+	pub, quoted := pgquote.Idents(publication), outboxsql.Quote(shape.Name)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
 	switch {
 	case parent != "":
@@ -116,12 +118,6 @@ func agree(other string, major int) string {
 	return fix
 }
 
-// Major returns the server's major version.
-func Major(sql *pgx.Conn) (major int) {
-	_, _ = fmt.Sscanf(sql.PgConn().ParameterStatus("server_version"), "%d", &major)
-	return major
-}
-
 // ReadConflict returns why a slot cannot read a publication beside the others, with the fix, or "". The cause may be a table that is not
 // configured.
 func ReadConflict(ctx context.Context, sql *pgx.Conn, publication string, others ...string) (string, error) {
@@ -135,7 +131,7 @@ func ReadConflict(ctx context.Context, sql *pgx.Conn, publication string, others
 	if err != nil {
 		return "", fmt.Errorf("compare publication %s with the slot's others: %w", publication, err)
 	}
-	return disagreement(other, publication, name) + "; to fix it: drop " + name + " from publication " + publication + ", or " + agree(other, Major(sql)), nil
+	return disagreement(other, publication, name) + "; to fix it: drop " + name + " from publication " + publication + ", or " + agree(other, outboxsql.Major(sql)), nil
 }
 
 func digest(data []byte) string {

@@ -1,9 +1,9 @@
-package outboxsql_test
+package catalog_test
 
 import (
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -16,11 +16,11 @@ func TestSignatureShowsTheChangesThatAreNotStreamed(t *testing.T) {
 		CREATE PUBLICATION pub FOR TABLE t WITH (publish_via_partition_root = true)`)
 	conn := testkit.Connect(t, url)
 	read := func() changes.Signature {
-		shape, err := outboxsql.ReadShape(t.Context(), conn, "public.t", []string{"s", "p"}, nil, "")
+		shape, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"s", "p"}, nil, "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := outboxsql.ReadMembership(t.Context(), conn, shape, "pub")
+		m, err := catalog.ReadMembership(t.Context(), conn, shape, "pub")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package outboxsql_test
+package catalog_test
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -62,7 +62,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			}
 			read := func() error {
 				exec("SET LOCAL ROLE shape_reader")
-				_, err := outboxsql.ReadShape(t.Context(), conn, "public.Pier's %s", []string{"name"}, strings.Fields(c.key), c.geometry, "public.root")
+				_, err := catalog.ReadShape(t.Context(), conn, "public.Pier's %s", []string{"name"}, strings.Fields(c.key), c.geometry, "public.root")
 				return err
 			}
 			defer exec("ROLLBACK")
@@ -88,7 +88,7 @@ func TestShapeListsEachColumnOnce(t *testing.T) {
 	testkit.Exec(t, url, `CREATE DOMAIN place AS geometry(Point, 3857);
 		CREATE TABLE t (a int, b int, hidden text, name text, at place, loose geometry(Point), PRIMARY KEY (b, a)); ALTER TABLE t REPLICA IDENTITY FULL`)
 	conn := testkit.Connect(t, url)
-	s, err := outboxsql.ReadShape(t.Context(), conn, "public.t", []string{"name", "a"}, nil, "at")
+	s, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"name", "a"}, nil, "at")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,8 +99,8 @@ func TestShapeListsEachColumnOnce(t *testing.T) {
 	if got := fmt.Sprint(names, s.Key, s.Published, s.Geometry, s.Full); got != "[b a name at] [0 1] [2 1] 3 true" {
 		t.Errorf("got %s", got)
 	}
-	r, err := outboxsql.ReadRelation(t.Context(), conn, "public.t")
-	if err != nil || !slices.Equal(r.Names(func(a outboxsql.Attribute) bool { return a.NoSRID }), []string{"loose"}) {
+	r, err := catalog.ReadRelation(t.Context(), conn, "public.t")
+	if err != nil || !slices.Equal(r.Names(func(a catalog.Attribute) bool { return a.NoSRID }), []string{"loose"}) {
 		t.Errorf("columns without an SRID: %+v, %v", r, err)
 	}
 }

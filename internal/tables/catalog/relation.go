@@ -1,4 +1,4 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 
@@ -58,8 +60,8 @@ type Part struct {
 // PartsSQL returns a query for the OIDs of a table and its partitions. oid is an expression. Unlike pg_partition_tree, it takes no lock.
 func PartsSQL(oid string) string { return pgcatalog.Parts(oid) }
 
-// ReadRelation describes a table from the catalog, which needs no privilege on it. The error may be ErrMissing.
-func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error) {
+// ReadRelation describes a table from the catalog, which needs no privilege on it. The error may be outboxsql.ErrMissing.
+func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relation, error) {
 	const indexed = `array(SELECT attname FROM unnest(i.indkey) WITH ORDINALITY k(num, n)
 		JOIN pg_attribute ON attrelid = i.indrelid AND attnum = k.num WHERE k.n <= i.indnkeyatts ORDER BY k.n)`
 	query := `SELECT c.oid, quote_ident(current_user), row_security_active(c.oid), coalesce(` + pgcatalog.NotFull("c.oid") + `, ''),
@@ -90,7 +92,7 @@ func ReadRelation(ctx context.Context, q Querier, name string) (*Relation, error
 	r := &Relation{Name: name}
 	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children)
 	if errors.Is(err, pgx.ErrNoRows) {
-		err = ErrMissing
+		err = outboxsql.ErrMissing
 	}
 	if err != nil {
 		return nil, fmt.Errorf("describe table %s: %w", name, err)

@@ -1,4 +1,4 @@
-package outboxsql_test
+package catalog_test
 
 import (
 	"strings"
@@ -6,19 +6,19 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // chunkedKeys reads public.c chunk by chunk.
-func chunkedKeys(t *testing.T, conn *pgx.Conn, q outboxsql.ChunkQuery) (ids string, keys [][]string) {
+func chunkedKeys(t *testing.T, conn *pgx.Conn, q catalog.ChunkQuery) (ids string, keys [][]string) {
 	t.Helper()
 	var err error
-	if q.Shape, err = outboxsql.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
+	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
 		t.Fatal(err)
 	}
 	for more := true; more; {
-		c, err := outboxsql.ReadChunk(t.Context(), conn, q)
+		c, err := catalog.ReadChunk(t.Context(), conn, q)
 		if err != nil || c.Rewritten || q.Bytes == 0 && len(c.Rows) > 1 || len(keys) > 20 {
 			t.Fatalf("%+v, %v", c, err)
 		}
@@ -56,8 +56,8 @@ func TestChunksHaveEveryRowOnce(t *testing.T) {
 			CREATE TABLE c1 PARTITION OF c FOR VALUES IN ('a'); CREATE TABLE c2 PARTITION OF c DEFAULT`, "('a', 2), ('b', 1), ('a', 1)", "{1,a} {1,b} {2,a}"},
 	} {
 		testkit.Exec(t, url, "DROP TABLE IF EXISTS c; CREATE TABLE c "+c.table+"; INSERT INTO c VALUES "+c.rows)
-		byRows, keys := chunkedKeys(t, conn, outboxsql.ChunkQuery{Rows: 1, Bytes: 1 << 20})
-		byBytes, _ := chunkedKeys(t, conn, outboxsql.ChunkQuery{Rows: 9, Keys: keys})
+		byRows, keys := chunkedKeys(t, conn, catalog.ChunkQuery{Rows: 1, Bytes: 1 << 20})
+		byBytes, _ := chunkedKeys(t, conn, catalog.ChunkQuery{Rows: 9, Keys: keys})
 		if byRows != c.want || byBytes != c.want {
 			t.Errorf("%s: got %q and %q, want %q", c.table, byRows, byBytes, c.want)
 		}
@@ -71,7 +71,7 @@ func TestChunksOfABoxInAnySRID(t *testing.T) {
 		INSERT INTO c VALUES (1, ST_Transform('SRID=4326;POINT(13.4 52.5)'::geometry, 25833)), (2, 'POINT(13.4 52.5)'), (3, NULL), (4, 'POINT EMPTY'),
 			(5, 'SRID=4326;POINT(179 -17)'), (6, 'SRID=4326;POINT(-179 -17)'), (7, 'SRID=4326;POINT(0 -17)'), (8, 'SRID=99999;POINT(1 1)')`)
 	for want, box := range map[string][]float64{"1 2 8": {13, 52, 14, 53}, "5 6 8": {177, -19, -178, -16}, "1 2 5 6 7 8": {-180, -90, 180, 90}} {
-		if got, _ := chunkedKeys(t, conn, outboxsql.ChunkQuery{Rows: 1, Box: box, AssumeSRID: 4326}); got != want {
+		if got, _ := chunkedKeys(t, conn, catalog.ChunkQuery{Rows: 1, Box: box, AssumeSRID: 4326}); got != want {
 			t.Errorf("%v: got %q, want %q", box, got, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -63,8 +65,8 @@ var chunkCatalog = `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8, 
 // ReadChunk reads a chunk in one short transaction.
 func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error) {
 	c := &Chunk{}
-	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms'; SET LOCAL jit = off; " + strings.Join(AsReplicated, "; ") +
-		"; SELECT FROM " + Quote(q.Shape.Name) + " LIMIT 0" // locks the table
+	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '500ms'; SET LOCAL jit = off; " + strings.Join(outboxsql.AsReplicated, "; ") +
+		"; SELECT FROM " + outboxsql.Quote(q.Shape.Name) + " LIMIT 0" // locks the table
 	_, err := conn.Exec(ctx, begin)
 	if err == nil {
 		err = q.read(ctx, conn, c)
@@ -92,20 +94,20 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	for _, i := range s.Key {
 		names = append(names, s.Columns[i].Name)
 	}
-	err := conn.QueryRow(ctx, chunkCatalog, s.OID, Quote(s.Name), names).Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &types, &postgis, nil)
+	err := conn.QueryRow(ctx, chunkCatalog, s.OID, outboxsql.Quote(s.Name), names).Scan(&c.Xmax, &c.Running, &c.Rewritten, &c.Estimate, &partitioned, &types, &postgis, nil)
 	if err != nil {
 		return err
 	}
 	if len(types) != len(names) {
 		return errors.New("it was replaced, or has lost a column of its key")
 	}
-	from := Quote(s.Name) + " AS t"
+	from := outboxsql.Quote(s.Name) + " AS t"
 	if !partitioned {
 		from = "ONLY " + from
 	}
-	key, descending := list(names, Column), list(names, func(name string) string { return Column(name) + " DESC" })
+	key, descending := outboxsql.List(names, outboxsql.Column), outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
 	if q.Upto == nil {
-		err = Rows(ctx, conn, "SELECT "+key+" FROM "+from+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
+		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
 			for _, v := range row {
 				c.Greatest = append(c.Greatest, string(v.Data))
 			}
@@ -123,7 +125,7 @@ func (q *ChunkQuery) scan(from, key string, types []string, postgis string) stri
 	literal := func(values []string) string {
 		typed := make([]string, len(values))
 		for i, v := range values {
-			typed[i] = Literal(v) + "::" + types[i]
+			typed[i] = outboxsql.Literal(v) + "::" + types[i]
 		}
 		return "(" + strings.Join(typed, ", ") + ")"
 	}
@@ -143,7 +145,7 @@ func (q *ChunkQuery) scan(from, key string, types []string, postgis string) stri
 	}
 	columns := make([]string, len(q.Shape.Columns))
 	for i, c := range q.Shape.Columns {
-		columns[i] = Column(c.Name)
+		columns[i] = outboxsql.Column(c.Name)
 	}
 	return fmt.Sprintf("(SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d) AS t, LATERAL (%s) AS wanted(yes)",
 		strings.Join(columns, ", "), from, where, key, q.Rows, q.inBox(postgis))
@@ -161,7 +163,7 @@ func (q *ChunkQuery) inBox(postgis string) string {
 	return fmt.Sprintf(`SELECT ceil((%[4]v - %[1]s.ST_XMax(g)) / 360) <= floor((%[6]v - %[1]s.ST_XMin(g)) / 360)
 		AND %[1]s.ST_YMax(g) >= %[5]v AND %[1]s.ST_YMin(g) <= %[7]v
 		FROM %[1]s.ST_Transform(%[1]s.ST_SetSRID(%[2]s::%[1]s.geometry, COALESCE(NULLIF(%[1]s.ST_SRID(%[2]s), 0), NULLIF(%[3]d, 0))), 4326) AS g OFFSET 0`,
-		postgis, Column(q.Shape.Columns[q.Shape.Geometry].Name), q.AssumeSRID, q.Box[0], q.Box[1], east, q.Box[3])
+		postgis, outboxsql.Column(q.Shape.Columns[q.Shape.Geometry].Name), q.AssumeSRID, q.Box[0], q.Box[1], east, q.Box[3])
 }
 
 // Writers returns the transactions that may have written to a table and have not ended, and their processes. Unless among is nil, it
@@ -171,24 +173,4 @@ func Writers(ctx context.Context, conn *pgx.Conn, oid uint32, among []string) (t
 		FROM pg_locks WHERE granted AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AND ($2::text[] IS NULL OR virtualtransaction = ANY ($2))
 		AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND relation IN (`+PartsSQL("$1")+`)`, oid, among).Scan(&transactions, &processes)
 	return transactions, processes, err
-}
-
-// InsertLSN returns an LSN before which every visible transaction has committed. The flushed LSN would miss asynchronous commits.
-func InsertLSN(ctx context.Context, conn *pgx.Conn) (decoder.LSN, error) {
-	var lsn string
-	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
-		return 0, err
-	}
-	return decoder.ParseLSN(lsn)
-}
-
-// FlushWAL lets the stream reach an LSN. It sends only flushed WAL, and an idle server leaves its last page unflushed for many seconds. So
-// this commits an empty message, or only a transaction id, which needs no privilege and is flushed after wal_writer_delay.
-func FlushWAL(ctx context.Context, conn *pgx.Conn, upto decoder.LSN) error {
-	behind := " WHERE pg_current_wal_flush_lsn() < " + Literal(upto.String())
-	_, err := conn.Exec(ctx, "SELECT set_config('synchronous_commit', 'local', true), pg_logical_emit_message(true, 'tidegate.flush', '')"+behind)
-	if err != nil {
-		_, err = conn.Exec(ctx, "SELECT pg_current_xact_id()"+behind)
-	}
-	return err
 }

@@ -1,9 +1,11 @@
-package outboxsql
+package catalog
 
 import (
 	"context"
 	"fmt"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -39,7 +41,7 @@ SELECT n, root, md5((TABLE shared) || string_agg(concat_ws(' ', oid, version, (S
   FROM part GROUP BY n, root`
 
 // ReadVersions reads the versions of tables, in the order of their names, with one query that takes no lock. That of a missing table is "".
-func ReadVersions(ctx context.Context, q Querier, tables []string) (v Versions, err error) {
+func ReadVersions(ctx context.Context, q outboxsql.Querier, tables []string) (v Versions, err error) {
 	schemas, names := make([]string, len(tables)), make([]string, len(tables))
 	for i, table := range tables {
 		schemas[i], names[i], _ = strings.Cut(table, ".")
