@@ -77,7 +77,7 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 // checkFormat returns an error if the source's state is of another format, whose parked rows would be missed or misread.
 func checkFormat(ctx context.Context, b *relay.Relay, conn *publish.Conn) error {
 	if b.Polls() {
-		return errorpolicy.ToExit(b.CheckPolledFormat(ctx, conn))
+		return errorpolicy.ToExit(b.Records(conn).CheckPolledFormat(ctx))
 	}
 	cp, err := conn.ReadCheckpoint(ctx, b.Config.Source.Name)
 	if err != nil {

@@ -15,16 +15,16 @@ import (
 )
 
 // ReadBoundary returns the stored boundary of an outbox. It is zero if there is none, as with polling.
-func (s *Source) ReadBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (outboxsql.Boundary, error) {
-	if s.Polls() {
+func (r Records) ReadBoundary(ctx context.Context, o *Outbox) (outboxsql.Boundary, error) {
+	if r.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	b, _, err := s.readBoundary(ctx, conn, o)
+	b, _, err := r.readBoundary(ctx, o)
 	return b, err
 }
 
-func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox) (b outboxsql.Boundary, revision uint64, err error) {
-	stored, err := conn.Get(ctx, parking.BoundaryKey(s.Config.Source.Name, o.Table.Name))
+func (r Records) readBoundary(ctx context.Context, o *Outbox) (b outboxsql.Boundary, revision uint64, err error) {
+	stored, err := r.conn.Get(ctx, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name))
 	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
 		return b, 0, nil
 	}
@@ -39,9 +39,9 @@ func (s *Source) readBoundary(ctx context.Context, conn *publish.Conn, o *Outbox
 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument.
-func (s *Source) ChangeBoundary(ctx context.Context, conn *publish.Conn, o *Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
+func (r Records) ChangeBoundary(ctx context.Context, o *Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
 	for {
-		was, revision, err := s.readBoundary(ctx, conn, o)
+		was, revision, err := r.readBoundary(ctx, o)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (s *Source) ChangeBoundary(ctx context.Context, conn *publish.Conn, o *Outb
 		if err != nil || bytes.Equal(data, before) {
 			return err
 		}
-		if _, err = conn.Put(ctx, parking.BoundaryKey(s.Config.Source.Name, o.Table.Name), data, revision); !errors.Is(err, publish.ErrChanged) {
+		if _, err = r.conn.Put(ctx, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name), data, revision); !errors.Is(err, publish.ErrChanged) {
 			return errorpolicy.FromNATS(err)
 		}
 	}

@@ -61,15 +61,15 @@ func (s *Source) RequireKeptRows(doing string) error {
 }
 
 // Sides opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, absent ...string) (sides []missing.Side, err error) {
+func (r Records) Sides(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.Side, err error) {
 	streams := map[string]*publish.Stream{}
-	for _, o := range s.Kept() {
+	for _, o := range r.source.Kept() {
 		st := streams[o.StreamName]
 		gone := slices.Contains(absent, o.StreamName)
 		if gone {
 			st = &publish.Stream{Name: o.StreamName}
 		} else if st == nil {
-			if st, err = conn.OpenStream(ctx, o.StreamName, s.Subjects(o.StreamName)); err != nil {
+			if st, err = r.conn.OpenStream(ctx, o.StreamName, r.source.Subjects(o.StreamName)); err != nil {
 				return nil, err
 			}
 			if cp != nil {
@@ -77,7 +77,7 @@ func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Chec
 			}
 			streams[st.Name] = st
 		}
-		side, err := s.Side(ctx, conn, o, st, cp)
+		side, err := r.Side(ctx, o, st, cp)
 		if err != nil {
 			return nil, err
 		}
@@ -88,35 +88,35 @@ func (s *Source) Sides(ctx context.Context, conn *publish.Conn, cp *publish.Chec
 }
 
 // Side returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
-func (s *Source) Side(ctx context.Context, conn *publish.Conn, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.Side, err error) {
+func (r Records) Side(ctx context.Context, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.Side, err error) {
 	side = missing.Side{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
-	if side.Boundary, err = s.ReadBoundary(ctx, conn, o); err != nil {
+	if side.Boundary, err = r.ReadBoundary(ctx, o); err != nil {
 		return side, err
 	}
-	side.Takeover, err = s.Takeover(ctx, conn, o)
+	side.Takeover, err = r.Takeover(ctx, o)
 	return side, errorpolicy.FromNATS(err)
 }
 
 // ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows
 // count too: they are not missing. Deliberate redeliveries do not count.
-func (s *Source) ParkedRows(ctx context.Context, conn *publish.Conn) (func(table, key string) bool, error) {
-	return s.rowsIn(ctx, conn, parking.Parked, parking.Waiting, parking.Discarded)
+func (r Records) ParkedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return r.rowsIn(ctx, parking.Parked, parking.Waiting, parking.Discarded)
 }
 
 // DiscardedRows is ParkedRows for discarded rows alone.
-func (s *Source) DiscardedRows(ctx context.Context, conn *publish.Conn) (func(table, key string) bool, error) {
-	return s.rowsIn(ctx, conn, parking.Discarded)
+func (r Records) DiscardedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return r.rowsIn(ctx, parking.Discarded)
 }
 
-func (s *Source) rowsIn(ctx context.Context, conn *publish.Conn, states ...parking.State) (func(table, key string) bool, error) {
-	rows, err := parking.List(ctx, conn, s.Config.Source.Name)
+func (r Records) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
+	rows, err := parking.List(ctx, r.conn, r.source.Config.Source.Name)
 	parked := map[string]bool{}
-	for _, r := range rows {
-		if r.Run == "" && slices.Contains(states, r.State) {
-			parked[r.Table+"\x00"+r.Key] = true
+	for _, row := range rows {
+		if row.Run == "" && slices.Contains(states, row.State) {
+			parked[row.Table+"\x00"+row.Key] = true
 		}
 	}
 	return func(table, key string) bool {

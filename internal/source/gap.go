@@ -27,8 +27,8 @@ type OpenGap struct {
 }
 
 // ReadGap returns the source's open gap, or nil.
-func (s *Source) ReadGap(ctx context.Context, conn *publish.Conn) (*OpenGap, error) {
-	gap, err := s.readGap(ctx, conn)
+func (r Records) ReadGap(ctx context.Context) (*OpenGap, error) {
+	gap, err := r.readGap(ctx)
 	if err != nil || gap.Why == "" {
 		return nil, err
 	}
@@ -36,9 +36,9 @@ func (s *Source) ReadGap(ctx context.Context, conn *publish.Conn) (*OpenGap, err
 }
 
 // readGap returns the record. That of a closed gap is empty.
-func (s *Source) readGap(ctx context.Context, conn *publish.Conn) (*OpenGap, error) {
+func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
 	gap := &OpenGap{}
-	stored, err := conn.Get(ctx, parking.GapKey(s.Config.Source.Name))
+	stored, err := r.conn.Get(ctx, parking.GapKey(r.source.Config.Source.Name))
 	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
 		return gap, nil
 	}
@@ -54,8 +54,8 @@ func (s *Source) readGap(ctx context.Context, conn *publish.Conn) (*OpenGap, err
 }
 
 // WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
-func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
-	earlier, err := s.ReadGap(ctx, conn)
+func (r Records) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
+	earlier, err := r.ReadGap(ctx)
 	if earlier == nil {
 		return &gap, false, err
 	}
@@ -63,8 +63,8 @@ func (s *Source) WithOpenGap(ctx context.Context, conn *publish.Conn, gap missin
 }
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
-func (s *Source) RecordGap(ctx context.Context, conn *publish.Conn, gap *missing.Gap) error {
-	stored, err := s.readGap(ctx, conn)
+func (r Records) RecordGap(ctx context.Context, gap *missing.Gap) error {
+	stored, err := r.readGap(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,13 +75,13 @@ func (s *Source) RecordGap(ctx context.Context, conn *publish.Conn, gap *missing
 	if err != nil {
 		return err
 	}
-	_, err = conn.Put(ctx, parking.GapKey(s.Config.Source.Name), data, stored.revision)
+	_, err = r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), data, stored.revision)
 	return errorpolicy.FromNATS(err)
 }
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
-func (s *Source) CloseGap(ctx context.Context, conn *publish.Conn, gap *OpenGap) error {
-	if _, err := conn.Put(ctx, parking.GapKey(s.Config.Source.Name), nil, gap.revision); err != nil {
+func (r Records) CloseGap(ctx context.Context, gap *OpenGap) error {
+	if _, err := r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), nil, gap.revision); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("close the gap: %w", err))
 	}
 	return nil

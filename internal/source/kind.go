@@ -21,26 +21,26 @@ const switchPage = "docs/polling.md#switch"
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
 // progress, so rows would be stored twice. A slot leaves a checkpoint in NATS, and polling leaves a mark. An operator who switches
 // deletes them.
-func (s *Source) CheckKind(ctx context.Context, conn *publish.Conn) error {
-	name := s.Config.Source.Name
+func (r Records) CheckKind(ctx context.Context) error {
+	name := r.source.Config.Source.Name
 	refuse := func(was string, at time.Time, former string) error {
 		return &exitcode.Error{
 			Code: exitcode.Usage,
 			Err: fmt.Errorf("start source %q with source.kind: %s: %s %s, so its rows would be stored twice",
-				name, s.Config.Source.Kind, was, at.UTC().Format(time.DateTime)),
+				name, r.source.Config.Source.Kind, was, at.UTC().Format(time.DateTime)),
 			Hint: "set source.kind: " + former + ", or another source.name; to switch, follow " + switchPage,
 		}
 	}
-	mark, err := polledMark(ctx, conn, name)
+	mark, err := polledMark(ctx, r.conn, name)
 	switch {
 	case err != nil:
 		return errorpolicy.FromNATS(err)
-	case isPolled(mark) && !s.Polls():
+	case isPolled(mark) && !r.source.Polls():
 		return refuse("it is polled since", mark.At, "poll")
-	case isPolled(mark) || !s.Polls():
+	case isPolled(mark) || !r.source.Polls():
 		return nil // the checkpoint was looked for before the mark was written. A server takes 0.7 s to answer that there is none.
 	}
-	cp, err := conn.ReadCheckpoint(ctx, name)
+	cp, err := r.conn.ReadCheckpoint(ctx, name)
 	if err != nil || cp == nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -48,8 +48,8 @@ func (s *Source) CheckKind(ctx context.Context, conn *publish.Conn) error {
 }
 
 // MarkPolled records in NATS that the source is polled.
-func (s *Source) MarkPolled(ctx context.Context, conn *publish.Conn) error {
-	mark, err := polledMark(ctx, conn, s.Config.Source.Name)
+func (r Records) MarkPolled(ctx context.Context) error {
+	mark, err := polledMark(ctx, r.conn, r.source.Config.Source.Name)
 	if err != nil || isPolled(mark) {
 		return errorpolicy.FromNATS(err)
 	}
@@ -57,7 +57,7 @@ func (s *Source) MarkPolled(ctx context.Context, conn *publish.Conn) error {
 	if mark != nil {
 		revision = mark.Seq
 	}
-	_, err = conn.Put(ctx, parking.PolledKey(s.Config.Source.Name), nil, revision)
+	_, err = r.conn.Put(ctx, parking.PolledKey(r.source.Config.Source.Name), nil, revision)
 	if errors.Is(err, publish.ErrChanged) { // by another instance, for the same reason
 		return nil
 	}
@@ -65,8 +65,8 @@ func (s *Source) MarkPolled(ctx context.Context, conn *publish.Conn) error {
 }
 
 // CheckPolledFormat returns an error if a newer tidegate has changed the format of a polling source's state.
-func (s *Source) CheckPolledFormat(ctx context.Context, conn *publish.Conn) error {
-	_, err := polledMark(ctx, conn, s.Config.Source.Name)
+func (r Records) CheckPolledFormat(ctx context.Context) error {
+	_, err := polledMark(ctx, r.conn, r.source.Config.Source.Name)
 	return errorpolicy.FromNATS(err)
 }
 

@@ -26,11 +26,11 @@ func (e *SourceNameError) Hint() string {
 }
 
 // CheckName returns an *exitcode.Error with a *SourceNameError if the slot was published under another source name.
-func (s *Source) CheckName(ctx context.Context, conn *publish.Conn, here publish.Identity) error {
-	cp, err := conn.CheckpointOf(ctx, here)
-	if err != nil || cp == nil || cp.Source == s.Config.Source.Name {
+func (r Records) CheckName(ctx context.Context, here publish.Identity) error {
+	cp, err := r.conn.CheckpointOf(ctx, here)
+	if err != nil || cp == nil || cp.Source == r.source.Config.Source.Name {
 		return errorpolicy.FromNATS(err)
 	}
-	renamed := &SourceNameError{Name: s.Config.Source.Name, Former: cp.Source, Slot: cp.Identity}
+	renamed := &SourceNameError{Name: r.source.Config.Source.Name, Former: cp.Source, Slot: cp.Identity}
 	return &exitcode.Error{Code: exitcode.Usage, Err: renamed, Hint: renamed.Hint()}
 }

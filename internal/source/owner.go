@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // NewGuard returns a guard that has seen no server yet.
@@ -26,20 +25,20 @@ func (s *Source) ReadServer(ctx context.Context, sql *pgx.Conn) (owner.Server, e
 }
 
 // FindRival is Guard.Check, with a line in the log if it has to wait.
-func (s *Source) FindRival(ctx context.Context, g *owner.Guard, conn *publish.Conn, here *owner.Server) (*owner.RivalError, error) {
-	rival, err := g.Check(ctx, conn, here, func(former *owner.Server) {
-		s.Log.Info("the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
+func (r Records) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
+	rival, err := g.Check(ctx, r.conn, here, func(former *owner.Server) {
+		r.source.Log.Info("the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
 	})
 	return rival, errorpolicy.FromNATS(err)
 }
 
 // CheckOwner is for commands that write. It returns an *exitcode.Error if the source is being published from another server.
-func (s *Source) CheckOwner(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) error {
-	here, err := s.ReadServer(ctx, sql)
+func (r Records) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
+	here, err := r.source.ReadServer(ctx, sql)
 	if err != nil {
 		return err
 	}
-	rival, err := s.FindRival(ctx, s.NewGuard(), conn, &here)
+	rival, err := r.FindRival(ctx, r.source.NewGuard(), &here)
 	if rival != nil {
 		return rival.Exit()
 	}
@@ -47,16 +46,16 @@ func (s *Source) CheckOwner(ctx context.Context, sql *pgx.Conn, conn *publish.Co
 }
 
 // AsPoller describes a polling source to others that poll its tables.
-func (s *Source) AsPoller(ctx context.Context, conn *publish.Conn) (*owner.Poller, error) {
-	p := &owner.Poller{Source: s.Config.Source.Name}
-	mark, err := polledMark(ctx, conn, p.Source)
+func (r Records) AsPoller(ctx context.Context) (*owner.Poller, error) {
+	p := &owner.Poller{Source: r.source.Config.Source.Name}
+	mark, err := polledMark(ctx, r.conn, p.Source)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
 	if isPolled(mark) {
 		p.Token, p.Since = strconv.FormatInt(mark.At.UnixMicro(), 36), mark.At
 	}
-	for _, o := range s.Outboxes {
+	for _, o := range r.source.Outboxes {
 		only := map[string][]string{}
 		for column, values := range o.Table.Only {
 			only[column] = slices.Sorted(slices.Values(values))

@@ -26,12 +26,12 @@ func (s *Source) recordsTakeover(o *Outbox) bool {
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
-func (s *Source) RecordTakeover(ctx context.Context, conn *publish.Conn, o *Outbox, first func() (bool, error)) error {
-	if !s.recordsTakeover(o) {
+func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bool, error)) error {
+	if !r.source.recordsTakeover(o) {
 		return nil
 	}
-	key, revision := parking.TakeoverKey(s.Config.Source.Name, o.Table.Name), uint64(0)
-	stored, err := conn.Get(ctx, key)
+	key, revision := parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), uint64(0)
+	stored, err := r.conn.Get(ctx, key)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -41,14 +41,14 @@ func (s *Source) RecordTakeover(ctx context.Context, conn *publish.Conn, o *Outb
 		}
 		revision = stored.Seq
 	}
-	data, err := s.readTakeover(ctx, o)
+	data, err := r.source.readTakeover(ctx, o)
 	if data == nil {
 		return err
 	}
 	if again, err := first(); stored != nil && !again || err != nil { // another instance may have marked rows in the meantime
 		return err
 	}
-	if _, err = conn.Put(ctx, key, data, revision); errors.Is(err, publish.ErrChanged) { // by another instance
+	if _, err = r.conn.Put(ctx, key, data, revision); errors.Is(err, publish.ErrChanged) { // by another instance
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
@@ -82,17 +82,17 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 }
 
 // NeverPolled reports whether no instance has begun to poll the source.
-func (s *Source) NeverPolled(ctx context.Context, conn *publish.Conn) (bool, error) {
-	mark, err := polledMark(ctx, conn, s.Config.Source.Name)
+func (r Records) NeverPolled(ctx context.Context) (bool, error) {
+	mark, err := polledMark(ctx, r.conn, r.source.Config.Source.Name)
 	return !isPolled(mark), errorpolicy.FromNATS(err)
 }
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
-func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k outboxsql.Takeover, err error) {
-	if !s.recordsTakeover(o) {
+func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover, err error) {
+	if !r.source.recordsTakeover(o) {
 		return k, nil
 	}
-	stored, err := conn.Get(ctx, parking.TakeoverKey(s.Config.Source.Name, o.Table.Name))
+	stored, err := r.conn.Get(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name))
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return k, err
 	}
@@ -101,7 +101,7 @@ func (s *Source) Takeover(ctx context.Context, conn *publish.Conn, o *Outbox) (k
 			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
 		if k.Recorded = true; exactjson.WasDamaged(stored.Data) {
-			s.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
+			r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
 				"table", o.Table.Name)
 		}
 	}

@@ -29,7 +29,7 @@ func TestOnlyObsoleteKeysAreRemovedFromTheBucket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}, Conn: conn}
+	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}, Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard, Conn: conn}
 	if b.Bucket, err = conn.EnsureParkedBucket(t.Context(), 1, false, parking.Prefixes("app")...); err != nil {
 		t.Fatal(err)
 	}

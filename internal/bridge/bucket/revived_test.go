@@ -17,7 +17,7 @@ import (
 func TestRemovedEntriesStayResolvedAfterNATSIsKilled(t *testing.T) {
 	t.Parallel()
 	ctx, server := t.Context(), testkit.NATS(t)
-	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}}
+	b := &instance.Resources{Source: &source.Source{Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}, Config: &config.Config{Source: config.Source{Name: "app"}}, Log: discard}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -4,11 +4,13 @@ package instance
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -18,6 +20,8 @@ import (
 // Resources holds what outlives a session: the source, the connections, metrics and health.
 type Resources struct {
 	*source.Source
+	Config      *config.Config // of Source
+	Log         *slog.Logger   // of Source
 	Conn        *publish.Conn
 	Checkpoints *publish.Checkpoints
 	Bucket      *publish.Stream // the KV bucket of parked rows
@@ -41,7 +45,7 @@ type Resources struct {
 // NewResources returns the resources of a source. Nothing is connected yet.
 func NewResources(src *source.Source) *Resources {
 	r := &Resources{
-		Source: src, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
+		Source: src, Config: src.Config, Log: src.Log, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
 		Guard: src.NewGuard(), contest: &contest{},
 		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
 	}
@@ -61,7 +65,7 @@ func (r *Resources) Fork() (*Resources, error) {
 		o.Stream = r.Outboxes[i].Stream
 	}
 	return &Resources{
-		Source: src, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
+		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
 		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began, Guard: r.Guard, contest: r.contest,
 	}, nil
 }

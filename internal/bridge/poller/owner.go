@@ -26,7 +26,7 @@ const (
 
 // CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
 func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
-	me, err := src.AsPoller(ctx, conn)
+	me, err := src.Records(conn).AsPoller(ctx)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 	if err != nil || len(peers) == 0 {
 		return err
 	}
-	if me, err = src.AsPoller(ctx, conn); err != nil { // an instance of this source may have begun meanwhile
+	if me, err = src.Records(conn).AsPoller(ctx); err != nil { // an instance of this source may have begun meanwhile
 		return err
 	}
 	for _, peer := range peers {

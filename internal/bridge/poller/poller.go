@@ -254,13 +254,13 @@ func (p *Poller) open(ctx context.Context) (err error) {
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
 func (p *Poller) prepareBucket(ctx context.Context) (err error) {
-	if err := p.CheckKind(ctx, p.Conn); err != nil {
+	if err := p.Records(p.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := p.MarkPolled(ctx, p.Conn); err != nil {
+	if err := p.Records(p.Conn).MarkPolled(ctx); err != nil {
 		return err
 	}
-	if p.presence.me, err = p.AsPoller(ctx, p.Conn); err != nil {
+	if p.presence.me, err = p.Records(p.Conn).AsPoller(ctx); err != nil {
 		return err
 	}
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.Resources))

@@ -108,7 +108,7 @@ const checkEvery = 2 * time.Second
 
 // Load reads the receipts before a session. It returns them as a checkpoint, whose streams must not be created again.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
-	if err := r.CheckPolledFormat(ctx, r.Conn); err != nil {
+	if err := r.Records(r.Conn).CheckPolledFormat(ctx); err != nil {
 		return nil, err
 	}
 	if s.byName == nil {

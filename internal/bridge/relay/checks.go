@@ -73,7 +73,7 @@ func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 			return err
 		}
 	}
-	return b.CheckName(ctx, b.Conn, here)
+	return b.Records(b.Conn).CheckName(ctx, here)
 }
 
 // checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with

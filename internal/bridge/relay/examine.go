@@ -63,10 +63,10 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 // OwnerError returns the error for a source that is published from another server, or for a slot that another source has read. It does
 // not look for other pollers, because they would report that as a contest.
 func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, srv *slot.Server) error {
-	if err := b.CheckOwner(ctx, sql, conn); err != nil || b.Polls() || srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Database != srv.Database {
+	if err := b.Records(conn).CheckOwner(ctx, sql); err != nil || b.Polls() || srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Database != srv.Database {
 		return err
 	}
-	probe := &Relay{Resources: &instance.Resources{Source: b.Source, Conn: conn, Guard: b.NewGuard()}, oneShot: true}
+	probe := &Relay{Resources: &instance.Resources{Source: b.Source, Config: b.Config, Log: b.Log, Conn: conn, Guard: b.NewGuard()}, oneShot: true}
 	if err := probe.lookForHistory(ctx, srv); err != nil || probe.hasHistory {
 		return err
 	}

@@ -35,7 +35,7 @@ func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
 // checkServer returns an error if the source is published from another server. If this one could go on from the checkpoint, the bridge waits
 // instead, and the error is errStartAgain: during a failover the former primary may still be running. srv is nil with polling.
 func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
-	rival, err := b.FindRival(ctx, b.Guard, b.Conn, &b.Server)
+	rival, err := b.Records(b.Conn).FindRival(ctx, b.Guard, &b.Server)
 	if rival == nil {
 		b.Health.Clear(problemOwner)
 		return err

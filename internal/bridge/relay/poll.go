@@ -46,7 +46,7 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.checkServer(ctx, nil); err != nil {
 		return err
 	}
-	if err := b.CheckKind(ctx, b.Conn); err != nil {
+	if err := b.Records(b.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
 	return poller.CheckAlone(ctx, b.Source, sql, b.Conn) // each time: between two sessions, this instance has answered nobody

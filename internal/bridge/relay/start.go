@@ -66,7 +66,7 @@ func (b *Relay) start(ctx context.Context) error {
 	if err := b.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return err
 	}
-	if err := cmp.Or(b.CheckKind(ctx, b.Conn), b.checkOutboxesKept(cp)); err != nil {
+	if err := cmp.Or(b.Records(b.Conn).CheckKind(ctx), b.checkOutboxesKept(cp)); err != nil {
 		return err
 	}
 	if cp == nil && srv.Slot != nil {

@@ -14,7 +14,7 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 	first := isFirst(next)
 	for _, o := range b.Outboxes {
 		if first || unsent.IsNew(cp, o) {
-			if err := b.RecordTakeover(ctx, b.Conn, o, func() (bool, error) { return first, nil }); err != nil {
+			if err := b.Records(b.Conn).RecordTakeover(ctx, o, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
 		}
@@ -25,7 +25,7 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 // recordPolledTakeovers does the same for a polling source.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	for _, o := range b.Outboxes {
-		if err := b.RecordTakeover(ctx, b.Conn, o, func() (bool, error) { return b.NeverPolled(ctx, b.Conn) }); err != nil {
+		if err := b.Records(b.Conn).RecordTakeover(ctx, o, func() (bool, error) { return b.Records(b.Conn).NeverPolled(ctx) }); err != nil {
 			return err
 		}
 	}

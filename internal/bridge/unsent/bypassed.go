@@ -17,7 +17,7 @@ import (
 
 // countBypassed counts the rows that the slot has not sent, and that the stream lacks. Once there are none, it settles the boundary.
 func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
-	b, err := c.Source.ReadBoundary(ctx, conn, o)
+	b, err := c.Source.Records(conn).ReadBoundary(ctx, o)
 	if err == nil {
 		b, err = t.Applicable(ctx, sql, b)
 	}
@@ -53,7 +53,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	read, lacking, err := c.compare(ctx, sql, conn, o, t, &settlement, false)
 	if err == nil && c.Records && len(bypassed(t, lacking)) == 0 && (read > 0 || !b.Joined.IsZero() || settlement.Unknown || hasUnsentPart(b)) {
 		if _, lacking, err = c.compare(ctx, sql, conn, o, t, &settlement, true); err == nil && len(bypassed(t, lacking)) == 0 {
-			err = c.Source.ChangeBoundary(ctx, conn, o, settlement.Apply)
+			err = c.Source.Records(conn).ChangeBoundary(ctx, o, settlement.Apply)
 		}
 	}
 	if lacking != nil {
@@ -101,7 +101,7 @@ func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.
 		return err
 	})
 	if err == nil && c.Records && !maps.Equal(parts, b.Parts) {
-		err = c.Source.ChangeBoundary(ctx, conn, o, withParts(b, parts))
+		err = c.Source.Records(conn).ChangeBoundary(ctx, o, withParts(b, parts))
 	}
 	for _, part := range parts {
 		c.StaleUntil = max(c.StaleUntil, part.StaleUntil)
@@ -140,7 +140,7 @@ func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *
 	if len(keys.Labels) == 0 {
 		return nil
 	}
-	parked, err := src.ParkedRows(ctx, conn)
+	parked, err := src.Records(conn).ParkedRows(ctx)
 	if err != nil {
 		return err
 	}

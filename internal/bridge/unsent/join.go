@@ -74,7 +74,7 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if err != nil {
 		return err
 	}
-	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 }
 
 // addOpenTransactions widens b.Joined if a transaction is still open that may have inserted a row before the table was in the publication.
@@ -93,7 +93,7 @@ func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 
 // resume brings the boundary of an outbox up to date with its table and its settings.
 func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	stored, err := s.Source.ReadBoundary(ctx, s.NATS, o)
+	stored, err := s.Source.Records(s.NATS).ReadBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -102,13 +102,13 @@ func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 		return err
 	}
 	if stored.Of == b.Of && b.Selection.Within(stored.Selection) {
-		return s.Source.ChangeBoundary(ctx, s.NATS, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+		return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
 			now.Selection = b.Selection
 			return now
 		})
 	}
 	if b, err = s.Derive(ctx, o, t, stored); err == nil {
-		err = s.Source.ChangeBoundary(ctx, s.NATS, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+		err = s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
 	if err != nil { // while no boundary applies, every row is kept
 		s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
@@ -136,7 +136,7 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 // unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
 func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
-	if k, err = s.Source.Takeover(ctx, s.NATS, o); err != nil || !s.Checkpoint.AcceptedAt.IsZero() || len(t.Only) > 0 || t.Withholds() && !k.Recorded {
+	if k, err = s.Source.Records(s.NATS).Takeover(ctx, o); err != nil || !s.Checkpoint.AcceptedAt.IsZero() || len(t.Only) > 0 || t.Withholds() && !k.Recorded {
 		return all, k, err
 	}
 	attached, err := t.Attachments(ctx, s.SQL)
@@ -246,7 +246,7 @@ func (s *Recorder) Doubt(ctx context.Context, o *source.Outbox) error {
 	if err != nil {
 		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
 	}
-	return s.Source.ChangeBoundary(ctx, s.NATS, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
 			b.Unknown = sets[0]
 			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again

@@ -25,7 +25,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 	if len(t.Published.Pending) == 0 || last.rests() { // without such values, every row is one or the other
 		return nil
 	}
-	takeover, err := c.Source.Takeover(ctx, conn, o)
+	takeover, err := c.Source.Records(conn).Takeover(ctx, o)
 	if err != nil || !takeover.Recorded {
 		return err
 	}

@@ -134,13 +134,6 @@ type Counts struct {
 	NotExamined int64 `json:"-"`            // those of Older that have no message, and that no gap concerns
 	Unsent      int64 `json:"-"`            // rows without a message that the slot has not sent, in or outside the window
 	Unproven    int64 `json:"-"`            // other rows without a message that no record shows to be published
-
-	listed [3]bool // whether there is a row of each origin
-}
-
-// Settles reports whether the boundary has rows that the comparison has shown to be stored.
-func (c *Counts) Settles() bool {
-	return c.Unsent == 0 && (c.listed[unsent] || c.listed[unproven] && c.Unproven == 0)
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -158,6 +151,12 @@ type Found struct {
 
 // Close removes the temporary files of the result.
 func (f *Found) Close() error { return f.missing.close() }
+
+// Settles reports whether the boundary of the i-th table has rows that the comparison has shown to be stored.
+func (f *Found) Settles(i int) bool {
+	c, listed := &f.Tables[i], f.sides[i].listed
+	return c.Unsent == 0 && (listed[unsent] || listed[unproven] && c.Unproven == 0)
+}
 
 // Missing returns how many rows are missing.
 func (f *Found) Missing() (n int64) {

@@ -163,7 +163,7 @@ func TestEveryPlantedFaultIsReportedWithItsID(t *testing.T) {
 	}
 	want := missing.Counts{
 		Table: "public.outbox", Stream: "OUT", Rows: 1000, Messages: 997 + 6,
-		Missing: 2, Extra: 2, Duplicated: 2, OutOfOrder: 1, Parked: 1, Late: 2, Redelivered: 1,
+		Missing: 2, Extra: 2, Duplicated: 2, OutOfOrder: 1, Parked: 1, Late: 2, Redelivered: 1, Unproven: 2,
 	}
 	if counts != want {
 		t.Errorf("counted %+v\nwant    %+v", counts, want)

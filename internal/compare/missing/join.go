@@ -133,7 +133,7 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		excused = r.Discarded
 	}
 	for i, p := range b.pairs {
-		r.found.Tables[p.side].listed[p.origin] = true
+		r.found.sides[p.side].listed[p.origin] = true
 		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
 			continue
 		}

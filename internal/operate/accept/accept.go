@@ -107,7 +107,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := a.source.CheckKind(ctx, a.conn); err != nil {
+	if err := a.source.Records(a.conn).CheckKind(ctx); err != nil {
 		return err
 	}
 	if err := a.describeTables(ctx, cp); err != nil {
@@ -123,7 +123,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		a.refuse(a.NoSlot) // a replay of its own would not know where to begin
 	}
 	if cp == nil {
-		if err := a.source.CheckName(ctx, a.conn, srv.Identity); err != nil {
+		if err := a.source.Records(a.conn).CheckName(ctx, srv.Identity); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
 		return owner.Contest{}, err
 	}
 	guard := a.source.NewGuard()
-	rival, err := a.source.FindRival(ctx, guard, a.conn, &a.server)
+	rival, err := a.source.Records(a.conn).FindRival(ctx, guard, &a.server)
 	if err != nil {
 		return owner.Contest{}, err
 	}

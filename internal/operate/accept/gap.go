@@ -65,7 +65,7 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	return a.source.RecordGap(ctx, a.conn, gap)
+	return a.source.Records(a.conn).RecordGap(ctx, gap)
 }
 
 // WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.

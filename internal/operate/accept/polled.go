@@ -20,7 +20,7 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 	if _, err := a.findOwner(ctx); err != nil {
 		return err
 	}
-	if err := a.source.CheckKind(ctx, a.conn); err != nil {
+	if err := a.source.Records(a.conn).CheckKind(ctx); err != nil {
 		return err
 	}
 	if a.notes, err = poller.FindLostNotes(ctx, a.source, a.conn); err != nil {
@@ -38,7 +38,7 @@ func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
 
 // findPolledGap finds the rows that the streams have lost. Without the bucket, only a missing stream shows a loss.
 func (a *Acceptance) findPolledGap(ctx context.Context) error {
-	forgot, err := a.source.NeverPolled(ctx, a.conn)
+	forgot, err := a.source.Records(a.conn).NeverPolled(ctx)
 	if err != nil {
 		return err
 	}

@@ -130,7 +130,7 @@ func (a *Acceptance) mayPublish(ctx context.Context, sql *pgx.Conn, publication 
 
 // observeStreams adds the streams, and the open gap.
 func (a *Acceptance) observeStreams(ctx context.Context) error {
-	open, err := a.source.ReadGap(ctx, a.conn)
+	open, err := a.source.Records(a.conn).ReadGap(ctx)
 	if err != nil {
 		return err
 	}

@@ -119,7 +119,7 @@ func (f *Facts) gatherReplication(ctx context.Context) {
 	f.walsender, f.replicationErr = history.ServerOf(ctx, stream, f.server, f.slot.Slot)
 	if f.replicationErr == nil && f.server.Slot != nil && f.checkpoint == nil && f.checkpointErr == nil {
 		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
-			return f.bridge.CheckName(ctx, f.nats, f.walsender.Identity)
+			return f.bridge.Records(f.nats).CheckName(ctx, f.walsender.Identity)
 		})
 	}
 }

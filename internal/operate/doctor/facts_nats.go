@@ -70,7 +70,7 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})
-	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return f.bridge.CheckKind(ctx, f.nats) })
+	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return f.bridge.Records(f.nats).CheckKind(ctx) })
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}

@@ -52,7 +52,7 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	never := true
 	if f.nats != nil {
 		_ = f.refusals.ask(ctx, func(ctx context.Context) error { // other checks report what NATS refuses
-			isNew, err := f.bridge.NeverPolled(ctx, f.nats)
+			isNew, err := f.bridge.Records(f.nats).NeverPolled(ctx)
 			never = isNew || err != nil
 			return err
 		})

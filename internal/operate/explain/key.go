@@ -27,7 +27,7 @@ const shownChanges = 10
 func (x *explaining) explainKey(ctx context.Context) error {
 	out := x.out
 	out.IsKey = true
-	ledger, err := x.ReadLedger(ctx, x.conn)
+	ledger, err := x.Records(x.conn).ReadLedger(ctx)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}

@@ -12,13 +12,13 @@ func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error)
 		return false, nil
 	}
 	if x.Polls() && x.state.Last == 0 {
-		never, err := x.NeverPolled(ctx, x.conn)
+		never, err := x.Records(x.conn).NeverPolled(ctx)
 		if err != nil || never {
 			x.out.State, x.out.Detail = StateExcluded, "it is marked as published (outboxes[].published), so the first start leaves it out; NATS has no record that a bridge has polled this source"
 			return never, err
 		}
 	}
-	takeover, err := x.Takeover(ctx, x.conn, x.outbox)
+	takeover, err := x.Records(x.conn).Takeover(ctx, x.outbox)
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}

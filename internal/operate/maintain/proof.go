@@ -164,7 +164,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	case cp.Confirmable < upto:
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
-	if gap, err := m.ReadGap(ctx, conn); err != nil {
+	if gap, err := m.Records(conn).ReadGap(ctx); err != nil {
 		return nil, err
 	} else if gap != nil {
 		return nil, m.unproven("a gap is open: "+gap.String(), source.GapHint)

@@ -95,7 +95,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 		c := &found.Tables[i]
 		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Table == c.Table })]
 		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
-		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, c.Settles()
+		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 	}
 	s.Counted = true
 	r.Plan = incident.Make(s)

@@ -36,7 +36,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 // addGap reports an open gap while no bridge answers. If NATS cannot be read, it adds nothing.
 func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
 	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
-		return src.ReadGap(ctx, conn)
+		return src.Records(conn).ReadGap(ctx)
 	})
 	if gap != nil {
 		s.raise(slotmonitor.Warn, incident.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)

@@ -17,7 +17,7 @@ func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 	if len(st.Tables) == 0 && len(cfg.Tables) > 0 {
 		var err error
 		ledger, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (changes.Ledger, error) {
-			return src.ReadLedger(ctx, conn)
+			return src.Records(conn).ReadLedger(ctx)
 		})
 		if err != nil {
 			st.TablesUnknown = err.Error()

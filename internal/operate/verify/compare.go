@@ -53,7 +53,7 @@ func (v *Verifier) Close() {
 func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 	if v.conn == nil {
 		if v.conn, err = v.DialNATS(ctx, publish.Hooks{}); err == nil && v.Polls() {
-			return v.CheckPolledFormat(ctx, v.conn)
+			return v.Records(v.conn).CheckPolledFormat(ctx)
 		}
 	}
 	return errorpolicy.FromNATS(err)
@@ -202,12 +202,12 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	inBucket, err := v.ParkedRows(ctx, v.conn)
+	inBucket, err := v.Records(v.conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
-	sides, err := v.Sides(ctx, v.conn, cp, v.o.Absent...)
+	sides, err := v.Records(v.conn).Sides(ctx, cp, v.o.Absent...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -218,11 +218,11 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		DeletedBefore: v.DeletedBefore(time.Now()),
 	}
 	if v.Polls() {
-		if c.Discarded, err = v.DiscardedRows(ctx, v.conn); err != nil {
+		if c.Discarded, err = v.Records(v.conn).DiscardedRows(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if v.gap, err = v.ReadGap(ctx, v.conn); err != nil {
+	if v.gap, err = v.Records(v.conn).ReadGap(ctx); err != nil {
 		return nil, err
 	}
 	if v.gap != nil {

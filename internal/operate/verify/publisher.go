@@ -65,7 +65,7 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 	if err := v.dialNATS(ctx); err != nil {
 		return p, err
 	}
-	if err := v.CheckOwner(ctx, p.conn, v.conn); err != nil {
+	if err := v.Records(v.conn).CheckOwner(ctx, p.conn); err != nil {
 		return p, err
 	}
 	if err := check(p.conn); err != nil {

@@ -82,7 +82,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 	}
 	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
 	for _, o := range v.Kept() {
-		side, err := v.Side(ctx, v.conn, o, nil, nil)
+		side, err := v.Records(v.conn).Side(ctx, o, nil, nil)
 		if err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 	for i, s := range r.settlements {
 		after := &r.After.Tables[i]
 		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
-		if err := v.ChangeBoundary(ctx, v.conn, v.Kept()[i], s.Apply); err != nil {
+		if err := v.Records(v.conn).ChangeBoundary(ctx, v.Kept()[i], s.Apply); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
@@ -105,7 +105,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 
 // closeRepaired closes a gap and records that in r. After an error, r is closed.
 func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap) (*Repaired, error) {
-	if err := v.CloseGap(ctx, v.conn, gap); err != nil {
+	if err := v.Records(v.conn).CloseGap(ctx, gap); err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
 	v.gap, r.ClosedGap = nil, true

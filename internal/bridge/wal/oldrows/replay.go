@@ -38,7 +38,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	}
 	defer source.CloseSQL(ctx, now)
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		gap, open, err := s.Resources.WithOpenGap(ctx, s.Resources.Conn, source.LostSlotGap(&left, s.Horizon()))
+		gap, open, err := s.Resources.Records(s.Resources.Conn).WithOpenGap(ctx, source.LostSlotGap(&left, s.Horizon()))
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	if err := gap.End(ctx, now); err != nil {
 		return err
 	}
-	if err := s.Resources.RecordGap(ctx, s.Resources.Conn, gap); err != nil {
+	if err := s.Resources.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)
@@ -83,7 +83,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 && !r.Window.Recovery {
 		return nil, err
 	}
-	parked, err := b.ParkedRows(ctx, b.Conn)
+	parked, err := b.Records(b.Conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 				"since", left.CommittedAt, "hint", "let the application write them again")
 			continue
 		}
-		side, err := b.Side(ctx, b.Conn, out, out.Stream, left)
+		side, err := b.Records(b.Conn).Side(ctx, out, out.Stream, left)
 		if err != nil {
 			return nil, err
 		}

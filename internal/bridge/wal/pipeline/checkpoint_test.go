@@ -41,7 +41,7 @@ func TestCheckpointAfterTheInitialCopyIsWrittenAtOnce(t *testing.T) {
 
 // unconnectedSession returns a session without connections.
 func unconnectedSession() *Session {
-	b := &instance.Resources{Source: &source.Source{Config: &config.Config{}, Log: discard}, Metrics: metrics.New("s"), Health: health.NewHealth(0)}
+	b := &instance.Resources{Source: &source.Source{Config: &config.Config{}, Log: discard}, Config: &config.Config{}, Log: discard, Metrics: metrics.New("s"), Health: health.NewHealth(0)}
 	s := &Session{Resources: b, receiver: &receiver{}, Log: discard, streamChecker: streamcheck.New(), parker: noParkedRows{}, budget: inflight.NewBudget(1 << 20)}
 	s.Publisher = ordered.New(nil, "inbox", ordered.Options{})
 	return s

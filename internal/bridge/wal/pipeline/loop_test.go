@@ -23,7 +23,7 @@ func TestReceiverResumesOnceRowsAreStored(t *testing.T) {
 		cfg.Publish.MaxInFlight = window
 		b := &broker{answers: make(chan *nats.Msg, 1000)}
 		s := &Session{
-			Resources: &instance.Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
+			Resources: &instance.Resources{Source: &source.Source{Config: cfg}, Config: cfg}, receiver: &receiver{}, replication: &slot.Stream{},
 			Publisher: ordered.New(b, "inbox", ordered.Options{MaxInFlight: window}),
 		}
 		stream, now := &publish.Stream{Name: "S"}, time.Now()
@@ -64,7 +64,7 @@ func TestReceiverPausesBehindABusyAggregateOnlyWhileManyMessagesAreInFlight(t *t
 		cfg.Publish.MaxInFlight = 4096
 		b := &broker{answers: make(chan *nats.Msg, cfg.Publish.MaxInFlight)}
 		s := &Session{
-			Resources: &instance.Resources{Source: &source.Source{Config: cfg}}, receiver: &receiver{}, replication: &slot.Stream{},
+			Resources: &instance.Resources{Source: &source.Source{Config: cfg}, Config: cfg}, receiver: &receiver{}, replication: &slot.Stream{},
 			Publisher: ordered.New(b, "inbox", ordered.Options{}),
 		}
 		stream, now := &publish.Stream{Name: "S", AtomicBatches: batches}, time.Now()
