@@ -107,13 +107,13 @@ func printMaintained(w io.Writer, results []*maintain.Result, dryRun bool) {
 func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Duration) error {
 	registry := health.NewRegistry()
 	metrics := maintain.NewMetrics(registry)
-	state := health.NewHealth(m.Config.HTTP.ReadyGrace)
+	state := health.NewHealth(m.Source.Config.HTTP.ReadyGrace)
 	var last atomic.Pointer[[]*maintain.Result]
-	srv, err := health.Listen(m.Config.HTTP.Listen, registry, state, func() any { return map[string]any{"outboxes": last.Load()} })
+	srv, err := health.Listen(m.Source.Config.HTTP.Listen, registry, state, func() any { return map[string]any{"outboxes": last.Load()} })
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "the bridge may use this address; choose another with --listen"}
 	}
-	m.Log.Info("maintaining outboxes", "address", srv.Addr(), "every", every.String())
+	m.Source.Log.Info("maintaining outboxes", "address", srv.Addr(), "every", every.String())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var running sync.WaitGroup
@@ -126,9 +126,9 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 			metrics.Show(results, err)
 			last.Store(&results)
 			for _, r := range results {
-				m.Log.Info("maintained outbox", "table", r.Table, "deleted_rows", r.Deleted, "created_partitions", len(r.Created), "dropped_partitions", len(r.Dropped))
+				m.Source.Log.Info("maintained outbox", "table", r.Table, "deleted_rows", r.Deleted, "created_partitions", len(r.Created), "dropped_partitions", len(r.Dropped))
 				for _, k := range r.KeptRows {
-					m.Log.Info("kept old rows", "table", r.Table, "rows", k.Rows, "reason", k.Why, "hint", k.Hint)
+					m.Source.Log.Info("kept old rows", "table", r.Table, "rows", k.Rows, "reason", k.Why, "hint", k.Hint)
 				}
 			}
 			if err == nil {
@@ -136,7 +136,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 				state.Clear("maintain")
 			} else {
 				state.Report("maintain", err.Error())
-				m.Log.Warn("maintenance failed; retrying", "error", err, "hint", exitcode.Hint(err), "retry_in", every.String())
+				m.Source.Log.Warn("maintenance failed; retrying", "error", err, "hint", exitcode.Hint(err), "retry_in", every.String())
 			}
 			_ = retry.Sleep(ctx, every) // the loop ends with ctx
 		}

@@ -57,9 +57,9 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 	if err != nil {
 		return err
 	}
-	defer b.Close()
+	defer b.Resources.Close()
 	ctx := cmd.Context()
-	conn, err := b.DialNATS(ctx, publish.Hooks{})
+	conn, err := b.Resources.Source.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return natsError(err)
 	}
@@ -76,10 +76,10 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 
 // checkFormat returns an error if the source's state is of another format, whose parked rows would be missed or misread.
 func checkFormat(ctx context.Context, b *relay.Relay, conn *publish.Conn) error {
-	if b.Polls() {
-		return errorpolicy.ToExit(b.Records(conn).CheckPolledFormat(ctx))
+	if b.Resources.Source.Polls() {
+		return errorpolicy.ToExit(b.Resources.Source.Records(conn).CheckPolledFormat(ctx))
 	}
-	cp, err := conn.ReadCheckpoint(ctx, b.Config.Source.Name)
+	cp, err := conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
 	if err != nil {
 		return natsError(err)
 	}

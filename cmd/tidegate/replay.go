@@ -61,7 +61,7 @@ func newReplayCmd(s *settings) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return s.withBridge(cmd, func(cfg *config.Config, b *relay.Relay) error {
 			limitMemory(cfg)
-			v, err := verify.New(cfg, b.Log)
+			v, err := verify.New(cfg, b.Resources.Log)
 			if err != nil {
 				return err
 			}
@@ -80,7 +80,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	if f.redeliver && window == (missing.Window{}) {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
-	f.leftOut, f.tables, f.gap = append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
+	f.leftOut, f.tables, f.gap = append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
 	end := showElapsed(cmd.ErrOrStderr(), "checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	end()
@@ -101,7 +101,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		return err
 	case needed:
 		return f.replace(ctx, cmd, b, window)
-	case f.follow && v.Polls():
+	case f.follow && v.Source.Polls():
 		return usage("replay: --follow is only for a lost slot, and this source polls its tables", "leave out --follow: the running bridge then publishes the missing rows; tidegate run starts one")
 	case f.follow:
 		return usage("replay: --follow is only for a lost or missing slot, and the slot is intact", "leave out --follow: the running bridge then publishes the missing rows; tidegate run starts one")

@@ -87,6 +87,6 @@ func (s *settings) withBridge(cmd *cobra.Command, do func(*config.Config, *relay
 	if err != nil {
 		return err
 	}
-	defer b.Close()
+	defer b.Resources.Close()
 	return do(cfg, b)
 }

@@ -81,7 +81,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
-	f.polls, f.leftOut, f.tables, f.gap = v.Polls(), append(v.LeftOut(), v.TableNames()...), v.TableNames(), v.Gap
+	f.polls, f.leftOut, f.tables, f.gap = v.Source.Polls(), append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
 	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: showPublished(prog)})

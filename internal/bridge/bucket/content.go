@@ -39,14 +39,14 @@ func IsUnpublishable(err error) bool {
 // Reader turns parked and requested rows into rows that can be published. It connects to PostgreSQL only when a row has to be read from
 // its table, which is rare. One goroutine may use it at a time.
 type Reader struct {
-	*instance.Resources
-	SQL    source.LazySQL
-	tables map[*event.Table]*event.Binding // bound to the columns in the catalog
+	Resources *instance.Resources
+	SQL       source.LazySQL
+	tables    map[*event.Table]*event.Binding // bound to the columns in the catalog
 }
 
 // NewReader returns a Reader. The caller closes its SQL.
 func NewReader(r *instance.Resources) *Reader {
-	return &Reader{Resources: r, SQL: r.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
+	return &Reader{Resources: r, SQL: r.Source.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
 }
 
 // missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would
@@ -86,7 +86,7 @@ func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 
 // Parked turns a parked row into one that can be published, with the current configuration.
 func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
-	o := b.Outbox(p.Table)
+	o := b.Resources.Source.Outbox(p.Table)
 	if o == nil {
 		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
 	}
@@ -94,7 +94,7 @@ func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, err
 	if err != nil {
 		return nil, err
 	}
-	r := b.Pool.Row(inflight.Record{
+	r := b.Resources.Pool.Row(inflight.Record{
 		Outbox: o, Binding: binding, Values: values,
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})
@@ -194,8 +194,8 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		return nil, nil, &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
 	case row.NotBefore != "":
 		return nil, nil, &UnpublishableError{"the row is not due until " + row.NotBefore}
-	case size > int(b.Config.Publish.MaxRow):
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Config.Publish.MaxRow)}
+	case size > int(b.Resources.Config.Publish.MaxRow):
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Resources.Config.Publish.MaxRow)}
 	}
 	return binding, values, nil
 }

@@ -29,7 +29,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 			continue
 		}
 		if r, ok := parking.Read(source, e); ok {
-			if why := whyNeeded(r, ref, saved, b.Polls()); why != "" {
+			if why := whyNeeded(r, ref, saved, b.Source.Polls()); why != "" {
 				refused[i] = why
 			} else {
 				left[e.Seq] = i

@@ -24,11 +24,11 @@ func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkp
 }
 
 func (s *sweep) run(ctx context.Context) (err error) {
-	s.source, s.unresolved, s.answered = s.Config.Source.Name, map[string]bool{}, map[uint64]time.Time{}
-	if s.settled, err = parking.ReadSettled(ctx, s.Conn, s.source); err != nil {
+	s.source, s.unresolved, s.answered = s.Resources.Config.Source.Name, map[string]bool{}, map[uint64]time.Time{}
+	if s.settled, err = parking.ReadSettled(ctx, s.Resources.Conn, s.source); err != nil {
 		return err
 	}
-	state, err := s.Bucket.Info(ctx)
+	state, err := s.Resources.Bucket.Info(ctx)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 }
 
 func (s *sweep) purge(ctx context.Context, e *publish.Message) error {
-	if err := s.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
+	if err := s.Resources.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
 		return err
 	}
 	delete(s.forget, e.Seq)
@@ -85,7 +85,7 @@ func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
 // needed. Rows come last in old: only they do harm if NATS crashes and revives them before the record is saved. Discarded rows
 // are never purged before a record covers them.
 func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message) error {
-	err := s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
+	err := s.settled.Advance(ctx, s.Resources.Conn, s.source, last, s.open)
 	for _, e := range old {
 		if !isFull(err) {
 			break
@@ -94,7 +94,7 @@ func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message)
 			continue
 		}
 		if err = s.purge(ctx, e); err == nil {
-			err = s.settled.Advance(ctx, s.Conn, s.source, last, s.open)
+			err = s.settled.Advance(ctx, s.Resources.Conn, s.source, last, s.open)
 		}
 	}
 	return err
@@ -107,11 +107,11 @@ func isFull(err error) bool {
 
 // sweep is one pass over the entries of a source.
 type sweep struct {
-	*instance.Resources
-	source  string
-	saved   *publish.Checkpoint
-	settled *parking.Settled
-	now     time.Time
+	Resources *instance.Resources
+	source    string
+	saved     *publish.Checkpoint
+	settled   *parking.Settled
+	now       time.Time
 
 	forget   map[uint64]int // has the revisions of discarded rows to remove, until they are removed
 	progress func()         // called for each removed entry
@@ -133,7 +133,7 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 		{parking.Answers(s.source), s.visitAnswer},
 		{parking.Requests(s.source), s.visitRequest},
 	} {
-		for e, err := range s.Bucket.ReadKeys(ctx, kind.pattern) {
+		for e, err := range s.Resources.Bucket.ReadKeys(ctx, kind.pattern) {
 			if err != nil {
 				return nil, err
 			}
@@ -159,7 +159,7 @@ func (s *sweep) visitRow(e *publish.Message) (old bool) {
 		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
 	}
 	_, forget := s.forget[e.Seq]
-	return forget || r.State == parking.Released && IsPassed(r, s.saved) && (!s.Polls() || s.now.Sub(e.At) > answeredFor)
+	return forget || r.State == parking.Released && IsPassed(r, s.saved) && (!s.Resources.Source.Polls() || s.now.Sub(e.At) > answeredFor)
 }
 
 // visitPart reads the part's row again, because the pass misses a row that is overwritten during it. If that fails, the part stays.
@@ -168,7 +168,7 @@ func (s *sweep) visitPart(ctx context.Context, e *publish.Message) (old bool) {
 	if s.unresolved[name] {
 		return false
 	}
-	row, err := s.Conn.Get(ctx, parking.BucketKey(s.source, name))
+	row, err := s.Resources.Conn.Get(ctx, parking.BucketKey(s.source, name))
 	if row != nil {
 		s.visitRow(row)
 	}

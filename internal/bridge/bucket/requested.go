@@ -17,7 +17,7 @@ const ReadBytes = 8 << 20
 // ReadRequested reads rows from their table, until ctx expires or they exceed ReadBytes: at least one, and not always all. If a row is
 // nil, refused has the reason.
 func ReadRequested(ctx context.Context, res *instance.Resources, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	b, o := NewReader(res), res.Outbox(a.Table)
+	b, o := NewReader(res), res.Source.Outbox(a.Table)
 	defer b.SQL.Close(ctx)
 	size, began := 0, time.Now()
 	refuse := func(why string) { rows, refused = append(rows, nil), append(refused, why) }
@@ -47,7 +47,7 @@ func ReadRequested(ctx context.Context, res *instance.Resources, a *parking.Requ
 		if err != nil {
 			return nil, nil, err
 		}
-		r := b.Pool.Row(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
+		r := b.Resources.Pool.Row(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
 		r.Pub.OutOfOrder, r.Pub.Missing = true, a.Run == ""
 		size += r.Event.Size()
 		rows, refused = append(rows, r), append(refused, "")

@@ -39,7 +39,7 @@ func (r *Resources) CheckSettings(ctx context.Context) error {
 		seen    []*publish.Stream
 		problem string
 	)
-	for _, o := range r.All() {
+	for _, o := range r.Source.All() {
 		st := o.Stream
 		if slices.Contains(seen, st) {
 			continue

@@ -11,7 +11,7 @@ const ProblemGap = "gap"
 
 // ShowGap reads whether the source has an open gap, and reports it.
 func (r *Resources) ShowGap(ctx context.Context) error {
-	gap, err := r.Records(r.Conn).ReadGap(ctx)
+	gap, err := r.Source.Records(r.Conn).ReadGap(ctx)
 	if err != nil {
 		return err
 	}

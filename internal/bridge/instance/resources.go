@@ -19,7 +19,7 @@ import (
 
 // Resources holds what outlives a session: the source, the connections, metrics and health.
 type Resources struct {
-	*source.Source
+	Source      *source.Source
 	Config      *config.Config // of Source
 	Log         *slog.Logger   // of Source
 	Conn        *publish.Conn
@@ -62,7 +62,7 @@ func (r *Resources) Fork() (*Resources, error) {
 		return nil, err
 	}
 	for i, o := range src.Outboxes {
-		o.Stream = r.Outboxes[i].Stream
+		o.Stream = r.Source.Outboxes[i].Stream
 	}
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,

@@ -16,20 +16,20 @@ const countTo = 100_000
 
 // showBacklog updates the number of unpublished rows and the age of the oldest, every monitor.interval.
 func (p *Poller) showBacklog(ctx context.Context) error {
-	if time.Since(p.countedAt) < p.Config.Monitor.Interval {
+	if time.Since(p.countedAt) < p.res.Config.Monitor.Interval {
 		return nil
 	}
 	p.countedAt = time.Now()
 	all, err := p.backlog(ctx)
 	if err == nil {
-		p.Metrics.Slot.ShowBacklog(all)
+		p.res.Metrics.Slot.ShowBacklog(all)
 	}
 	return err
 }
 
 // Unpublished counts the unpublished rows of a source's outboxes. It needs no running bridge. Errors are *exitcode.Error.
 func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backlog, err error) {
-	p := &Poller{Resources: instance.NewResources(src)}
+	p := &Poller{res: instance.NewResources(src)}
 	defer func() { err = errorpolicy.ToExit(err) }()
 	defer p.close()
 	if p.sql, err = slot.ConnectSQL(ctx, src.Slot, "status"); err != nil {

@@ -207,7 +207,7 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 // fill reads the rows of the locked partitions.
 func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
 	if b.sql.ByID { // a note must have room for all ids
-		b.limit = min(b.limit, max(len(parts), p.Conn.MaxPayload()/100))
+		b.limit = min(b.limit, max(len(parts), p.res.Conn.MaxPayload()/100))
 	}
 	b.rows, b.items = make([]*row, 0, b.lastRows), make([]inflight.Item, 0, b.lastRows)
 	released := map[int64]uint64{} // by aggregate
@@ -247,7 +247,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		read.full = cut || !b.sql.Whole && len(read.places) == b.limit/len(parts)
 		b.more = b.more || read.full
 	}
-	if b.limit = min(2*b.limit, p.Config.Poll.Batch); full && len(b.rows) > 0 { // the rows are large: read no more next time than the memory allows
+	if b.limit = min(2*b.limit, p.res.Config.Poll.Batch); full && len(b.rows) > 0 { // the rows are large: read no more next time than the memory allows
 		b.limit = len(b.rows)
 	}
 	p.budget.AddInLoop(b.items)
@@ -338,7 +338,7 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 		case r.Pub.Done:
 			r.finished = true
 		case r.parked != nil && r.parked.State == parking.Discarded:
-			p.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
+			p.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
 			r.finished = true
 		case p.waiting[r.aggregate]:
 		case r.Unpublishable != nil:
@@ -361,7 +361,7 @@ func (p *Poller) free(rows []*row) {
 		}
 		p.budget.Finish(r.Pub.Size)
 		r.begun = r.Pub.Begun
-		p.Pool.Put(r.Row)
+		p.res.Pool.Put(r.Row)
 		r.Row = nil
 	}
 }

@@ -35,7 +35,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 			answer.Refused[i] = "an unpublished row has its id; try again when that is published"
 		}
 	}
-	if err := bucket.Forget(ctx, p.Resources, bucket.Polled(), r.Rows, answer.Refused, p.Health.Beat); err != nil {
+	if err := bucket.Forget(ctx, p.res, bucket.Polled(), r.Rows, answer.Refused, p.res.Health.Beat); err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
 	return true, p.answer(ctx, r, &answer, 0)

@@ -37,7 +37,7 @@ func TestFullStreamIsNamedAndStopsNoOtherOutbox(t *testing.T) {
 	testkit.Exec(t, e.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n, n FROM generate_series(1, $1::int) n", rows)
 	b := e.start(config + "poll: {max_delay: 100ms}\n")
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		r := b.Health.Readiness()
+		r := b.Resources.Health.Readiness()
 		return !r.Ready && strings.Contains(fmt.Sprint(r.Problems), "the stream does not accept messages: stream_full in OUTBOX")
 	}, "readiness names the stream")
 	testkit.Exec(t, e.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '1')")
@@ -56,7 +56,7 @@ func TestFullStreamIsNamedAndStopsNoOtherOutbox(t *testing.T) {
 		t.Errorf("%d deliveries had %d events", rows, len(seen))
 	}
 	e.wantUnpublished("")
-	testkit.Eventually(t, 20*time.Second, func() bool { return b.Health.Readiness().Ready }, "the bridge is ready again")
+	testkit.Eventually(t, 20*time.Second, func() bool { return b.Resources.Health.Readiness().Ready }, "the bridge is ready again")
 }
 
 func TestAcknowledgedRowsOfAnInterruptedBatchAreMarked(t *testing.T) {

@@ -33,7 +33,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	p.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+	p.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
 	if !b.replaces() { // else this batch may remove what was found
 		b.tail = tail
 	}
@@ -58,7 +58,7 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 // many, because other pollers publish at the same time. Reading them can take so long that the stream stores more of the interrupted batch,
 // and forgets its ids. So the end of the stream is read again until that is quick, or until nothing more can arrive.
 func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
-	source, ids := p.Config.Source.Name, make(map[string]bool, len(b.rows))
+	source, ids := p.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // not freed yet
 			ids[p.msgID(r)], b.newest[r.aggregateName()] = true, nil

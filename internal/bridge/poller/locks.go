@@ -61,7 +61,7 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 			asked := time.Now()
 			if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
 				cancel(err)
-				p.Conn.Drop()
+				p.res.Conn.Drop()
 				lost <- err
 				return
 			}

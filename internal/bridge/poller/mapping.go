@@ -38,7 +38,7 @@ type agreement struct {
 const answerWithin = 3 * time.Second
 
 func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err error) {
-	r.revision, err = p.getJSON(ctx, parking.MappingKey(p.Config.Source.Name, t.Table.Name), &r)
+	r.revision, err = p.getJSON(ctx, parking.MappingKey(p.res.Config.Source.Name, t.Table.Name), &r)
 	t.agreed = r.Mapping == t.mapping
 	return r, err
 }
@@ -46,7 +46,7 @@ func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err
 func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) error {
 	body, err := json.Marshal(r)
 	if err == nil {
-		r.revision, err = p.Conn.Put(ctx, parking.MappingKey(p.Config.Source.Name, t.Table.Name), body, r.revision)
+		r.revision, err = p.res.Conn.Put(ctx, parking.MappingKey(p.res.Config.Source.Name, t.Table.Name), body, r.revision)
 	}
 	if errors.Is(err, publish.ErrChanged) {
 		return err
@@ -68,7 +68,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	}
 	if !t.agreed && p.first && t.asked != 0 && t.asked != r.revision && r.Mapping != "" && !t.refused {
 		t.refused = true
-		p.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
+		p.res.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
 			"hint", "stop the other instances, or give this one their configuration")
 	}
 	switch {
@@ -76,7 +76,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	case t.agreed, r.revision == 0 && !t.sql.ByID && len(t.Table.Fields) == 0: // a release without records may be polling in the same way
 		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, revision: r.revision})
 	case !p.first:
-	case r.Mapping == "", r.revision == t.asked && t.checkedAt.Sub(t.askedAt) > answerWithin+2*p.Config.Poll.MaxDelay:
+	case r.Mapping == "", r.revision == t.asked && t.checkedAt.Sub(t.askedAt) > answerWithin+2*p.res.Config.Poll.MaxDelay:
 		err = p.replaceMapping(ctx, t, r.revision)
 	case r.revision != t.asked:
 		if !r.Asked {
@@ -92,7 +92,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		why = "this instance does not publish " + t.Table.Name + " until those with a different mapping have stopped"
 	}
 	if p.first {
-		p.Health.Degrade("mapping of "+t.Table.Name, why)
+		p.res.Health.Degrade("mapping of "+t.Table.Name, why)
 	}
 	if errors.Is(err, publish.ErrChanged) { // the next call reads it again
 		return nil
@@ -128,7 +128,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) 
 		return fmt.Errorf("adapt notes: %w", err)
 	}
 	if r.Mapping = t.mapping; revision != 0 {
-		p.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
+		p.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
 	}
 	return p.putMapping(ctx, t, &r)
 }
@@ -150,7 +150,7 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 		if r == nil || r.aggregate == entry.Hash && r.stamp == entry.Place {
 			continue
 		}
-		p.Health.Beat()
+		p.res.Health.Beat()
 		since := cmp.Or(entry.Remapped, entry.Revision)
 		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.Place, e.Remapped = r.aggregate, r.stamp, since }); err != nil {
 			return err

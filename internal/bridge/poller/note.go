@@ -146,12 +146,12 @@ func ranksOf(ids []byte) map[uint32]int {
 }
 
 func (p *Poller) noteKey(t *table, part int32) string {
-	return parking.PollKey(p.Config.Source.Name, t.Table.Name, int(part))
+	return parking.PollKey(p.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
 // getJSON reads a key of the bucket into v, and returns its revision: 0 if it does not exist.
 func (p *Poller) getJSON(ctx context.Context, key string, v any) (uint64, error) {
-	m, err := p.Conn.Get(ctx, key)
+	m, err := p.res.Conn.Get(ctx, key)
 	if err != nil || m == nil {
 		return 0, errorpolicy.FromNATS(err)
 	}
@@ -176,20 +176,20 @@ func retryIfChanged(err error) error {
 
 // putNote writes a note if its key is still at a revision, and returns the new one.
 func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
-	if len(n.IDs)+len(n.Seen) > p.Conn.MaxPayload()/3 {
+	if len(n.IDs)+len(n.Seen) > p.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
 	}
-	if len(n.IDs) > p.Conn.MaxPayload()/3 {
+	if len(n.IDs) > p.res.Conn.MaxPayload()/3 {
 		n.IDs = nil
 	}
-	if i := n.Interrupted; i != nil && len(n.Open) > p.Conn.MaxPayload()/4 { // then any row may be one of them
+	if i := n.Interrupted; i != nil && len(n.Open) > p.res.Conn.MaxPayload()/4 { // then any row may be one of them
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
 	body, err := json.Marshal(n)
 	if err != nil {
 		return 0, err
 	}
-	return p.Conn.Put(ctx, key, body, revision)
+	return p.res.Conn.Put(ctx, key, body, revision)
 }
 
 // narrowNotes removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or

@@ -64,7 +64,7 @@ type presence struct {
 
 // showPresence renews the claim, and answers instances that are starting, if that is due.
 func (p *Poller) showPresence(ctx context.Context) error {
-	if p.Guard.Due() {
+	if p.res.Guard.Due() {
 		if err := p.renewClaim(ctx); err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (p *Poller) showPresence(ctx context.Context) error {
 	for _, peer := range peers {
 		// An instance of this source may have asked before the first start was recorded.
 		if sibling := peer.Token == p.presence.me.Token || peer.Token == "" && peer.Source == p.presence.me.Source && now.Sub(p.presence.me.Since) < time.Minute; peer.SameRows && !sibling {
-			p.Contested(peer.String()+", which polls "+peer.Table+",", now)
+			p.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}
 	return err
@@ -100,16 +100,16 @@ func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
 
 // renewClaim reads the server each time, because a pooler may have moved the connection.
 func (p *Poller) renewClaim(ctx context.Context) error {
-	here, err := p.ReadServer(ctx, p.sql)
+	here, err := p.res.Source.ReadServer(ctx, p.sql)
 	if err != nil {
 		return err
 	}
-	owns, err := p.Guard.Renew(ctx, p.Conn, &here)
+	owns, err := p.res.Guard.Renew(ctx, p.res.Conn, &here)
 	if !owns {
 		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
 	}
 	if err != nil && ctx.Err() == nil { // a full bucket does not stop publishing, and a batch reports other faults
-		p.Log.Debug("cannot renew the claim to the source", "error", err)
+		p.res.Log.Debug("cannot renew the claim to the source", "error", err)
 	}
 	return nil
 }

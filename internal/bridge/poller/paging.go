@@ -46,13 +46,13 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 	err = p.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
 		switch at = r.rank; {
 		case same < known:
-			defer p.Pool.Put(r.Row)
+			defer p.res.Pool.Put(r.Row)
 			if r.sum != k.sums[same] {
 				return false
 			}
 			same, sum, began = same+1, r.sum, time.Now()
 		case blocked.has(r):
-			defer p.Pool.Put(r.Row)
+			defer p.res.Pool.Put(r.Row)
 			k.aggregates[r.aggregate] = true
 			if left, sum = left+1, sum+r.version; left%pageRows == 0 {
 				k.sums = append(k.sums, sum) // the rows that are taken will be gone

@@ -29,16 +29,16 @@ type parkedRows struct {
 
 // loadParked reads the bucket.
 func (p *Poller) loadParked(ctx context.Context) error {
-	settled, err := parking.ReadSettled(ctx, p.Conn, p.Config.Source.Name)
+	settled, err := parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name)
 	if err != nil {
 		return err
 	}
 	p.parked = parkedRows{rows: map[string]*parking.Row{}, seen: settled.Upto}
-	for e, err := range p.Bucket.ReadKeys(ctx, parking.Rows(p.Config.Source.Name)) {
+	for e, err := range p.res.Bucket.ReadKeys(ctx, parking.Rows(p.res.Config.Source.Name)) {
 		if err != nil {
 			return err
 		}
-		if r, ok := parking.Read(p.Config.Source.Name, e); ok && !settled.IsRevived(r) {
+		if r, ok := parking.Read(p.res.Config.Source.Name, e); ok && !settled.IsRevived(r) {
 			if err := r.CheckState(); err != nil {
 				return err
 			}
@@ -53,7 +53,7 @@ func (p *Poller) loadParked(ctx context.Context) error {
 func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 	var settled *parking.Settled
 	if len(p.parked.rows) > 0 && time.Since(p.parked.settledAt) > settledEvery {
-		if settled, err = parking.ReadSettled(ctx, p.Conn, p.Config.Source.Name); err != nil {
+		if settled, err = parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name); err != nil {
 			return false, errorpolicy.FromNATS(err)
 		}
 		p.parked.settledAt = time.Now()
@@ -78,11 +78,11 @@ const settledEvery = time.Second
 // readChanges reads the rows that were written since the last call. It reports whether any is no longer parked.
 func (p *Poller) readChanges(ctx context.Context) (released bool, err error) {
 	for {
-		e, err := p.Conn.Next(ctx, parking.Rows(p.Config.Source.Name), p.parked.seen)
+		e, err := p.res.Conn.Next(ctx, parking.Rows(p.res.Config.Source.Name), p.parked.seen)
 		if err != nil || e == nil {
 			return released, errorpolicy.FromNATS(err)
 		}
-		r, ok := parking.Read(p.Config.Source.Name, e)
+		r, ok := parking.Read(p.res.Config.Source.Name, e)
 		if !ok {
 			p.parked.seen = e.Seq
 			continue
@@ -187,8 +187,8 @@ func (p *Poller) park(r *row, now time.Time) {
 	if r.parked == nil && p.room.IsFull(0) && p.isFull() { // the row stays in its table
 		return
 	}
-	log := p.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
-	entry := bucket.EntryOf(p.Config.Source.Name, r.Row, now)
+	log := p.res.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
+	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate, entry.Hash, entry.Place = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.stamp
 	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
@@ -207,9 +207,9 @@ func (p *Poller) park(r *row, now time.Time) {
 
 // write writes the state of a parked row through the publisher, so send waits until it is stored.
 func (p *Poller) write(entry *parking.Row, now time.Time) {
-	w := p.Pool.Get()
+	w := p.res.Pool.Get()
 	p.fillEntry(entry, &w.Pub.Msg)
-	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.Bucket, true, true
+	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.res.Bucket, true, true
 	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
 	w.Stored = func(seq uint64, _ time.Time) {
 		entry.Revision, entry.Content = seq, parking.Content{}
@@ -224,9 +224,9 @@ func (p *Poller) write(entry *parking.Row, now time.Time) {
 // fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
 // row is still in its table.
 func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
-	if entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxEntry()) != nil || entry.Parts == 0 && p.room.IsScarce(m) {
+	if entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxEntry()) != nil || entry.Parts == 0 && p.room.IsScarce(m) {
 		entry.Parts, entry.Content = 0, parking.Content{}
-		entry.Fill(m, p.Conn.PutSubject, p.Conn.MaxPayload())
+		entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxPayload())
 	}
 	p.room.Add(bucket.SizeOf(m))
 }
@@ -263,7 +263,7 @@ func (p *Poller) isFull() bool {
 			rows++
 		}
 	}
-	return rows >= p.Config.Park.MaxRows || rows > 0 && p.room.IsFull(0)
+	return rows >= p.res.Config.Park.MaxRows || rows > 0 && p.room.IsFull(0)
 }
 
 // showParked updates metrics and health.
@@ -278,6 +278,6 @@ func (p *Poller) showParked() {
 	if stats.Rows > 0 {
 		why = "rows are parked, and later rows of their aggregates wait in the table: tidegate parked list"
 	}
-	p.ShowParked(stats, why)
-	p.ShowParkingFull(p.isFull())
+	p.res.ShowParked(stats, why)
+	p.res.ShowParkingFull(p.isFull())
 }

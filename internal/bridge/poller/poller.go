@@ -33,7 +33,7 @@ import (
 
 // Poller publishes the outboxes of a source, one batch after the other. Only one goroutine may call its methods.
 type Poller struct {
-	*instance.Resources
+	res    *instance.Resources
 	first  bool        // the first poller of an instance also carries out requests, and reports health, parked rows and the backlog
 	counts *sync.Mutex // held while an event type is counted, which only one goroutine may do
 	sql    *pgx.Conn
@@ -89,11 +89,11 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
-	for _, o := range r.Outboxes {
+	for _, o := range r.Source.Outboxes {
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
 	for i := range pollers {
-		p := &Poller{Resources: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
+		p := &Poller{res: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
 		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
 		p.shared, p.presence, p.asking = &shared, &present, make(chan struct{}, 1)
 		if err := p.open(ctx); err != nil {
@@ -120,16 +120,16 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 // loop publishes batches. It waits while there is nothing to do: longer each time, up to poll.max_delay.
 func (p *Poller) loop(ctx context.Context) error {
 	if p.first {
-		p.Metrics.Active.Set(1)
-		p.Began()
-		p.Health.SetRole(health.RoleActive, "")
-		p.Log.Info("polling", "outboxes", len(p.tables), "source", p.Config.Source.Name,
+		p.res.Metrics.Active.Set(1)
+		p.res.Began()
+		p.res.Health.SetRole(health.RoleActive, "")
+		p.res.Log.Info("polling", "outboxes", len(p.tables), "source", p.res.Config.Source.Name,
 			"hint", "to see an event: tidegate explain ID, or tidegate console")
 	}
-	least, most := p.Config.Poll.MinDelay, p.Config.Poll.MaxDelay
+	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay
 	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age
 		if p.proven.Add(1) == pollers {
-			p.Health.Clear("session")
+			p.res.Health.Clear("session")
 		}
 	})
 	for delay := least; ; {
@@ -168,7 +168,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		}
 		prove()
 		if p.first {
-			p.Health.Beat()
+			p.res.Health.Beat()
 			p.showParked()
 			if err := p.showBacklog(ctx); err != nil {
 				return fmt.Errorf("count unpublished rows: %w", err)
@@ -192,7 +192,7 @@ func (p *Poller) loop(ctx context.Context) error {
 
 // checkStreams checks the streams if that is due, also while there is nothing to publish.
 func (p *Poller) checkStreams(ctx context.Context) error {
-	if p.Link.State().Drops != p.drops { // NATS may have been restored: the next session begins with a full check
+	if p.res.Link.State().Drops != p.drops { // NATS may have been restored: the next session begins with a full check
 		return errorpolicy.FromNATS(nats.ErrDisconnected)
 	}
 	for _, t := range p.tables {
@@ -215,15 +215,15 @@ func (p *Poller) checkMappings(ctx context.Context) error {
 
 func (p *Poller) open(ctx context.Context) (err error) {
 	if !p.first {
-		if p.Resources, err = p.Fork(); err != nil {
+		if p.res, err = p.res.Fork(); err != nil {
 			return err
 		}
 	}
-	p.budget = inflight.NewBudget(p.Config.Publish.MaxInFlightBytes / pollers)
-	if p.sql, err = slot.ConnectSQL(ctx, p.Slot, "poll"); err != nil {
+	p.budget = inflight.NewBudget(p.res.Config.Publish.MaxInFlightBytes / pollers)
+	if p.sql, err = slot.ConnectSQL(ctx, p.res.Source.Slot, "poll"); err != nil {
 		return err
 	}
-	if err := p.ReadTimeZone(ctx, p.sql); err != nil {
+	if err := p.res.Source.ReadTimeZone(ctx, p.sql); err != nil {
 		return err
 	}
 	if err := p.openTables(ctx); err != nil {
@@ -234,12 +234,12 @@ func (p *Poller) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if p.lookup, err = p.NewLookup(p.Conn.MaxPayload()); err != nil {
+	if p.lookup, err = p.res.Source.NewLookup(p.res.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	p.preparer = p.NewPreparer(p.budget, p.lookup, p.Conn.MaxPayload())
-	p.drops = p.Link.State().Drops
-	if p.acks, err = p.Conn.Acks(2 * p.maxInFlight()); err != nil {
+	p.preparer = p.res.NewPreparer(p.budget, p.lookup, p.res.Conn.MaxPayload())
+	p.drops = p.res.Link.State().Drops
+	if p.acks, err = p.res.Conn.Acks(2 * p.maxInFlight()); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	p.resetPublisher()
@@ -254,20 +254,20 @@ func (p *Poller) open(ctx context.Context) (err error) {
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
 func (p *Poller) prepareBucket(ctx context.Context) (err error) {
-	if err := p.Records(p.Conn).CheckKind(ctx); err != nil {
+	if err := p.res.Source.Records(p.res.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := p.Records(p.Conn).MarkPolled(ctx); err != nil {
+	if err := p.res.Source.Records(p.res.Conn).MarkPolled(ctx); err != nil {
 		return err
 	}
-	if p.presence.me, err = p.Records(p.Conn).AsPoller(ctx); err != nil {
+	if p.presence.me, err = p.res.Source.Records(p.res.Conn).AsPoller(ctx); err != nil {
 		return err
 	}
-	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.Resources))
+	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.res))
 }
 
 func (p *Poller) openTables(ctx context.Context) error {
-	for _, o := range p.Outboxes {
+	for _, o := range p.res.Source.Outboxes {
 		t, err := p.openTable(ctx, o)
 		if err != nil {
 			return err
@@ -277,17 +277,17 @@ func (p *Poller) openTables(ctx context.Context) error {
 	return nil
 }
 
-func (p *Poller) maxInFlight() int { return max(1, p.Config.Publish.MaxInFlight/pollers) }
+func (p *Poller) maxInFlight() int { return max(1, p.res.Config.Publish.MaxInFlight/pollers) }
 
 // resetPublisher replaces the publisher by one without rows.
 func (p *Poller) resetPublisher() {
-	c := p.Config.Publish
+	c := p.res.Config.Publish
 	p.retries = map[string]uint64{}
-	p.sender = &atomicSender{Sender: p.Conn, sizes: map[string]int{}}
+	p.sender = &atomicSender{Sender: p.res.Conn, sizes: map[string]int{}}
 	p.publisher = ordered.New(p.sender, p.acks.Inbox, ordered.Options{
 		MaxInFlight: p.maxInFlight(), MaxInFlightBytes: c.MaxInFlightBytes, AckTimeout: c.AckTimeout, Single: p.single,
 	})
-	p.publisher.Open(nil, &publish.Tail{Stream: p.Bucket})
+	p.publisher.Open(nil, &publish.Tail{Stream: p.res.Bucket})
 	for _, t := range p.tables {
 		p.publisher.Open(nil, &publish.Tail{Stream: t.Stream})
 	}
@@ -302,7 +302,7 @@ func (p *Poller) close() {
 	}
 	if p.acks != nil {
 		if err := p.acks.Close(); err != nil {
-			p.Log.Debug("acknowledgements closed with an error", "error", err)
+			p.res.Log.Debug("acknowledgements closed with an error", "error", err)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func claimedID(m *publish.Message) string {
 }
 
 func (p *Poller) msgID(r *row) string {
-	return string(event.AppendMsgID(nil, p.Config.Source.Name, r.Outbox.Table.Name, r.Event.Key, ""))
+	return string(event.AppendMsgID(nil, p.res.Config.Source.Name, r.Outbox.Table.Name, r.Event.Key, ""))
 }
 
 // prove compares rows with the messages that have their ids, and records those with the same content in the rows.
@@ -51,7 +51,7 @@ func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 		for _, it := range items[:n] {
 			p.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
-			all.Go(func() error { return r.compare(ctx, p.Conn, &it.Row.Pub.Row, found[p.msgID(r)]) })
+			all.Go(func() error { return r.compare(ctx, p.res.Conn, &it.Row.Pub.Row, found[p.msgID(r)]) })
 		}
 		if err := all.Wait(); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -118,7 +118,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if !b.more || len(found) == 0 {
 		return nil, nil
 	}
-	room := p.Config.Publish.MaxInFlightBytes / pollers
+	room := p.res.Config.Publish.MaxInFlightBytes / pollers
 	keep := func(r *row) bool {
 		if found[p.msgID(r)] != nil {
 			later, room = append(later, r), room-r.Memory()
@@ -185,7 +185,7 @@ func (p *Poller) skipStored(b *batch, rows []*row) {
 			r.departure = nil
 		case r.message != nil || r.removed:
 			r.Pub.Done = true
-			p.Metrics.Skipped.Inc()
+			p.res.Metrics.Skipped.Inc()
 		case b.replaces():
 			b.replacing[r.aggregate] = true
 		}

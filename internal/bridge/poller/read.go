@@ -71,7 +71,7 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
-			Row:  p.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
+			Row:  p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
 			ctid: string(all[outboxsql.ColCtid].Data), part: int32(number(outboxsql.ColPart)), place: number(outboxsql.ColPlace),
 			stamp: number(outboxsql.ColStamp), aggregate: number(outboxsql.ColAggregate), id: number(outboxsql.ColID),
 			relation: number(outboxsql.ColRelation), version: number(outboxsql.ColVersion), rank: int(number(end)), sum: number(end + 1),

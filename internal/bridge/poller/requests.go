@@ -72,9 +72,9 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 }
 
 func (p *Poller) readRequests(ctx context.Context) error {
-	source := p.Config.Source.Name
+	source := p.res.Config.Source.Name
 	for {
-		e, err := p.Conn.Next(ctx, parking.Requests(source), p.requests.seen)
+		e, err := p.res.Conn.Next(ctx, parking.Requests(source), p.requests.seen)
 		if err != nil || e == nil {
 			return err
 		}
@@ -84,15 +84,15 @@ func (p *Poller) readRequests(ctx context.Context) error {
 		}
 		r, err := parking.ReadRequest(e)
 		if err != nil {
-			p.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
+			p.res.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
 			continue
 		}
-		answer, _, err := parking.ReadAnswer(ctx, p.Conn, source, e.Seq)
+		answer, _, err := parking.ReadAnswer(ctx, p.res.Conn, source, e.Seq)
 		if err != nil {
 			return err
 		}
 		if !answer.Done {
-			p.Log.Info("command request received", "action", string(r.Action), "rows", len(r.Rows)+len(r.Keys))
+			p.res.Log.Info("command request received", "action", string(r.Action), "rows", len(r.Rows)+len(r.Keys))
 			p.requests.open = append(p.requests.open, &request{r, e.Seq})
 		}
 	}
@@ -185,7 +185,7 @@ func (p *Poller) act(ctx context.Context, entry *parking.Row, discard bool) erro
 
 // amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it.
 func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
-	row, err := parking.Load(ctx, p.Conn, entry.Source, entry.Name)
+	row, err := parking.Load(ctx, p.res.Conn, entry.Source, entry.Name)
 	if err != nil || row == nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -195,7 +195,7 @@ func (p *Poller) amend(ctx context.Context, entry *parking.Row, change func(*par
 	change(row)
 	var m event.Message
 	p.fillEntry(row, &m)
-	_, err = p.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
+	_, err = p.res.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
 	if errors.Is(err, publish.ErrChanged) {
 		return err
 	}
@@ -212,7 +212,7 @@ func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, don
 	}
 	var locked bool
 	const lock = "SELECT pg_try_advisory_xact_lock(hashtextextended('tidegate publish ' || $1::text, 0))"
-	if err := p.sql.QueryRow(ctx, lock, p.Config.Source.Name).Scan(&locked); err != nil {
+	if err := p.sql.QueryRow(ctx, lock, p.res.Config.Source.Name).Scan(&locked); err != nil {
 		return false, false, err
 	}
 	if locked {
@@ -225,7 +225,7 @@ func (p *Poller) publishRequested(ctx context.Context, r *request) (changed, don
 }
 
 func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
-	answer, revision, err := parking.ReadAnswer(ctx, p.Conn, p.Config.Source.Name, r.revision)
+	answer, revision, err := parking.ReadAnswer(ctx, p.res.Conn, p.res.Config.Source.Name, r.revision)
 	if err != nil || answer.Done {
 		return false, answer.Done, errorpolicy.FromNATS(err)
 	}
@@ -233,7 +233,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	keys = keys[:min(len(keys), publishRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	rows, refused, err := bucket.ReadRequested(reading, p.Resources, r.Request, keys)
+	rows, refused, err := bucket.ReadRequested(reading, p.res, r.Request, keys)
 	if err != nil {
 		return false, false, err
 	}
@@ -286,7 +286,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 
 // publishLate publishes requested rows, except those that the stream already has at or after the sequence from.
 func (p *Poller) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
-	tail, err := stream.ReadTail(ctx, from-1, p.Config.Source.Name)
+	tail, err := stream.ReadTail(ctx, from-1, p.res.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -318,6 +318,6 @@ func (p *Poller) answer(ctx context.Context, r *request, a *parking.Answer, revi
 
 func (p *Poller) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
 	var m event.Message
-	a.Fill(&m, p.Config.Source.Name, "")
-	return p.Conn.Put(ctx, parking.AnswerKey(p.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
+	a.Fill(&m, p.res.Config.Source.Name, "")
+	return p.res.Conn.Put(ctx, parking.AnswerKey(p.res.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
 }

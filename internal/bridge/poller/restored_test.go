@@ -41,7 +41,7 @@ func TestBucketDeletedBetweenSessionsIsReported(t *testing.T) {
 	b := e.start(strings.Replace(pollConfig, "{{.NATS}}", url, 1))
 	e.wantUnpublished("")
 	link.Refuse()
-	testkit.Eventually(t, time.Minute, func() bool { return b.Health.Reported("session") }, "the session has ended")
+	testkit.Eventually(t, time.Minute, func() bool { return b.Resources.Health.Reported("session") }, "the session has ended")
 	noError(t, e.js.DeleteKeyValue(t.Context(), publish.ParkedBucket))
 	link.Heal()
 	if err := b.wait(); !publish.IsLoss(err) || !strings.Contains(err.Error(), publish.ParkedStream) {

@@ -41,10 +41,10 @@ func (p *Poller) send(ctx context.Context) error {
 			return errorpolicy.FromNATS(context.Cause(ctx))
 		case m := <-p.acks.C:
 			err = p.answered(ctx, m)
-		case <-p.Link.Changed:
+		case <-p.res.Link.Changed:
 		case <-begun:
 		case <-ticker.C:
-			p.Health.Beat()
+			p.res.Health.Beat()
 		}
 		now := time.Now()
 		if err == nil {
@@ -56,7 +56,7 @@ func (p *Poller) send(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		link := p.Link.State()
+		link := p.res.Link.State()
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
 		}
@@ -94,7 +94,7 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 	p.publisher.Halt()
 	patience := grace
 	if errors.Is(cause, errTimeIsUp) { // nothing has failed
-		patience = max(grace, p.Config.Publish.AckTimeout)
+		patience = max(grace, p.res.Config.Publish.AckTimeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
@@ -108,15 +108,15 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 		case m := <-p.acks.C:
 			fail(p.answered(ctx, m))
 		case <-time.After(tick):
-			if len(p.acks.C) == 0 && (ctx.Err() != nil || p.Link.State().Drops != p.drops) {
-				p.Conn.Drop() // what the client has not sent yet must not arrive when the partitions are free
+			if len(p.acks.C) == 0 && (ctx.Err() != nil || p.res.Link.State().Drops != p.drops) {
+				p.res.Conn.Drop() // what the client has not sent yet must not arrive when the partitions are free
 				fail(errorpolicy.FromNATS(errUnknownOutcome))
 				return cause
 			}
 		}
 	}
 	if p.sender.refused > 0 {
-		p.Metrics.AddRetries(publish.ReasonBatch, uint64(p.sender.refused))
+		p.res.Metrics.AddRetries(publish.ReasonBatch, uint64(p.sender.refused))
 		fail(errAtomicRefused)
 	}
 	return cause
@@ -124,7 +124,7 @@ func (p *Poller) drain(ctx context.Context, cause error) error {
 
 func (p *Poller) countRetries() {
 	for reason, n := range p.publisher.Stats().Retries {
-		p.Metrics.AddRetries(reason, n-p.retries[reason])
+		p.res.Metrics.AddRetries(reason, n-p.retries[reason])
 		p.retries[reason] = n
 	}
 }
@@ -155,16 +155,16 @@ func (p *Poller) stored(r *ordered.Row, now time.Time) {
 	if in.Stored != nil {
 		in.Stored(r.Seq, now)
 	}
-	if r.Stream == p.Bucket {
+	if r.Stream == p.res.Bucket {
 		return
 	}
 	ownerOf(in).finished = true
-	p.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
+	p.res.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
 	p.counts.Lock()
-	p.Metrics.EventType(in.Event.EventType).Inc()
+	p.res.Metrics.EventType(in.Event.EventType).Inc()
 	p.counts.Unlock()
 	if r.Duplicate {
-		p.Metrics.Duplicates.Inc()
+		p.res.Metrics.Duplicates.Inc()
 	}
 }
 
@@ -181,10 +181,10 @@ func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 			p.stored(d.Row, now)
 		}
 	case err == nil && rename(d.Row):
-		p.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
+		p.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 		p.publisher.Again(d.Row, now)
 	default:
-		p.Log.Warn("row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
+		p.res.Log.Warn("row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
 		p.remove(d.Row)
 	}
@@ -193,7 +193,7 @@ func (p *Poller) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 
 // refused parks a row that the stream or the client has refused permanently. Any other refusal is returned.
 func (p *Poller) refused(r *ordered.Row, err error, now time.Time) error {
-	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == p.Bucket {
+	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == p.res.Bucket {
 		return errorpolicy.FromNATS(fmt.Errorf("publish to %s: %w", r.Msg.Subject, err))
 	}
 	p.remove(r)

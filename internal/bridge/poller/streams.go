@@ -108,12 +108,12 @@ const checkEvery = 2 * time.Second
 
 // Load reads the receipts before a session. It returns them as a checkpoint, whose streams must not be created again.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
-	if err := r.Records(r.Conn).CheckPolledFormat(ctx); err != nil {
+	if err := r.Source.Records(r.Conn).CheckPolledFormat(ctx); err != nil {
 		return nil, err
 	}
 	if s.byName == nil {
 		s.byName = map[string]*watched{}
-		for _, o := range r.Outboxes {
+		for _, o := range r.Source.Outboxes {
 			s.byName[o.StreamName] = &watched{conn: r.Conn, key: parking.ReceiptKey(r.Config.Source.Name, o.StreamName)}
 		}
 	}
@@ -144,7 +144,7 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 	var errs []error
 	lost := publish.IsLoss(cause)
 	if lost {
-		_, err := r.Conn.EnsureParkedBucket(ctx, r.Replicas(), false, parking.Prefixes(r.Config.Source.Name)...)
+		_, err := r.Conn.EnsureParkedBucket(ctx, r.Source.Replicas(), false, parking.Prefixes(r.Config.Source.Name)...)
 		errs = append(errs, err)
 	}
 	for _, w := range s.byName {

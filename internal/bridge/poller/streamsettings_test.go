@@ -52,10 +52,10 @@ func TestRowsWaitForAConsumerOfAnInterestStream(t *testing.T) {
 		insert("invoice")
 		insert("order")
 		e.wantMessages(200)
-		testkit.Eventually(t, 20*time.Second, func() bool { return b.Health.Reported("consumers") }, "the missing consumer is reported")
+		testkit.Eventually(t, 20*time.Second, func() bool { return b.Resources.Health.Reported("consumers") }, "the missing consumer is reported")
 		consume("invoice")
 		e.wantMessages(300)
-		testkit.Eventually(t, 20*time.Second, func() bool { return !b.Health.Reported("consumers") }, "the problem is cleared")
+		testkit.Eventually(t, 20*time.Second, func() bool { return !b.Resources.Health.Reported("consumers") }, "the problem is cleared")
 	})
 }
 

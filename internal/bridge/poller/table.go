@@ -48,17 +48,17 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 			return nil, problem.refusal(o.Table.Name)
 		}
 		if p.first {
-			p.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", problem.hint())
+			p.res.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", problem.hint())
 		}
 	}
 	if p.first {
 		described.Binding.Pin()
-		p.LogUnnamed(o, described.Binding)
+		p.res.Source.LogUnnamed(o, described.Binding)
 	}
 	sql := described.Polling(access.Indexed)
 	return &table{
 		Outbox: o, described: described, sql: sql, indexAt: time.Now(), mapping: sql.Mapping(),
-		limit: p.Config.Poll.Batch, floor: floor{place: lowest}, seed: maphash.MakeSeed(),
+		limit: p.res.Config.Poll.Batch, floor: floor{place: lowest}, seed: maphash.MakeSeed(),
 	}, nil
 }
 

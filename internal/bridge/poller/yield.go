@@ -38,7 +38,7 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 		_, err = p.sql.Exec(ctx, "rollback")
 	}
 	if p.first {
-		p.Health.Degrade("lock on "+t.Table.Name, why)
+		p.res.Health.Degrade("lock on "+t.Table.Name, why)
 	}
 	return locked, err
 }

@@ -33,7 +33,7 @@ func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) error {
 	if err := retry.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
-	cp, err := b.Conn.ReadCheckpoint(ctx, b.Config.Source.Name)
+	cp, err := b.Resources.Conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
 	if err != nil || cp != nil {
 		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
 	}
@@ -42,8 +42,8 @@ func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) error {
 
 // checkNoEvents returns an error if a stream holds events of the source.
 func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
-	for _, sc := range b.Config.Streams {
-		last, err := b.Conn.LastEvent(ctx, sc.Name, b.Subjects(sc.Name), b.Config.Source.Name)
+	for _, sc := range b.Resources.Config.Streams {
+		last, err := b.Resources.Conn.LastEvent(ctx, sc.Name, b.Resources.Source.Subjects(sc.Name), b.Resources.Config.Source.Name)
 		if err != nil {
 			return errorpolicy.FromNATS(err)
 		}
@@ -51,8 +51,8 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 			return &exitcode.Error{
 				Code: exitcode.NATS,
 				Err: fmt.Errorf("read checkpoint of source %q: not found, but stream %s holds events of the source up to sequence %d (position %s), and slot %s is confirmed up to %s: NATS has lost the checkpoint",
-					b.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Slot.Slot, at.Confirmed),
-				Hint: incident.CheckpointLost.Advice() + ". Was key " + b.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
+					b.Resources.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Resources.Source.Slot.Slot, at.Confirmed),
+				Hint: incident.CheckpointLost.Advice() + ". Was key " + b.Resources.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 	here := b.identity(srv)
 	if here.SystemID == "" {
-		stream, err := slot.Connect(ctx, b.Slot)
+		stream, err := slot.Connect(ctx, b.Resources.Source.Slot)
 		if err != nil {
 			return err
 		}
@@ -73,16 +73,16 @@ func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 			return err
 		}
 	}
-	return b.Records(b.Conn).CheckName(ctx, here)
+	return b.Resources.Source.Records(b.Resources.Conn).CheckName(ctx, here)
 }
 
 // checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with
 // empty outboxes needs no such column.
 func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode) error {
 	if next == pipeline.ModeReplay {
-		return b.RequireOrder(ctx, sql, b.replayOptions().Unordered)
+		return b.Resources.Source.RequireOrder(ctx, sql, b.replayOptions().Unordered)
 	}
-	for _, o := range b.Outboxes {
+	for _, o := range b.Resources.Source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
 	var total int64
 	var parts []string
-	for _, o := range b.Outboxes {
+	for _, o := range b.Resources.Source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
 		if err != nil {
 			return 0, "", err

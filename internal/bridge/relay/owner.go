@@ -26,8 +26,8 @@ const problemOwner = "owner"
 
 // findServer records the server that postgres.url leads to.
 func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
-	if b.Server, err = b.ReadServer(ctx, sql); err == nil {
-		b.Guard.Saw(&b.Server)
+	if b.Resources.Server, err = b.Resources.Source.ReadServer(ctx, sql); err == nil {
+		b.Resources.Guard.Saw(&b.Resources.Server)
 	}
 	return err
 }
@@ -35,32 +35,32 @@ func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
 // checkServer returns an error if the source is published from another server. If this one could go on from the checkpoint, the bridge waits
 // instead, and the error is errStartAgain: during a failover the former primary may still be running. srv is nil with polling.
 func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
-	rival, err := b.Records(b.Conn).FindRival(ctx, b.Guard, &b.Server)
+	rival, err := b.Resources.Source.Records(b.Resources.Conn).FindRival(ctx, b.Resources.Guard, &b.Resources.Server)
 	if rival == nil {
-		b.Health.Clear(problemOwner)
+		b.Resources.Health.Clear(problemOwner)
 		return err
 	}
 	if b.oneShot || b.replay != nil {
 		return rival.Exit()
 	}
-	if err := b.Guard.Contest(ctx, b.Conn, rival); err != nil {
-		b.Log.Warn("cannot tell the owner of the source about this bridge", "error", err)
+	if err := b.Resources.Guard.Contest(ctx, b.Resources.Conn, rival); err != nil {
+		b.Resources.Log.Warn("cannot tell the owner of the source about this bridge", "error", err)
 	}
 	if srv == nil || srv.Slot == nil || srv.Slot.Lost() {
 		return rival.Exit()
 	}
-	if cp, err := b.Conn.ReadCheckpoint(ctx, rival.Source); err != nil {
+	if cp, err := b.Resources.Conn.ReadCheckpoint(ctx, rival.Source); err != nil {
 		return errorpolicy.FromNATS(err)
 	} else if cp != nil && (startState{checkpoint: cp, slot: srv.Slot, here: b.identity(srv)}).isForeign() {
 		return rival.Exit()
 	}
 	if b.refused.At.IsZero() {
-		b.Log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
+		b.Resources.Log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
 	}
 	b.refused = owner.Contest{Owner: rival.Owner, Rival: rival.Here, At: time.Now()}
-	b.Health.Clear("session")
-	b.Health.SetRole(health.RoleStandby, rival.Owner.String())
-	b.Health.Report(problemOwner, rival.Error()+"; "+rival.Hint())
+	b.Resources.Health.Clear("session")
+	b.Resources.Health.SetRole(health.RoleStandby, rival.Owner.String())
+	b.Resources.Health.Report(problemOwner, rival.Error()+"; "+rival.Hint())
 	return errStartAgain
 }
 
@@ -72,16 +72,16 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	if note.At.IsZero() {
 		var err error
-		if note, err = b.Guard.LastContest(ctx, b.Conn); err != nil {
+		if note, err = b.Resources.Guard.LastContest(ctx, b.Resources.Conn); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}
-	if !note.IsCopy(&b.Server, cp) || b.Guard.Reached(&note.Owner) { // the second: this process has followed a failover
+	if !note.IsCopy(&b.Resources.Server, cp) || b.Resources.Guard.Reached(&note.Owner) { // the second: this process has followed a failover
 		return nil
 	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
-		Err:  fmt.Errorf("start source %q: it was published from %s while this server was running too, so this is a copy", b.Config.Source.Name, &note.Owner),
+		Err:  fmt.Errorf("start source %q: it was published from %s while this server was running too, so this is a copy", b.Resources.Config.Source.Name, &note.Owner),
 		Hint: "if this is another environment, " + owner.Separate + ". If it is to replace the other server, " + incident.OtherDatabase.Advice(),
 	}
 }
@@ -108,7 +108,7 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		if b.lookForHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Slot.Slot) {
+		if b.lookForHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Resources.Source.Slot.Slot) {
 			return nil //nolint:nilerr // a standby needs no NATS
 		}
 	}
@@ -122,7 +122,7 @@ func (b *Relay) lookForHistory(ctx context.Context, srv *slot.Server) error {
 	if err := b.dialNATS(ctx); err != nil {
 		return err
 	}
-	cp, err := owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name)
+	cp, err := owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name)
 	if err == nil && cp == nil {
 		err = b.checkNoEvents(ctx, &slot.State{})
 	}
@@ -140,7 +140,7 @@ func (b *Relay) namesSlot(cp *publish.Checkpoint, srv *slot.Server) bool {
 // taken, but it names the server.
 func (b *Relay) isUnproven(cp *publish.Checkpoint) bool {
 	var begunOn owner.Server
-	return cp == nil || cp.Identity.DatabaseOID == 0 && json.Unmarshal(cp.Server, &begunOn) == nil && !begunOn.Is(&b.Server)
+	return cp == nil || cp.Identity.DatabaseOID == 0 && json.Unmarshal(cp.Server, &begunOn) == nil && !begunOn.Is(&b.Resources.Server)
 }
 
 // checkUnread returns an error if a free slot that is not proven to be this source's has been read by something else. One that an
@@ -153,10 +153,10 @@ func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		return nil
 	}
 	var sent int64
-	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.Slot.Slot).Scan(&sent); err != nil || sent == 0 {
+	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.Resources.Source.Slot.Slot).Scan(&sent); err != nil || sent == 0 {
 		return err
 	}
-	if cp, err := owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name); err != nil || !b.isUnproven(cp) { // another instance has just taken it
+	if cp, err := owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name); err != nil || !b.isUnproven(cp) { // another instance has just taken it
 		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
 	}
 	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader", sent))
@@ -165,11 +165,11 @@ func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 // refuseSlot returns the error for the slot of another source, and tells that source if the role may.
 func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error {
 	if !b.oneShot && b.replay == nil {
-		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.Slot.Slot), b.Config.Source.Name)
+		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.Resources.Source.Slot.Slot), b.Resources.Config.Source.Name)
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage,
-		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.Slot.Slot, b.Config.Source.Name, why),
+		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.Resources.Source.Slot.Slot, b.Resources.Config.Source.Name, why),
 		Hint: "set another slot.name, or correct postgres.url: see docs/environments.md. If this source is to take the slot over, as after a move to other NATS servers, " +
 			"stop its reader, and run tidegate accept --yes",
 	}

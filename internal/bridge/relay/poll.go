@@ -24,7 +24,7 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = b.recordPolledTakeovers(ctx)
 	}
 	if err == nil {
-		err = b.ShowGap(ctx)
+		err = b.Resources.ShowGap(ctx)
 	}
 	if err == nil {
 		err = poller.Run(ctx, b.Resources, &b.polled)
@@ -35,7 +35,7 @@ func (b *Relay) poll(ctx context.Context) error {
 
 // checkPolling finds, before anything is written, whether the source or its rows have another owner.
 func (b *Relay) checkPolling(ctx context.Context) error {
-	sql, err := slot.ConnectSQL(ctx, b.Slot, "poll")
+	sql, err := slot.ConnectSQL(ctx, b.Resources.Source.Slot, "poll")
 	if err != nil {
 		return err
 	}
@@ -46,8 +46,8 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.checkServer(ctx, nil); err != nil {
 		return err
 	}
-	if err := b.Records(b.Conn).CheckKind(ctx); err != nil {
+	if err := b.Resources.Source.Records(b.Resources.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	return poller.CheckAlone(ctx, b.Source, sql, b.Conn) // each time: between two sessions, this instance has answered nobody
+	return poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn) // each time: between two sessions, this instance has answered nobody
 }

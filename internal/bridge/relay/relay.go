@@ -30,7 +30,7 @@ import (
 
 // Relay publishes the outboxes of one source.
 type Relay struct {
-	*instance.Resources
+	Resources    *instance.Resources
 	Drift        *drift.Monitor
 	TableWatcher *drift.TableWatcher
 
@@ -61,7 +61,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	}
 	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src)}
 	b.lastReport.rounds, b.unsent.rounds = newRounds(), newRounds()
-	b.Began = func() { // the slot may have been reported as free or missing
+	b.Resources.Began = func() { // the slot may have been reported as free or missing
 		b.lastReport.outdated()
 		b.unsent.outdated()
 	}
@@ -71,9 +71,9 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 // Run serves metrics and health, and publishes until ctx ends, the HTTP server fails, or an error is permanent. After a clean
 // stop it returns nil. Permanent errors are *exitcode.Error.
 func (b *Relay) Run(ctx context.Context) error {
-	srv, err := health.Listen(b.Config.HTTP.Listen, b.Metrics.Registry, b.Health, func() any {
+	srv, err := health.Listen(b.Resources.Config.HTTP.Listen, b.Resources.Metrics.Registry, b.Resources.Health, func() any {
 		var both sync.WaitGroup
-		if !b.Polls() {
+		if !b.Resources.Source.Polls() {
 			both.Go(func() { b.lastReport.refresh(ctx) })
 		}
 		b.unsent.refresh(ctx)
@@ -83,7 +83,7 @@ func (b *Relay) Run(ctx context.Context) error {
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with http.listen"}
 	}
-	b.Log.Info("serving metrics and health", "address", srv.Addr())
+	b.Resources.Log.Info("serving metrics and health", "address", srv.Addr())
 	ctx, cancel := context.WithCancel(ctx)
 	served := make(chan error, 1)
 	go func() {
@@ -91,7 +91,7 @@ func (b *Relay) Run(ctx context.Context) error {
 		served <- srv.Serve(ctx)
 	}()
 	var watching sync.WaitGroup
-	if !b.Polls() {
+	if !b.Resources.Source.Polls() {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
@@ -106,7 +106,7 @@ func (b *Relay) Run(ctx context.Context) error {
 func (b *Relay) RunSessions(ctx context.Context) error {
 	beating, stop := context.WithCancel(context.WithoutCancel(ctx)) // stall detection goes on during the shutdown, which still sends messages
 	var watching sync.WaitGroup
-	watching.Go(func() { b.Stall.Watch(beating) })
+	watching.Go(func() { b.Resources.Stall.Watch(beating) })
 	defer watching.Wait()
 	defer stop()
 	return b.retrySessions(ctx)
@@ -120,7 +120,7 @@ func (b *Relay) RunOnce(ctx context.Context) error {
 
 // retrySessions runs sessions one after another until ctx ends or an error is permanent.
 func (b *Relay) retrySessions(ctx context.Context) error {
-	defer b.Close()
+	defer b.Resources.Close()
 	delay := retryMin
 	var judge errorpolicy.Policy
 	for {
@@ -136,7 +136,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			delay = retryMin
 			continue
 		}
-		if refused := b.Link.State().Fatal; refused != nil { // the session may only have seen a timeout
+		if refused := b.Resources.Link.State().Fatal; refused != nil { // the session may only have seen a timeout
 			err = errorpolicy.FromNATS(refused)
 		}
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
@@ -145,18 +145,18 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			return fatal
 		}
 		side, reason := errorpolicy.Reason(err)
-		b.Metrics.Reconnects.WithLabelValues(side, reason).Inc()
-		if side == string(errorpolicy.SideNATS) && b.Conn == nil {
-			b.Link.Unreached(err)
+		b.Resources.Metrics.Reconnects.WithLabelValues(side, reason).Inc()
+		if side == string(errorpolicy.SideNATS) && b.Resources.Conn == nil {
+			b.Resources.Link.Unreached(err)
 		}
 		if time.Since(began) > retryReset {
 			delay = retryMin
 		}
-		if link := b.Link.State(); b.Conn != nil && !link.Up {
+		if link := b.Resources.Link.State(); b.Resources.Conn != nil && !link.Up {
 			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 		}
-		b.Health.Report("session", err.Error())
-		log := b.Log
+		b.Resources.Health.Report("session", err.Error())
+		log := b.Resources.Log
 		if hint := publish.Explain(err); side == string(errorpolicy.SideNATS) && hint != "" {
 			log = log.With("hint", hint)
 		}

@@ -21,20 +21,20 @@ var errStartAgain = errors.New("start again")
 // standBy waits until the slot is free, and returns errStartAgain. There is no leader election: the slot is the lock, and only
 // the instance that holds it publishes.
 func (b *Relay) standBy(ctx context.Context) error {
-	b.Metrics.Active.Set(0)
-	b.Health.Clear("session")
+	b.Resources.Metrics.Active.Set(0)
+	b.Resources.Health.Clear("session")
 	last := 0
-	err := slot.WaitFree(ctx, b.Slot, func(h slot.Holder) {
-		b.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+	err := slot.WaitFree(ctx, b.Resources.Source.Slot, func(h slot.Holder) {
+		b.Resources.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
 		if last != 0 { // the server may have been restarted
-			if sql, err := slot.ConnectSQL(ctx, b.Slot, "setup"); err == nil {
+			if sql, err := slot.ConnectSQL(ctx, b.Resources.Source.Slot, "setup"); err == nil {
 				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
 				source.CloseSQL(ctx, sql)
 			}
 		}
 		if h.PID != last {
 			last = h.PID
-			b.Log.Info("standing by: another instance holds the slot", "slot", b.Slot.Slot, "pid", h.PID, "application", h.Application)
+			b.Resources.Log.Info("standing by: another instance holds the slot", "slot", b.Resources.Source.Slot.Slot, "pid", h.PID, "application", h.Application)
 		}
 	})
 	if errorpolicy.IsMissingSlot(err) { // dropped, or its creation was interrupted; the checkpoint shows which
@@ -43,7 +43,7 @@ func (b *Relay) standBy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.Log.Info("the slot is free; taking over", "slot", b.Slot.Slot)
+	b.Resources.Log.Info("the slot is free; taking over", "slot", b.Resources.Source.Slot.Slot)
 	return errStartAgain
 }
 
@@ -51,12 +51,12 @@ const replayPoll = time.Second
 
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
-	b.Metrics.Active.Set(0)
-	b.Health.Clear("session")
-	b.Health.SetRole(health.RoleStandby, why.Error())
+	b.Resources.Metrics.Active.Set(0)
+	b.Resources.Health.Clear("session")
+	b.Resources.Health.SetRole(health.RoleStandby, why.Error())
 	if b.replaySeenAt != why.since {
 		b.replaySeenAt = why.since
-		b.Log.Warn("standing by", "reason", why.Error())
+		b.Resources.Log.Warn("standing by", "reason", why.Error())
 	}
 	if err := retry.Sleep(ctx, replayPoll); err != nil {
 		return err
@@ -79,11 +79,11 @@ func (b *Relay) terminateOrphan(ctx context.Context, sql *pgx.Conn, held *slot.S
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	ended, err := slot.TerminateOrphan(ctx, sql, b.Slot, b.walsender)
+	ended, err := slot.TerminateOrphan(ctx, sql, b.Resources.Source.Slot, b.walsender)
 	switch {
 	case err != nil: // standBy then waits until the walsender ends
-		b.Log.Warn("cannot terminate the orphaned walsender of the last session", "slot", b.Slot.Slot, "pid", b.walsender.PID, "error", err)
+		b.Resources.Log.Warn("cannot terminate the orphaned walsender of the last session", "slot", b.Resources.Source.Slot.Slot, "pid", b.walsender.PID, "error", err)
 	case ended:
-		b.Log.Info("terminated the orphaned walsender of the last session", "slot", b.Slot.Slot, "pid", b.walsender.PID)
+		b.Resources.Log.Info("terminated the orphaned walsender of the last session", "slot", b.Resources.Source.Slot.Slot, "pid", b.walsender.PID)
 	}
 }

@@ -29,7 +29,7 @@ import (
 
 // start inspects PostgreSQL and NATS, decides how to start, and runs one session.
 func (b *Relay) start(ctx context.Context) error {
-	if b.Polls() {
+	if b.Resources.Source.Polls() {
 		return b.poll(ctx)
 	}
 	sql, srv, err := b.look(ctx)
@@ -38,7 +38,7 @@ func (b *Relay) start(ctx context.Context) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	schemaErr := b.CheckColumns(ctx, sql)
+	schemaErr := b.Resources.Source.CheckColumns(ctx, sql)
 	if schemaErr != nil && !errorpolicy.IsSchema(schemaErr) {
 		return schemaErr
 	}
@@ -63,10 +63,10 @@ func (b *Relay) start(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := b.DescribeTablesOf(ctx, sql, cp); err != nil {
+	if err := b.Resources.Source.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return err
 	}
-	if err := cmp.Or(b.Records(b.Conn).CheckKind(ctx), b.checkOutboxesKept(cp)); err != nil {
+	if err := cmp.Or(b.Resources.Source.Records(b.Resources.Conn).CheckKind(ctx), b.checkOutboxesKept(cp)); err != nil {
 		return err
 	}
 	if cp == nil && srv.Slot != nil {
@@ -114,8 +114,8 @@ func (b *Relay) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	state := format1.State{Source: b.Source, SQL: sql, NATS: b.Conn, Checkpoint: cp}
-	if err := state.Upgrade(ctx, b.Checkpoints, srv); err != nil {
+	state := format1.State{Source: b.Resources.Source, SQL: sql, NATS: b.Resources.Conn, Checkpoint: cp}
+	if err := state.Upgrade(ctx, b.Resources.Checkpoints, srv); err != nil {
 		return err
 	}
 	return b.runSession(ctx, next, cp, sql, srv, streams, schemaErr)
@@ -123,14 +123,14 @@ func (b *Relay) start(ctx context.Context) error {
 
 func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) startState {
 	return startState{
-		slotName: b.Slot.Slot, slot: srv.Slot, checkpoint: cp,
+		slotName: b.Resources.Source.Slot.Slot, slot: srv.Slot, checkpoint: cp,
 		here:   b.identity(srv),
-		create: b.Config.Slot.Create, snapshot: b.Config.Slot.Snapshot, isReplay: b.replay != nil, onLost: b.Config.Slot.OnLost == "replay",
+		create: b.Resources.Config.Slot.Create, snapshot: b.Resources.Config.Slot.Snapshot, isReplay: b.replay != nil, onLost: b.Resources.Config.Slot.OnLost == "replay",
 		gap:     func() string { return b.countGap(ctx, sql, cp) },
 		rows:    func() (int64, string, error) { return b.countRows(ctx, sql) },
 		ordered: func(next pipeline.StartMode) error { return b.checkOrder(ctx, sql, next) },
 		tables:  func() error { return b.checkFirstTables(ctx, sql) },
-		deletes: len(b.LeftOut()) > 0,
+		deletes: len(b.Resources.Source.LeftOut()) > 0,
 	}
 }
 
@@ -163,7 +163,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		defer created.Release()
 		o.Created = created
 	} else {
-		if err := b.EnsureFeatures(ctx, sql, false); err != nil {
+		if err := b.Resources.Source.EnsureFeatures(ctx, sql, false); err != nil {
 			return err
 		}
 		var saved *publish.Checkpoint
@@ -216,31 +216,31 @@ func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, erro
 // name. A slot that another instance has created since is not dropped.
 func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pgx.Conn, srv *slot.Server) (*slot.Created, error) {
 	if next != pipeline.ModeCreate && srv.Slot != nil {
-		if err := slot.DropSlot(ctx, sql, b.Slot.Slot); err != nil && !errorpolicy.IsMissingSlot(err) {
+		if err := slot.DropSlot(ctx, sql, b.Resources.Source.Slot.Slot); err != nil && !errorpolicy.IsMissingSlot(err) {
 			return nil, err
 		}
 	}
-	if err := b.EnsurePublication(ctx, sql, b.Slot.Tables, b.Config.Slot.Create); err != nil {
+	if err := b.Resources.Source.EnsurePublication(ctx, sql, b.Resources.Source.Slot.Tables, b.Resources.Config.Slot.Create); err != nil {
 		return nil, err
 	}
-	if err := b.EnsureFeatures(ctx, sql, b.Config.Slot.Create); err != nil {
+	if err := b.Resources.Source.EnsureFeatures(ctx, sql, b.Resources.Config.Slot.Create); err != nil {
 		return nil, err
 	}
 	if err := b.Drift.Begin(ctx, sql, srv, nil); err != nil {
 		return nil, err
 	}
-	at := b.Slot
+	at := b.Resources.Source.Slot
 	at.CreateWaits = b.logBlockers()
-	defer b.Health.Clear(problemSlot)
+	defer b.Resources.Health.Clear(problemSlot)
 	created, err := slot.CreateSlot(ctx, at, next != pipeline.ModeCreate)
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code == "42710" { // duplicate_object
-		return nil, fmt.Errorf("create slot %s: %w", b.Slot.Slot, errorpolicy.ErrConcurrentStart)
+		return nil, fmt.Errorf("create slot %s: %w", b.Resources.Source.Slot.Slot, errorpolicy.ErrConcurrentStart)
 	}
 	if err != nil {
 		return nil, err
 	}
-	b.Log.Info("created the slot", "slot", b.Slot.Slot, "publication", b.Slot.Publication, "lsn", created.ConsistentPoint.String())
+	b.Resources.Log.Info("created the slot", "slot", b.Resources.Source.Slot.Slot, "publication", b.Resources.Source.Slot.Publication, "lsn", created.ConsistentPoint.String())
 	return created, nil
 }
 
@@ -251,17 +251,17 @@ const problemSlot = "slot"
 func (b *Relay) logBlockers() func([]slot.Blocker) {
 	last := ""
 	return func(open []slot.Blocker) {
-		b.Health.Report(problemSlot, "slot creation is waiting for open transactions: "+open[0].String())
+		b.Resources.Health.Report(problemSlot, "slot creation is waiting for open transactions: "+open[0].String())
 		if open[0].XID != last {
 			last = open[0].XID
-			b.Log.Warn("slot creation is waiting for open transactions", "slot", b.Slot.Slot, "oldest", open[0].String(), "transactions", len(open))
+			b.Resources.Log.Warn("slot creation is waiting for open transactions", "slot", b.Resources.Source.Slot.Slot, "oldest", open[0].String(), "transactions", len(open))
 		}
 	}
 }
 
 // look calls Inspect, and records that postgres.url has led to a primary.
 func (b *Relay) look(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
-	sql, srv, err := b.Inspect(ctx)
+	sql, srv, err := b.Resources.Source.Inspect(ctx)
 	b.sawPrimary = b.sawPrimary || srv != nil && !srv.Standby
 	return sql, srv, err
 }
@@ -274,10 +274,10 @@ func (b *Relay) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publi
 	if err := b.checkServer(ctx, srv); err != nil {
 		return nil, err
 	}
-	if b.Checkpoints != nil {
-		cp, err = b.Checkpoints.Load(ctx, b.Config.Source.Name)
+	if b.Resources.Checkpoints != nil {
+		cp, err = b.Resources.Checkpoints.Load(ctx, b.Resources.Config.Source.Name)
 	} else {
-		cp, err = owner.ReadCheckpoint(ctx, b.Conn, b.Config.Source.Name)
+		cp, err = owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name)
 	}
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
@@ -288,15 +288,15 @@ func (b *Relay) loadCheckpoint(ctx context.Context, srv *slot.Server) (cp *publi
 
 // openCheckpoints opens or creates the bucket, unless that is done. It must still have the checkpoint on which the start was decided.
 func (b *Relay) openCheckpoints(ctx context.Context, decided *publish.Checkpoint) error {
-	if b.Checkpoints != nil {
+	if b.Resources.Checkpoints != nil {
 		return nil
 	}
-	points, err := publish.OpenCheckpoints(ctx, b.Conn, b.Replicas(), jetstream.FileStorage)
+	points, err := publish.OpenCheckpoints(ctx, b.Resources.Conn, b.Resources.Source.Replicas(), jetstream.FileStorage)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	b.Checkpoints = points
-	cp, err := points.Load(ctx, b.Config.Source.Name)
+	b.Resources.Checkpoints = points
+	cp, err := points.Load(ctx, b.Resources.Config.Source.Name)
 	if err == nil && ((cp == nil) != (decided == nil) || cp != nil && !cp.WrittenAt.Equal(decided.WrittenAt)) {
 		return errorpolicy.ErrConcurrentStart
 	}
@@ -305,13 +305,13 @@ func (b *Relay) openCheckpoints(ctx context.Context, decided *publish.Checkpoint
 
 // dialNATS connects, unless that is done. The client reconnects by itself.
 func (b *Relay) dialNATS(ctx context.Context) error {
-	if b.Conn == nil {
-		conn, err := b.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Link.Lost, Reconnected: b.Link.Back, Refused: b.Link.Refused}, b.Stall.WriteFence)
+	if b.Resources.Conn == nil {
+		conn, err := b.Resources.Source.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Resources.Link.Lost, Reconnected: b.Resources.Link.Back, Refused: b.Resources.Link.Refused}, b.Resources.Stall.WriteFence)
 		if err != nil {
 			return errorpolicy.FromNATS(err)
 		}
-		b.Conn = conn
-		b.Link.Back()
+		b.Resources.Conn = conn
+		b.Resources.Link.Back()
 	}
 	return nil
 }
@@ -319,15 +319,15 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 // ensureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
 // the checkpoint refers to messages in it.
 func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
-	b.RecallSubjects(cp)
+	b.Resources.Source.RecallSubjects(cp)
 	var streams []*publish.Stream
-	for _, sc := range b.Config.Streams {
-		subjects := b.Subjects(sc.Name)
+	for _, sc := range b.Resources.Config.Streams {
+		subjects := b.Resources.Source.Subjects(sc.Name)
 		if len(subjects) == 0 {
 			continue
 		}
 		named := cp.Records(sc.Name)
-		s, err := b.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
+		s, err := b.Resources.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
 		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
 			history.SetLostRange(lost, cp.Fingerprints[sc.Name], cp.Newest(sc.Name))
 			err = streamcheck.WithPosition(err, cp)
@@ -337,20 +337,20 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 		}
 		s.AtomicBatches = s.AtomicBatches && sc.Batches
 		streams = append(streams, s)
-		for _, o := range b.All() {
+		for _, o := range b.Resources.Source.All() {
 			if o.StreamName == sc.Name {
 				o.Stream = s
 			}
 		}
 	}
 	var err error
-	if b.Bucket, err = b.Conn.EnsureParkedBucket(ctx, b.Replicas(), cp.Records(publish.ParkedStream), parking.Prefixes(b.Config.Source.Name)...); err != nil {
+	if b.Resources.Bucket, err = b.Resources.Conn.EnsureParkedBucket(ctx, b.Resources.Source.Replicas(), cp.Records(publish.ParkedStream), parking.Prefixes(b.Resources.Config.Source.Name)...); err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	return append(streams, b.Bucket), nil
+	return append(streams, b.Resources.Bucket), nil
 }
 
 // identity returns the identity of the slot as far as SQL shows it: SystemID is empty if the role cannot read it.
 func (b *Relay) identity(srv *slot.Server) publish.Identity {
-	return publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: b.Slot.Slot}
+	return publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: b.Resources.Source.Slot.Slot}
 }

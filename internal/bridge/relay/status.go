@@ -49,7 +49,7 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
-	s := Status{Bridge: b.own(), Backlog: b.Metrics.Slot.Polled(), Tables: b.Metrics.Tables.Get(), Unsent: b.Metrics.Unsent.Get()}
+	s := Status{Bridge: b.own(), Backlog: b.Resources.Metrics.Slot.Polled(), Tables: b.Resources.Metrics.Tables.Get(), Unsent: b.Resources.Metrics.Unsent.Get()}
 	if last := b.lastReport.last.Load(); last != nil {
 		if s.Slot = last.report; last.err != nil {
 			s.SlotUnknown = last.err.Error()
@@ -60,27 +60,27 @@ func (b *Relay) Status() Status {
 
 // own returns the bridge's part of the status.
 func (b *Relay) own() slotmonitor.Bridge {
-	g := b.Stats.Bridge()
-	r := b.Health.Readiness()
-	g.Source, g.Slot, g.Role, g.Holder = b.Config.Source.Name, b.Slot.Slot, string(r.Role), r.Holder
+	g := b.Resources.Stats.Bridge()
+	r := b.Resources.Health.Readiness()
+	g.Source, g.Slot, g.Role, g.Holder = b.Resources.Config.Source.Name, b.Resources.Source.Slot.Slot, string(r.Role), r.Holder
 	g.Ready = r.Ready
-	if b.Polls() {
+	if b.Resources.Source.Polls() {
 		g.Slot = ""
 	}
-	g.Problems, g.Degraded, g.Budget = problemsOf(r.Problems), problemsOf(r.Degraded), b.Config.Publish.MaxInFlightBytes
-	if l := b.Link.State(); !l.Up {
+	g.Problems, g.Degraded, g.Budget = problemsOf(r.Problems), problemsOf(r.Degraded), b.Resources.Config.Publish.MaxInFlightBytes
+	if l := b.Resources.Link.State(); !l.Up {
 		g.NATSDown = l.Why
 	}
-	parked := b.Parked.Load()
+	parked := b.Resources.Parked.Load()
 	g.Parked, g.Waiting, g.ParkedAge = parked.Rows, parked.Rows-parked.Parked, slotmonitor.Number(0)
 	if !parked.Oldest.IsZero() {
 		g.ParkedAge = slotmonitor.Number(time.Since(parked.Oldest).Seconds())
 	}
 	g.CheckpointAge = slotmonitor.Unknown()
-	if b.Metrics.Checkpoint.Load() != 0 {
-		g.CheckpointAge = slotmonitor.Number(b.Metrics.CheckpointAge())
+	if b.Resources.Metrics.Checkpoint.Load() != 0 {
+		g.CheckpointAge = slotmonitor.Number(b.Resources.Metrics.CheckpointAge())
 	}
-	g.Heartbeat = b.Metrics.Heartbeat.Seconds(time.Now())
+	g.Heartbeat = b.Resources.Metrics.Heartbeat.Seconds(time.Now())
 	return g
 }
 
@@ -94,17 +94,17 @@ func problemsOf(from []health.Problem) []slotmonitor.Problem {
 
 // watchSlot runs the slot monitor until ctx ends, whether or not a session is running.
 func (b *Relay) watchSlot(ctx context.Context) {
-	o := MonitorOptions(b.Config, b.Log)
+	o := MonitorOptions(b.Resources.Config, b.Resources.Log)
 	o.Bridge = func(context.Context) *slotmonitor.Bridge {
 		own := b.own()
 		return &own
 	}
 	o.Again = b.lastReport.again
-	o.Heartbeat, o.HeartbeatInterval = b.Metrics.Heartbeat, b.Config.Slot.HeartbeatInterval
-	o.Beats = func() bool { return b.Health.Readiness().Role == health.RoleActive }
-	o.HeartbeatFailed = func(error) { b.Metrics.HeartbeatFailures.Inc() }
+	o.Heartbeat, o.HeartbeatInterval = b.Resources.Metrics.Heartbeat, b.Resources.Config.Slot.HeartbeatInterval
+	o.Beats = func() bool { return b.Resources.Health.Readiness().Role == health.RoleActive }
+	o.HeartbeatFailed = func(error) { b.Resources.Metrics.HeartbeatFailures.Inc() }
 	o.Seen = func(reports []slotmonitor.Report, err error) {
-		b.Metrics.Slot.Show(reports, err)
+		b.Resources.Metrics.Slot.Show(reports, err)
 		b.lastReport.set(reports, err)
 	}
 	slotmonitor.Watch(ctx, o)

@@ -52,7 +52,7 @@ func TestBatchesCanBeTurnedOff(t *testing.T) {
 			s.insert(t, 1, 3000)
 			s.awaitMessages(t, "OUTBOX", 3000)
 			batched := slices.ContainsFunc(stored(t, s.js, "outbox.>"), func(m jetstream.Msg) bool { return m.Headers().Get(publish.HeaderBatchID) != "" })
-			if want := batches && !b.Conn.OlderThan(publish.BatchesSince()); batched != want {
+			if want := batches && !b.Resources.Conn.OlderThan(publish.BatchesSince()); batched != want {
 				t.Errorf("stored in batches: %t, want %t", batched, want)
 			}
 		})

@@ -28,7 +28,7 @@ func isFirst(mode pipeline.StartMode) bool {
 func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
 	var known slot.Catalog
 	listed := cp != nil && json.Unmarshal(cp.Catalog, &known) == nil && len(known.Names()) > 0
-	if b.Config.Outboxes != nil || !listed {
+	if b.Resources.Config.Outboxes != nil || !listed {
 		return nil
 	}
 	return &exitcode.Error{
@@ -39,7 +39,7 @@ func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
 
 // checkFirstTables returns an error if a first start finds a table refused, or with rows while slot.snapshot is not set.
 func (b *Relay) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
-	for _, o := range b.Tables {
+	for _, o := range b.Resources.Source.Tables {
 		if o.Refused != nil {
 			return o.Refused
 		}
@@ -56,8 +56,8 @@ func (b *Relay) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
 
 // undecidedTables returns the tables that have rows, unless slot.snapshot is set.
 func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []string, err error) {
-	for _, o := range b.Tables {
-		if b.Config.Slot.Snapshot != "" || o.Shape == nil {
+	for _, o := range b.Resources.Source.Tables {
+		if b.Resources.Config.Slot.Snapshot != "" || o.Shape == nil {
 			continue
 		}
 		n, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT FROM "+o.Spec().Quoted()+" LIMIT 1) AS one")
@@ -88,7 +88,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		}
 	case pipeline.ModeReplay:
 		p.Ledger = changes.NewLedger(survey, func(table string) string {
-			b.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
+			b.Resources.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
 			return "the slot was lost"
 		})
 	default:
@@ -97,7 +97,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 			return err
 		}
 		p.Ledger = changes.NewLedger(survey, func(table string) string {
-			if b.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
+			if b.Resources.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"
 			}
 			return ""

@@ -12,9 +12,9 @@ import (
 // lost is not made again, because it would hide missing rows from the repair.
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
-	for _, o := range b.Outboxes {
+	for _, o := range b.Resources.Source.Outboxes {
 		if first || unsent.IsNew(cp, o) {
-			if err := b.Records(b.Conn).RecordTakeover(ctx, o, func() (bool, error) { return first, nil }); err != nil {
+			if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
 		}
@@ -24,8 +24,8 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 
 // recordPolledTakeovers does the same for a polling source.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
-	for _, o := range b.Outboxes {
-		if err := b.Records(b.Conn).RecordTakeover(ctx, o, func() (bool, error) { return b.Records(b.Conn).NeverPolled(ctx) }); err != nil {
+	for _, o := range b.Resources.Source.Outboxes {
+		if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, func() (bool, error) { return b.Resources.Source.Records(b.Resources.Conn).NeverPolled(ctx) }); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func (w *unsentWatch) restartAfter() decoder.LSN {
 
 // recordBoundaries records which rows the slot does not send, before a session begins.
 func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) error {
-	start := unsent.Recorder{Source: b.Source, NATS: b.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
+	start := unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
 		start.Checkpoint = nil
 	}
@@ -61,7 +61,7 @@ func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline
 
 // watchUnsent counts and reports the rows that nothing will publish, while this instance is active and until ctx ends.
 func (b *Relay) watchUnsent(ctx context.Context) {
-	src, err := source.New(b.Config, b.Log) // a session changes its own
+	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
 	if err != nil {
 		return
 	}
@@ -70,13 +70,13 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	var warned time.Time
 	for b.unsent.await(ctx, unsentInterval) {
 		before := found
-		if b.Health.Readiness().Role != health.RoleActive {
+		if b.Resources.Health.Readiness().Role != health.RoleActive {
 			found = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
-			if found, err = counter.Count(ctx, sql, b.Conn); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
+			if found, err = counter.Count(ctx, sql, b.Resources.Conn); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
 				warned = time.Now()
-				b.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
+				b.Resources.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}
 			source.CloseSQL(ctx, sql)
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
@@ -91,9 +91,9 @@ func (b *Relay) showUnsent(before, found []slotmonitor.Unsent) {
 	for _, u := range found {
 		all = append(all, u.String())
 		if !slices.ContainsFunc(before, func(was slotmonitor.Unsent) bool { return was.Table == u.Table && was.Reason == u.Reason }) {
-			b.Log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
+			b.Resources.Log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
 		}
 	}
-	b.Metrics.Unsent.Set(found)
-	b.Health.Degrade(ProblemUnsent, strings.Join(all, "; "))
+	b.Resources.Metrics.Unsent.Set(found)
+	b.Resources.Health.Degrade(ProblemUnsent, strings.Join(all, "; "))
 }

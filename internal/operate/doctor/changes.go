@@ -15,7 +15,7 @@ import (
 
 // checkChanges checks each table of tables[] with run's own code.
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Tables {
+	for i, o := range f.bridge.Resources.Source.Tables {
 		all = append(all, f.changes(ctx, i, o).of(o.Changes.Table))
 	}
 	return all
@@ -89,6 +89,6 @@ func (f *Facts) moveTo(from, to string) (steps []Step) {
 		}
 	}
 	add("outboxes", f.outboxes)
-	add("tables", f.bridge.Tables)
+	add("tables", f.bridge.Resources.Source.Tables)
 	return steps
 }

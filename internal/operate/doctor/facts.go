@@ -77,7 +77,7 @@ func gather(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) 
 	if err != nil {
 		return nil, err
 	}
-	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Outboxes, slot: b.Slot, provider: o.Provider}
+	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Resources.Source.Outboxes, slot: b.Resources.Source.Slot, provider: o.Provider}
 	f.gatherPostgres(ctx)
 	f.gatherNATS(ctx)
 	if !f.polls() {
@@ -119,7 +119,7 @@ func (f *Facts) gatherReplication(ctx context.Context) {
 	f.walsender, f.replicationErr = history.ServerOf(ctx, stream, f.server, f.slot.Slot)
 	if f.replicationErr == nil && f.server.Slot != nil && f.checkpoint == nil && f.checkpointErr == nil {
 		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
-			return f.bridge.Records(f.nats).CheckName(ctx, f.walsender.Identity)
+			return f.bridge.Resources.Source.Records(f.nats).CheckName(ctx, f.walsender.Identity)
 		})
 	}
 }

@@ -61,7 +61,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 func (f *Facts) gatherNATS(ctx context.Context) {
 	connect, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	f.nats, f.natsErr = f.bridge.DialNATS(connect, publish.Hooks{Refused: f.refusals.hear})
+	f.nats, f.natsErr = f.bridge.Resources.Source.DialNATS(connect, publish.Hooks{Refused: f.refusals.hear})
 	if f.natsErr != nil {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
@@ -70,14 +70,14 @@ func (f *Facts) gatherNATS(ctx context.Context) {
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})
-	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return f.bridge.Records(f.nats).CheckKind(ctx) })
+	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return f.bridge.Resources.Source.Records(f.nats).CheckKind(ctx) })
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}
 	if f.checkpoint != nil && f.tablesErr == nil {
-		f.tablesErr = f.bridge.DescribeTablesOf(ctx, f.sql, f.checkpoint)
+		f.tablesErr = f.bridge.Resources.Source.DescribeTablesOf(ctx, f.sql, f.checkpoint)
 	}
-	for _, o := range f.bridge.All() {
+	for _, o := range f.bridge.Resources.Source.All() {
 		for _, filter := range o.Filters() {
 			for _, subject := range f.config.SubjectsWithin(o.StreamName, filter) {
 				f.addStream(o.StreamName, subject)

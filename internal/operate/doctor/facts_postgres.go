@@ -231,7 +231,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 			f.tables[name] = t
 		}
 	}
-	for _, o := range f.bridge.Outboxes {
+	for _, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
 		t.outbox, t.outboxErr = outboxsql.Open(ctx, f.sql, o.Spec())
 	}
@@ -242,7 +242,7 @@ func (f *Facts) readTables(ctx context.Context) error {
 		}
 		f.tables[c.Table] = t
 	}
-	return f.bridge.DescribeTables(ctx, f.sql)
+	return f.bridge.Resources.Source.DescribeTables(ctx, f.sql)
 }
 
 func readTable(ctx context.Context, sql *pgx.Conn, name string) (*tableFacts, error) {

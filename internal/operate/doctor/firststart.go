@@ -17,7 +17,7 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 	if !f.isBeforeFirstStart(ctx) {
 		return nil
 	}
-	for i, o := range f.bridge.Outboxes {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
 		if p, err := f.plan(ctx, o.Table.Name); err != nil {
 			all = append(all, uncounted("what the first start does with its rows", err).of(o.Table.Name))
 		} else if p != nil {
@@ -52,7 +52,7 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	never := true
 	if f.nats != nil {
 		_ = f.refusals.ask(ctx, func(ctx context.Context) error { // other checks report what NATS refuses
-			isNew, err := f.bridge.Records(f.nats).NeverPolled(ctx)
+			isNew, err := f.bridge.Resources.Source.Records(f.nats).NeverPolled(ctx)
 			never = isNew || err != nil
 			return err
 		})
@@ -71,7 +71,7 @@ func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error)
 
 // checkDue warns about a column that delays rows, and that the configuration does not wait for.
 func checkDue(_ context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Outboxes {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil || t.outbox.Due != "" {
 			continue
@@ -90,7 +90,7 @@ func checkDue(_ context.Context, f *Facts) (all []Finding) {
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.
 func checkTimeZone(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Outboxes {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil {
 			continue

@@ -84,7 +84,7 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 	}
 	var gap *source.OpenGap
 	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		gap, err = f.bridge.Records(f.nats).ReadGap(ctx)
+		gap, err = f.bridge.Resources.Source.Records(f.nats).ReadGap(ctx)
 		return err
 	})
 	if err != nil || gap == nil { // other checks report a bucket that cannot be read

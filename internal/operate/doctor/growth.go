@@ -40,7 +40,7 @@ func checkGrowth(ctx context.Context, f *Facts) []Finding {
 		return one(unseen("the tables", f.tablesErr))
 	}
 	var all []Finding
-	for _, o := range f.bridge.Kept() {
+	for _, o := range f.bridge.Resources.Source.Kept() {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil { // the check "columns" reports that
 			continue

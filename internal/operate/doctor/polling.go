@@ -18,7 +18,7 @@ import (
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
 func checkPolling(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
-	for _, o := range f.bridge.Outboxes {
+	for _, o := range f.bridge.Resources.Source.Outboxes {
 		for _, finding := range f.polling(ctx, o) {
 			all = append(all, finding.of(o.Table.Name))
 		}
@@ -49,7 +49,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 			fix = append(fix, step(SQL, "%s", sql))
 		}
 		if p.OrderBy != "" {
-			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Outboxes, o), p.OrderBy))
+			fix = append(fix, step(Config, "outboxes[%d].order_by: %s", slices.Index(f.bridge.Resources.Source.Outboxes, o), p.OrderBy))
 		}
 		if len(fix) == 0 {
 			fix = append(fix, step(Do, "%s", p.Or))

@@ -33,7 +33,7 @@ type sample struct {
 
 // checkRows makes the messages of each outbox's newest rows, with run's own code.
 func checkRows(ctx context.Context, f *Facts) (all []Finding) {
-	for i, o := range f.bridge.Outboxes {
+	for i, o := range f.bridge.Resources.Source.Outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || t.outbox == nil || !t.read || !t.usage || t.rowSecurity {
 			continue // other checks report these
@@ -128,7 +128,7 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 
 // limitsOf returns a stream as run would find or create it. Without NATS, it has only the configured subjects.
 func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
-	limits = &publish.Stream{Name: name, Subjects: f.bridge.Subjects(name), MaxMsgSize: -1}
+	limits = &publish.Stream{Name: name, Subjects: f.bridge.Resources.Source.Subjects(name), MaxMsgSize: -1}
 	for _, s := range f.streams {
 		if s.name == name && s.info != nil {
 			limits.Subjects, limits.MaxMsgSize, maxPayload = s.subjects, cmp.Or(int(s.info.Config.MaxMsgSize), -1), f.nats.MaxPayload()

@@ -43,7 +43,7 @@ func (f *Facts) start(ctx context.Context) []Finding {
 	switch {
 	case isTimeout(err):
 		return one(unseen("how tidegate run would start", err))
-	case slices.ContainsFunc(f.bridge.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
+	case slices.ContainsFunc(f.bridge.Resources.Source.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
 		return one(found(Unknown, "not checked: a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:
 		return one(found(Fail, fmt.Sprintf("slot %s does not exist, and slot.create is false", f.slot.Slot),

@@ -58,7 +58,7 @@ const (
 
 // explaining is the work on one Explanation.
 type explaining struct {
-	*source.Source
+	Source   *source.Source
 	conn     *publish.Conn
 	sql      *pgx.Conn
 	outbox   *source.Outbox
@@ -168,7 +168,7 @@ func (x *explaining) build(ctx context.Context, row outboxsql.Row) error {
 	x.dueAt = row.NotBefore
 	r.Pub.Stream, r.Pub.OutOfOrder = x.stream, true
 	x.event, x.out.InTable, x.out.ID = r.Event, true, string(r.Event.ID)
-	x.out.MsgID = string(event.AppendMsgID(nil, x.Config.Source.Name, x.out.Table, x.event.Key, ""))
+	x.out.MsgID = string(event.AppendMsgID(nil, x.Source.Config.Source.Name, x.out.Table, x.event.Key, ""))
 	if x.excluded {
 		x.out.Refused = "outboxes[].only excludes the row"
 		return nil
@@ -217,7 +217,7 @@ func (x *explaining) lookUp(ctx context.Context, rows []*lookup.Row) error {
 	for _, r := range rows {
 		r.Table = &places
 	}
-	l, err := lookup.NewWithLogin(x.Config.Postgres.Lookup(), x.Config.Postgres.LookupURL, x.Config.Login, x.Log)
+	l, err := lookup.NewWithLogin(x.Source.Config.Postgres.Lookup(), x.Source.Config.Postgres.LookupURL, x.Source.Config.Login, x.Source.Log)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ const shownChanges = 10
 func (x *explaining) explainKey(ctx context.Context) error {
 	out := x.out
 	out.IsKey = true
-	ledger, err := x.Records(x.conn).ReadLedger(ctx)
+	ledger, err := x.Source.Records(x.conn).ReadLedger(ctx)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -67,7 +67,7 @@ func (x *explaining) explainKey(ctx context.Context) error {
 func (x *explaining) readKey(ctx context.Context, geometry string) error {
 	t := *x.outbox.Changes // a copy, because the console explains several rows at once
 	t.Geometry = cmp.Or(t.Geometry, geometry)
-	shape, err := x.ReadShape(ctx, x.sql, &t)
+	shape, err := x.Source.ReadShape(ctx, x.sql, &t)
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
 		x.out.Notes = append(x.out.Notes, "the table was not searched: "+err.Error())
 		return nil
@@ -107,7 +107,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 		if err != nil {
 			return nil, err
 		}
-		if id, ok := m.ID(x.Config.Source.Name); !ok || id.Table != x.out.Table || id.Left {
+		if id, ok := m.ID(x.Source.Config.Source.Name); !ok || id.Table != x.out.Table || id.Left {
 			continue
 		}
 		action := changes.Action(m.Header.Get(event.HeaderEventType))
@@ -121,7 +121,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 
 // findObstacles looks for a parked change of the key.
 func (x *explaining) findObstacles(ctx context.Context) error {
-	rows, err := parking.List(ctx, x.conn, x.Config.Source.Name)
+	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 // locate determines where the row is. The stream takes precedence over the parked rows. If neither has the row, locate waits a
 // few seconds for a running bridge that may be about to publish it.
 func (x *explaining) locate(ctx context.Context) error {
-	if x.Polls() {
+	if x.Source.Polls() {
 		defer x.noteDue()
 		return x.locatePolled(ctx)
 	}
@@ -33,7 +33,7 @@ func (x *explaining) locate(ctx context.Context) error {
 		return err
 	}
 	for began := time.Now(); ; {
-		srv, err := slot.Inspect(ctx, x.sql, x.Slot) // read before the stream is searched, which then has every row that was confirmed
+		srv, err := slot.Inspect(ctx, x.sql, x.Source.Slot) // read before the stream is searched, which then has every row that was confirmed
 		if err != nil {
 			return err
 		}
@@ -155,14 +155,14 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 // isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
 // have had too.
 func (x *explaining) isCopy(m *publish.Message) bool {
-	id, ok := m.ID(x.Config.Source.Name)
+	id, ok := m.ID(x.Source.Config.Source.Name)
 	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
 		(x.event.Key == nil || missing.IsOf(m, id.Key, &x.event))
 }
 
 // findParked looks for the row in the bucket of parked rows.
 func (x *explaining) findParked(ctx context.Context) error {
-	rows, err := parking.List(ctx, x.conn, x.Config.Source.Name)
+	rows, err := parking.List(ctx, x.conn, x.Source.Config.Source.Name)
 	if err != nil {
 		x.out.Notes = append(x.out.Notes, "cannot read the parked rows: "+err.Error())
 		return nil //nolint:nilerr // the note says so

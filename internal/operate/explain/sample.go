@@ -21,7 +21,7 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	}
 	shape, err := relation.Shape(ctx, x.sql, c.Columns, c.Key, c.Geometry)
 	if err == nil {
-		err = x.SetShape(x.outbox, shape)
+		err = x.Source.SetShape(x.outbox, shape)
 	}
 	if err != nil {
 		return nil, err

@@ -8,17 +8,17 @@ import (
 
 // findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.
 func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error) {
-	if !x.out.InTable || x.pending || x.Polls() && !x.marked { // polling publishes a row in a third state once it is pending again
+	if !x.out.InTable || x.pending || x.Source.Polls() && !x.marked { // polling publishes a row in a third state once it is pending again
 		return false, nil
 	}
-	if x.Polls() && x.state.Last == 0 {
-		never, err := x.Records(x.conn).NeverPolled(ctx)
+	if x.Source.Polls() && x.state.Last == 0 {
+		never, err := x.Source.Records(x.conn).NeverPolled(ctx)
 		if err != nil || never {
 			x.out.State, x.out.Detail = StateExcluded, "it is marked as published (outboxes[].published), so the first start leaves it out; NATS has no record that a bridge has polled this source"
 			return never, err
 		}
 	}
-	takeover, err := x.Records(x.conn).Takeover(ctx, x.outbox)
+	takeover, err := x.Source.Records(x.conn).Takeover(ctx, x.outbox)
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}

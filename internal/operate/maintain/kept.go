@@ -114,7 +114,7 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 
 // readBoundary returns the boundary that applies to an outbox. The bridge that runs may be of a release that stores none.
 func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (outboxsql.Boundary, error) {
-	stored, err := m.Records(conn).ReadBoundary(ctx, t.source)
+	stored, err := m.Source.Records(conn).ReadBoundary(ctx, t.source)
 	if err != nil {
 		return stored, err
 	}

@@ -21,7 +21,7 @@ import (
 
 // Maintainer maintains the outboxes of a source. Only one goroutine may use it.
 type Maintainer struct {
-	*source.Source
+	Source   *source.Source
 	DryRun   bool                    // report what would be done, and change nothing
 	Timeout  time.Duration           // how long to wait until everything that is committed now is published
 	Progress func(doing, far string) // receives the progress; may be nil
@@ -49,14 +49,14 @@ type Result struct {
 // Run maintains every outbox once. If one of them cannot be read, the others are maintained. Errors are *exitcode.Error.
 func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	defer func() { err = errorpolicy.ToExit(m.adviseRole(err)) }()
-	if len(m.Outboxes) == 0 {
+	if len(m.Source.Outboxes) == 0 {
 		return []*Result{}, nil
 	}
-	if m.change, err = slot.ConnectSQL(ctx, m.Slot, "maintain"); err != nil {
+	if m.change, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.change)
-	if m.look, err = slot.ConnectSQL(ctx, m.Slot, "maintain_look"); err != nil {
+	if m.look, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain_look"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.look)
@@ -65,7 +65,7 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	}
 	var tables []*outbox
 	var failed []error
-	for _, o := range m.Outboxes {
+	for _, o := range m.Source.Outboxes {
 		t, err := m.open(ctx, o)
 		if err == nil {
 			tables, results = append(tables, t), append(results, &t.Result)
@@ -136,7 +136,7 @@ func (m *Maintainer) adviseRole(err error) error {
 }
 
 // cutoff returns the time before which a row must have been created to be deleted.
-func (m *Maintainer) cutoff() time.Time { return m.now.Add(-m.Config.Retention.Keep) }
+func (m *Maintainer) cutoff() time.Time { return m.now.Add(-m.Source.Config.Retention.Keep) }
 
 func (m *Maintainer) showProgress(doing string, far any) {
 	if m.Progress != nil {
@@ -177,7 +177,7 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	t := &outbox{name: sql.Quoted(), sql: sql, source: o}
 	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}, KeptRows: []KeptRows{}}
 	switch {
-	case m.Config.Retention.Keep == 0:
+	case m.Source.Config.Retention.Keep == 0:
 		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"
 	case o.Config.Rows == "deleted":
 		t.Kept = "the application deletes its rows (rows: deleted)"

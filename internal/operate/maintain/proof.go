@@ -39,7 +39,7 @@ type proof struct {
 // prove returns a proof of what is published now. With a slot it waits until everything that is committed now is published, but not
 // longer than m.Timeout. It sets the reasons of some outboxes.
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
-	if m.Polls() {
+	if m.Source.Polls() {
 		for _, t := range tables {
 			t.reasons = commonReasons(t.sql)
 		}
@@ -49,7 +49,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		return nil, err
 	}
 	// Without NATS the slot does not advance, so the connection comes before the wait for it.
-	conn, err := m.DialNATS(ctx, publish.Hooks{})
+	conn, err := m.Source.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -90,12 +90,12 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 
 // inspectSlot reads the state of the slot. It returns an error if there is none, or if it cannot be used.
 func (m *Maintainer) inspectSlot(ctx context.Context) (*slot.Server, error) {
-	srv, err := slot.Inspect(ctx, m.look, m.Slot)
+	srv, err := slot.Inspect(ctx, m.look, m.Source.Slot)
 	if err == nil {
-		err = srv.Check(m.Slot)
+		err = srv.Check(m.Source.Slot)
 	}
 	if err == nil && srv.Slot == nil {
-		err = &slot.MissingSlotError{Slot: m.Slot.Slot}
+		err = &slot.MissingSlotError{Slot: m.Source.Slot.Slot}
 	}
 	return srv, err
 }
@@ -119,16 +119,16 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 			}
 			return nil, &exitcode.Error{
 				Code: exitcode.Found, Hint: hint,
-				Err: fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be proven published", m.Slot.Slot, srv.Slot.Confirmed, m.Timeout, upto),
+				Err: fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be proven published", m.Source.Slot.Slot, srv.Slot.Confirmed, m.Timeout, upto),
 			}
 		}
 		if !asked && srv.Slot.ActivePID != 0 { // an idle bridge confirms at once when there is a new transaction
 			asked = true
 			if _, err := m.look.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.maintain', '')"); err != nil {
-				m.Log.Debug("cannot write a message into the WAL", "error", err)
+				m.Source.Log.Debug("cannot write a message into the WAL", "error", err)
 			}
 		}
-		m.showProgress("waiting for slot "+m.Slot.Slot, fmt.Sprintf("%s of %s", srv.Slot.Confirmed, upto))
+		m.showProgress("waiting for slot "+m.Source.Slot.Slot, fmt.Sprintf("%s of %s", srv.Slot.Confirmed, upto))
 		if err := retry.Sleep(ctx, confirmedEvery); err != nil {
 			return nil, err
 		}
@@ -138,7 +138,7 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 // readCheckpoint checks that the slot's confirmed LSN means what it seems to: a new slot is confirmed from the beginning, although the
 // rows before it may not be published yet.
 func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv *slot.Server, upto decoder.LSN) (*publish.Checkpoint, error) {
-	name := m.Config.Source.Name
+	name := m.Source.Config.Source.Name
 	cp, err := conn.ReadCheckpoint(ctx, name)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
@@ -149,7 +149,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	if cp == nil {
 		return nil, m.unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
 	}
-	here := publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: m.Slot.Slot}
+	here := publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: m.Source.Slot.Slot}
 	if here.SystemID == "" { // the role may not read it
 		here.SystemID = cp.Identity.SystemID
 	}
@@ -158,13 +158,13 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 		return nil, history.OfAnother(cp, here)
 	case cp.Phase != "":
 		return nil, m.unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
-	case m.now.Sub(cp.AcceptedAt) < m.Config.Retention.Keep:
+	case m.now.Sub(cp.AcceptedAt) < m.Source.Config.Retention.Keep:
 		return nil, m.unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
 			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
 	case cp.Confirmable < upto:
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
-	if gap, err := m.Records(conn).ReadGap(ctx); err != nil {
+	if gap, err := m.Source.Records(conn).ReadGap(ctx); err != nil {
 		return nil, err
 	} else if gap != nil {
 		return nil, m.unproven("a gap is open: "+gap.String(), source.GapHint)
@@ -173,14 +173,14 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
 		return nil, m.unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
 	}
-	for _, o := range m.Outboxes {
+	for _, o := range m.Source.Outboxes {
 		if !slices.Contains(verified.Names(), o.Table.Name) {
 			return nil, m.unproven("the bridge does not publish "+o.Table.Name, "start the bridge with this configuration")
 		}
 		const margin = 24 * time.Hour // as in the configuration, which may name another max_age than an existing stream has
-		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Config.Retention.Keep < age+margin {
+		if age := cp.Fingerprints[o.StreamName].MaxAge; age > 0 && m.Source.Config.Retention.Keep < age+margin {
 			return nil, &exitcode.Error{
-				Code: exitcode.Usage, Err: fmt.Errorf("retention.keep is %v, but stream %s keeps messages for %v", m.Config.Retention.Keep, o.StreamName, age),
+				Code: exitcode.Usage, Err: fmt.Errorf("retention.keep is %v, but stream %s keeps messages for %v", m.Source.Config.Retention.Keep, o.StreamName, age),
 				Hint: fmt.Sprintf("set retention.keep to at least %v: rows are needed to compare them with the stream", age+margin),
 			}
 		}
@@ -189,12 +189,12 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 }
 
 func (m *Maintainer) unproven(why, hint string) error {
-	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", m.Config.Source.Name, why), Hint: hint}
+	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("verify checkpoint of source %s: %s", m.Source.Config.Source.Name, why), Hint: hint}
 }
 
 // readParked returns the ids of unresolved parked rows, by table.
 func (m *Maintainer) readParked(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) (map[string][]string, error) {
-	rows, err := parkedRows(ctx, conn, m.Config.Source.Name, cp)
+	rows, err := parkedRows(ctx, conn, m.Source.Config.Source.Name, cp)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}

@@ -44,7 +44,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), reason, where, m.Config.Retention.Batch, gone)
+		query := fmt.Sprintf(deletePage, from, pgquote.Ident(order), t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone)
 		var deleted, old int64
 		var reasons []int
 		var kept []int64

@@ -84,7 +84,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 }
 
 func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error {
-	sql, err := slot.ConnectSQL(ctx, r.verifier.Slot, "recover")
+	sql, err := slot.ConnectSQL(ctx, r.verifier.Source.Slot, "recover")
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (r *Recovery) fixPublication(ctx context.Context, statement string) (again 
 }
 
 func (r *Recovery) replay(ctx context.Context, done *Result) error {
-	b, err := relay.New(r.verifier.Config, r.verifier.Log)
+	b, err := relay.New(r.verifier.Source.Config, r.verifier.Source.Log)
 	if err != nil {
 		return err
 	}

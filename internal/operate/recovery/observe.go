@@ -103,7 +103,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 }
 
 func (r *Recovery) survey(ctx context.Context) error {
-	a, err := accept.Observe(ctx, r.verifier.Config, r.verifier.Log)
+	a, err := accept.Observe(ctx, r.verifier.Source.Config, r.verifier.Source.Log)
 	if err != nil {
 		return err
 	}
@@ -120,12 +120,12 @@ func (r *Recovery) comparison(doubtful bool) verify.Options {
 
 // observeOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
 func (r *Recovery) observeOutboxes(ctx context.Context) error {
-	sql, err := slot.ConnectSQL(ctx, r.verifier.Slot, "recover")
+	sql, err := slot.ConnectSQL(ctx, r.verifier.Source.Slot, "recover")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	for _, o := range r.verifier.Outboxes {
+	for _, o := range r.verifier.Source.Outboxes {
 		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil}
 		if out.Kept {
 			grants, err := grantsToRead(ctx, sql, o)

@@ -27,9 +27,9 @@ import (
 
 // Verifier compares the outboxes of a source with their streams. The caller closes it.
 type Verifier struct {
-	*source.Source
-	conn *publish.Conn // nil until needed
-	gap  *source.OpenGap
+	Source *source.Source
+	conn   *publish.Conn // nil until needed
+	gap    *source.OpenGap
 	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
 	settlements []outboxsql.Settlement
 }
@@ -52,8 +52,8 @@ func (v *Verifier) Close() {
 
 func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 	if v.conn == nil {
-		if v.conn, err = v.DialNATS(ctx, publish.Hooks{}); err == nil && v.Polls() {
-			return v.Records(v.conn).CheckPolledFormat(ctx)
+		if v.conn, err = v.Source.DialNATS(ctx, publish.Hooks{}); err == nil && v.Source.Polls() {
+			return v.Source.Records(v.conn).CheckPolledFormat(ctx)
 		}
 	}
 	return errorpolicy.FromNATS(err)
@@ -89,15 +89,15 @@ type verifying struct {
 // publish are not missing. Errors are *exitcode.Error. The caller closes the result.
 func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
-	if err := v.RequireKeptRows("verify"); err != nil && !o.Window.Recovery {
+	if err := v.Source.RequireKeptRows("verify"); err != nil && !o.Window.Recovery {
 		return nil, err
 	}
 	c := verifying{Verifier: v, o: o}
-	if c.read, err = slot.ConnectSQL(ctx, v.Slot, "verify"); err != nil {
+	if c.read, err = slot.ConnectSQL(ctx, v.Source.Slot, "verify"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.read)
-	if c.now, err = slot.ConnectSQL(ctx, v.Slot, "verify_now"); err != nil {
+	if c.now, err = slot.ConnectSQL(ctx, v.Source.Slot, "verify_now"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, c.now)
@@ -109,7 +109,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	if !v.Polls() && !o.AsIs { // with polling, the table shows which rows are unpublished
+	if !v.Source.Polls() && !o.AsIs { // with polling, the table shows which rows are unpublished
 		if err := c.wait(ctx, upto); err != nil {
 			return nil, err
 		}
@@ -119,7 +119,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 
 // look takes the snapshot. Polling needs no LSN: every message with a position is from before the switch from a slot.
 func (v *verifying) look(ctx context.Context) (pgx.Tx, decoder.LSN, error) {
-	if !v.Polls() {
+	if !v.Source.Polls() {
 		return outboxsql.LookUpTo(ctx, v.read)
 	}
 	tx, err := outboxsql.Look(ctx, v.read)
@@ -139,7 +139,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 	began := time.Now()
 	held := began
 	for nudged := false; ; {
-		srv, err := slot.Inspect(ctx, v.now, v.Slot)
+		srv, err := slot.Inspect(ctx, v.now, v.Source.Slot)
 		if err != nil {
 			return err
 		}
@@ -152,14 +152,14 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		case v.o.attend == nil && now.Sub(held) > verifyIdle:
 			return &exitcode.Error{
 				Code: exitcode.Found,
-				Err:  fmt.Errorf("wait for slot %s: no bridge holds it, and it is confirmed only up to %s: rows committed after that, up to %s, cannot be checked", v.Slot.Slot, srv.Slot.Confirmed, upto),
+				Err:  fmt.Errorf("wait for slot %s: no bridge holds it, and it is confirmed only up to %s: rows committed after that, up to %s, cannot be checked", v.Source.Slot.Slot, srv.Slot.Confirmed, upto),
 				Hint: "start the bridge: tidegate run; tidegate verify --repair runs one itself",
 			}
 		}
 		if now.Sub(began) > v.o.Timeout {
 			return &exitcode.Error{
 				Code: exitcode.Found,
-				Err:  fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be checked", v.Slot.Slot, srv.Slot.Confirmed, v.o.Timeout, upto),
+				Err:  fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be checked", v.Source.Slot.Slot, srv.Slot.Confirmed, v.o.Timeout, upto),
 				Hint: "tidegate status shows what delays the bridge; --timeout waits longer",
 			}
 		}
@@ -172,7 +172,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			nudged = true
 			v.nudge(ctx)
 		}
-		v.report(missing.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
+		v.report(missing.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Source.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
 		if err := retry.Sleep(ctx, verifyEvery); err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 // If it fails, the next heartbeat has the same effect.
 func (v *verifying) nudge(ctx context.Context) {
 	if _, err := v.now.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.verify', '')"); err != nil {
-		v.Log.Debug("cannot write a message into the WAL", "error", err)
+		v.Source.Log.Debug("cannot write a message into the WAL", "error", err)
 	}
 }
 
@@ -194,7 +194,7 @@ func (v *verifying) report(p missing.Progress) {
 }
 
 func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*missing.Found, error) {
-	cp, err := v.conn.ReadCheckpoint(ctx, v.Config.Source.Name)
+	cp, err := v.conn.ReadCheckpoint(ctx, v.Source.Config.Source.Name)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -202,27 +202,27 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	inBucket, err := v.Records(v.conn).ParkedRows(ctx)
+	inBucket, err := v.Source.Records(v.conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
-	sides, err := v.Records(v.conn).Sides(ctx, cp, v.o.Absent...)
+	sides, err := v.Source.Records(v.conn).Sides(ctx, cp, v.o.Absent...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
 	c := missing.Comparison{
-		Source: v.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
+		Source: v.Source.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
 		Window: v.o.Window, Parked: parked, Each: v.o.Each, Progress: v.o.Progress,
-		Begun:         v.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
-		DeletedBefore: v.DeletedBefore(time.Now()),
+		Begun:         v.Source.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
+		DeletedBefore: v.Source.DeletedBefore(time.Now()),
 	}
-	if v.Polls() {
-		if c.Discarded, err = v.Records(v.conn).DiscardedRows(ctx); err != nil {
+	if v.Source.Polls() {
+		if c.Discarded, err = v.Source.Records(v.conn).DiscardedRows(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if v.gap, err = v.Records(v.conn).ReadGap(ctx); err != nil {
+	if v.gap, err = v.Source.Records(v.conn).ReadGap(ctx); err != nil {
 		return nil, err
 	}
 	if v.gap != nil {
@@ -244,7 +244,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		}
 	}
 	found, err := missing.Compare(ctx, c)
-	if err != nil || v.o.attend == nil || v.Polls() {
+	if err != nil || v.o.attend == nil || v.Source.Polls() {
 		return found, err
 	}
 	if v.settlements, err = found.Settlements(ctx, tx, source.MostIDs(v.conn)); err != nil {

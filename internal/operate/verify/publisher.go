@@ -51,7 +51,7 @@ const (
 // *exitcode.Error. With atOnce it does not wait for another instance to take a free slot. check is called before anything is written.
 func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.Conn) error) (p *publisher, err error) {
 	p = &publisher{verifier: v}
-	if atOnce && !v.Polls() {
+	if atOnce && !v.Source.Polls() {
 		p.free = time.Now().Add(-2 * verifyIdle)
 	}
 	defer func() {
@@ -59,22 +59,22 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 			err, p = errors.Join(errorpolicy.ToExit(err), p.close()), nil
 		}
 	}()
-	if p.conn, err = slot.ConnectSQL(ctx, v.Slot, "publish"); err != nil {
+	if p.conn, err = slot.ConnectSQL(ctx, v.Source.Slot, "publish"); err != nil {
 		return p, err
 	}
 	if err := v.dialNATS(ctx); err != nil {
 		return p, err
 	}
-	if err := v.Records(v.conn).CheckOwner(ctx, p.conn); err != nil {
+	if err := v.Source.Records(v.conn).CheckOwner(ctx, p.conn); err != nil {
 		return p, err
 	}
 	if err := check(p.conn); err != nil {
 		return p, err
 	}
-	if _, err := v.conn.EnsureParkedBucket(ctx, v.Replicas(), false, parking.Prefixes(v.Config.Source.Name)...); err != nil {
+	if _, err := v.conn.EnsureParkedBucket(ctx, v.Source.Replicas(), false, parking.Prefixes(v.Source.Config.Source.Name)...); err != nil {
 		return p, errorpolicy.FromNATS(err)
 	}
-	if p.last, err = parking.Publishing(ctx, v.conn, v.Config.Source.Name); err != nil {
+	if p.last, err = parking.Publishing(ctx, v.conn, v.Source.Config.Source.Name); err != nil {
 		return p, errorpolicy.FromNATS(err)
 	}
 	if err := p.attend(ctx); err != nil {
@@ -84,7 +84,7 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 		return p, err
 	}
 	if p.last.More {
-		v.Log.Info("another repair or replay may be running; waiting for its next request")
+		v.Source.Log.Info("another repair or replay may be running; waiting for its next request")
 	}
 	return p, busyError(p.last.WaitForNext(ctx))
 }
@@ -116,7 +116,7 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 		return nil
 	}
 	p.looked = now
-	if p.verifier.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
+	if p.verifier.Source.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
 		if p.free.IsZero() {
 			p.free = now
 		}
@@ -125,7 +125,7 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 		}
 		return err
 	}
-	srv, err := slot.Inspect(ctx, p.conn, p.verifier.Slot)
+	srv, err := slot.Inspect(ctx, p.conn, p.verifier.Source.Slot)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 
 // wait returns when the bridge has finished the last request.
 func (p *publisher) wait(ctx context.Context, each func()) error {
-	if p.verifier.Polls() {
+	if p.verifier.Source.Polls() {
 		p.free = time.Time{}
 	}
 	for !p.last.Done {
@@ -164,7 +164,7 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 	defer func() { err = errorpolicy.ToExit(err) }()
 	done.Refused = map[string]string{}
 	var after decoder.LSN
-	if !p.verifier.Polls() {
+	if !p.verifier.Source.Polls() {
 		if after, err = outboxsql.InsertLSN(ctx, p.conn); err != nil {
 			return done, err
 		}
@@ -227,14 +227,14 @@ type ownBridge struct {
 }
 
 func startOwn(ctx context.Context, like *Verifier) (*ownBridge, error) {
-	b, err := relay.New(like.Config, like.Log)
+	b, err := relay.New(like.Source.Config, like.Source.Log)
 	if err != nil {
 		return nil, err
 	}
-	if like.Polls() {
-		like.Log.Info("no bridge answers; running one in this process")
+	if like.Source.Polls() {
+		like.Source.Log.Info("no bridge answers; running one in this process")
 	} else {
-		like.Log.Info("no bridge holds the slot; running one in this process", "slot", like.Slot.Slot)
+		like.Source.Log.Info("no bridge holds the slot; running one in this process", "slot", like.Source.Slot.Slot)
 	}
 	ctx, leave := context.WithCancel(context.WithoutCancel(ctx))
 	o := &ownBridge{leave: leave, done: make(chan error, 1)}

@@ -28,7 +28,7 @@ type Redelivery struct {
 // Redeliver publishes the rows of a window again, in the order of the tables, under message ids of their own and marked
 // Tidegate-Late: replay. Errors are *exitcode.Error.
 func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published, err error) {
-	if err := v.RequireKeptRows("replay"); err != nil {
+	if err := v.Source.RequireKeptRows("replay"); err != nil {
 		return done, err
 	}
 	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false) })
@@ -68,7 +68,7 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery) iter.Seq2[wanted, e
 var errEnough = errors.New("enough")
 
 func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wanted) error) error {
-	conn, err := slot.ConnectSQL(ctx, v.Slot, "replay")
+	conn, err := slot.ConnectSQL(ctx, v.Source.Slot, "replay")
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 		return err
 	}
 	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
-	for _, o := range v.Kept() {
-		side, err := v.Records(v.conn).Side(ctx, o, nil, nil)
+	for _, o := range v.Source.Kept() {
+		side, err := v.Source.Records(v.conn).Side(ctx, o, nil, nil)
 		if err != nil {
 			return err
 		}

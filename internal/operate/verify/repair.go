@@ -49,7 +49,7 @@ func (r *Repaired) Close() error {
 // Repair verifies, publishes the missing rows in their order, marked Tidegate-Late, and verifies again. It first waits for the
 // requests of an earlier command, whose rows would otherwise seem to be missing. Errors are *exitcode.Error.
 func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, err error) {
-	if err := v.RequireKeptRows("repair"); err != nil {
+	if err := v.Source.RequireKeptRows("repair"); err != nil {
 		return nil, err
 	}
 	p, err := v.publisher(ctx, false, func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true) })
@@ -96,7 +96,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 	for i, s := range r.settlements {
 		after := &r.After.Tables[i]
 		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
-		if err := v.Records(v.conn).ChangeBoundary(ctx, v.Kept()[i], s.Apply); err != nil {
+		if err := v.Source.Records(v.conn).ChangeBoundary(ctx, v.Source.Kept()[i], s.Apply); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
@@ -105,7 +105,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 
 // closeRepaired closes a gap and records that in r. After an error, r is closed.
 func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap) (*Repaired, error) {
-	if err := v.Records(v.conn).CloseGap(ctx, gap); err != nil {
+	if err := v.Source.Records(v.conn).CloseGap(ctx, gap); err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
 	v.gap, r.ClosedGap = nil, true
@@ -128,7 +128,7 @@ func missingOf(f *missing.Found) iter.Seq2[wanted, error] {
 
 // checkRows returns an error if the rows of a window cannot be selected in order or, with compare, compared with their streams.
 func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Window, unordered, compare bool) error {
-	if err := v.RequireOrder(ctx, sql, unordered); err != nil {
+	if err := v.Source.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
 	tx, err := outboxsql.Look(ctx, sql)
@@ -136,10 +136,10 @@ func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Windo
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	for _, o := range v.Kept() {
+	for _, o := range v.Source.Kept() {
 		side := missing.Side{Table: o.Spec()}
 		if compare {
-			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Subjects(o.StreamName)) // the bridge may have to create it first
+			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Source.Subjects(o.StreamName)) // the bridge may have to create it first
 		}
 		if err := missing.CheckWindow(ctx, tx, side, w); err != nil {
 			return err

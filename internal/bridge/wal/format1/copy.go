@@ -17,7 +17,7 @@ import (
 // copyRows writes the rows to the bucket one after the other, because the order of the writes is their order there.
 func (s *State) copyRows(ctx context.Context, rows []*row) (err error) {
 	tails, tables := map[*publish.Stream]*publish.Tail{}, map[string][]event.Column{}
-	for _, o := range s.Outboxes {
+	for _, o := range s.Source.Outboxes {
 		if tables[o.Table.Name], err = outboxsql.Columns(ctx, s.SQL, o.Table.Name); err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails 
 		return err
 	}
 	position := r.Position
-	if o := s.Outbox(r.Table); o != nil {
+	if o := s.Source.Outbox(r.Table); o != nil {
 		r.restoreColumns(o, table)
 		if err := s.identify(ctx, o, &r); err != nil {
 			return err
@@ -79,19 +79,19 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 	}
 	wanted := map[[2]string]bool{}
 	for _, r := range rows {
-		if o := s.Outbox(r.Table); o != nil && o.Stream == st {
+		if o := s.Source.Outbox(r.Table); o != nil && o.Stream == st {
 			wanted[[2]string{r.Table, r.ID}] = true
 			if r.releasing {
 				after = min(after, r.from)
 			}
 		}
 	}
-	tail := publish.NewTail(st, s.Config.Source.Name, mark, state)
+	tail := publish.NewTail(st, s.Source.Config.Source.Name, mark, state)
 	for m, err := range st.ReadWithRetry(ctx, max(after+1, state.First)-1, state.Last) {
 		if err != nil {
 			return nil, err
 		}
-		if id, ok := m.ID(s.Config.Source.Name); ok && (m.Seq > mark || wanted[[2]string{id.Table, event.KeyID(id.Key)}]) {
+		if id, ok := m.ID(s.Source.Config.Source.Name); ok && (m.Seq > mark || wanted[[2]string{id.Table, event.KeyID(id.Key)}]) {
 			tail.Add(m)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 
 // State is the state of a source, which may be of format 1 wholly or in part.
 type State struct {
-	*source.Source
+	Source     *source.Source
 	SQL        *pgx.Conn
 	NATS       *publish.Conn
 	Checkpoint *publish.Checkpoint // nil if there is none
@@ -31,7 +31,7 @@ type State struct {
 
 // doneKey returns the key that exists once all rows are copied. It is among the keys of rows, which the bridge may write, but has
 // no state, so it is not taken for a row.
-func (s *State) doneKey() string { return parking.BucketKey(s.Config.Source.Name, "format1") }
+func (s *State) doneKey() string { return parking.BucketKey(s.Source.Config.Source.Name, "format1") }
 
 // Upgrade brings the state to the current format. The outboxes' streams and the bucket of parked rows must be open, and points
 // must have loaded the checkpoint. It may be interrupted at any point, and run by several instances at once.
@@ -48,7 +48,7 @@ func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *s
 		if err := points.Save(ctx, s.Checkpoint); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
-		s.Log.Info("checkpoint upgraded from format 1")
+		s.Source.Log.Info("checkpoint upgraded from format 1")
 		if rows, err = s.pending(ctx); err != nil { // such a bridge may have changed them until now
 			return err
 		}
@@ -56,7 +56,7 @@ func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *s
 	if len(rows) == 0 {
 		return nil
 	}
-	s.Log.Info("copying parked rows from table tidegate.parked to NATS", "rows", len(rows))
+	s.Source.Log.Info("copying parked rows from table tidegate.parked to NATS", "rows", len(rows))
 	// No session begins before doneKey exists. After a crash, the next start adds the rows that are missing.
 	if err := s.copyRows(ctx, rows); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *s
 	if err := s.create(ctx, &event.Message{Subject: s.doneKey()}); err != nil {
 		return err
 	}
-	s.Log.Info("parked rows copied; this source no longer uses table tidegate.parked", "rows", len(rows))
+	s.Source.Log.Info("parked rows copied; this source no longer uses table tidegate.parked", "rows", len(rows))
 	return nil
 }
 
@@ -105,7 +105,7 @@ func (s *State) pending(ctx context.Context) ([]*row, error) {
 			Code: exitcode.Postgres, Err: fmt.Errorf("read the parked rows of format 1: role %s may not read table tidegate.parked", role), Hint: grant,
 		}
 	}
-	s.Log.Warn("cannot read table tidegate.parked; if it has rows of this source, they are not published", "hint", grant)
+	s.Source.Log.Warn("cannot read table tidegate.parked; if it has rows of this source, they are not published", "hint", grant)
 	return nil, nil
 }
 
@@ -125,12 +125,12 @@ func (s *State) Parked(ctx context.Context) (func(table, key string) bool, error
 func (s *State) checkHistory(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(ctx, s.Slot)
+	stream, err := slot.Connect(ctx, s.Source.Slot)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = stream.Close() }()
-	server, err := history.ServerOf(ctx, stream, srv, s.Slot.Slot)
+	server, err := history.ServerOf(ctx, stream, srv, s.Source.Slot.Slot)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type row struct {
 func (s *State) readRows(ctx context.Context) ([]*row, error) {
 	const query = `SELECT id, position, table_name, row_id, aggregate, aggregate_type, aggregate_id, event_type, committed_at,
 		state, last_error, coalesce(from_seq, 0), parked_at, late, run FROM tidegate.parked WHERE source = $1 ORDER BY late = 'parked', id`
-	result, _ := s.SQL.Query(ctx, query, s.Config.Source.Name) // CollectRows returns the error
+	result, _ := s.SQL.Query(ctx, query, s.Source.Config.Source.Name) // CollectRows returns the error
 	rows, err := pgx.CollectRows(result, s.scan)
 	if err != nil {
 		return nil, fmt.Errorf("read table tidegate.parked: %w", err)
@@ -49,7 +49,7 @@ func (s *State) scan(from pgx.CollectableRow) (*row, error) {
 	)
 	err := from.Scan(&r.number, &position, &r.Table, &id, &r.aggregate, &aggregateType, &aggregateID, &eventType, &committed,
 		&state, &r.Reason, &r.from, &r.ParkedAt, &r.Late, &r.Run)
-	r.Source, r.ID, r.EventType = s.Config.Source.Name, string(id), string(eventType)
+	r.Source, r.ID, r.EventType = s.Source.Config.Source.Name, string(id), string(eventType)
 	r.AggregateType, r.AggregateID = string(aggregateType), string(aggregateID)
 	r.Key = string(event.AppendKey(nil, id, event.Undated)) // until its created_at is known
 	r.Position, _ = event.ParsePosition(position)           // a row that was read from its table has none

@@ -25,7 +25,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
-		for _, o := range s.Resources.Outboxes {
+		for _, o := range s.Resources.Source.Outboxes {
 			err := outboxsql.Read(ctx, tx, o.Spec(), func(b *event.Binding, row decoder.Tuple) error {
 				if count++; count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
@@ -43,7 +43,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 
 // withSnapshot calls do with a transaction that sees the slot's exported snapshot.
 func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, do func(pgx.Tx) error) error {
-	conn, err := slot.ConnectSQL(ctx, s.Resources.Slot, "snapshot")
+	conn, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "snapshot")
 	if err != nil {
 		return err
 	}

@@ -32,13 +32,13 @@ type ReplayOptions struct {
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
 // slot was lost. It is a pipeline.Copy.
 func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-	now, err := slot.ConnectSQL(ctx, s.Resources.Slot, "snapshot_now")
+	now, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "snapshot_now")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, now)
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		gap, open, err := s.Resources.Records(s.Resources.Conn).WithOpenGap(ctx, source.LostSlotGap(&left, s.Horizon()))
+		gap, open, err := s.Resources.Source.Records(s.Resources.Conn).WithOpenGap(ctx, source.LostSlotGap(&left, s.Horizon()))
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	if err := gap.End(ctx, now); err != nil {
 		return err
 	}
-	if err := s.Resources.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+	if err := s.Resources.Source.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)
@@ -80,21 +80,21 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 // compare compares the snapshot with the streams.
 func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx.Tx, now *pgx.Conn, from *slot.Created, left *publish.Checkpoint, gap *missing.Gap) (*missing.Found, error) {
 	b := s.Resources
-	if err := b.RequireKeptRows("replay"); err != nil && len(b.Tables) == 0 && !r.Window.Recovery {
+	if err := b.Source.RequireKeptRows("replay"); err != nil && len(b.Source.Tables) == 0 && !r.Window.Recovery {
 		return nil, err
 	}
-	parked, err := b.Records(b.Conn).ParkedRows(ctx)
+	parked, err := b.Source.Records(b.Conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var sides []missing.Side
-	for _, out := range b.Outboxes {
+	for _, out := range b.Source.Outboxes {
 		if err := out.Replayable(); err != nil {
 			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
 				"since", left.CommittedAt, "hint", "let the application write them again")
 			continue
 		}
-		side, err := b.Records(b.Conn).Side(ctx, out, out.Stream, left)
+		side, err := b.Source.Records(b.Conn).Side(ctx, out, out.Stream, left)
 		if err != nil {
 			return nil, err
 		}
@@ -114,7 +114,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *missing.Found) error {
 	var count int64
 	began, report, c := time.Now(), r.report(s), copier{session: s, late: event.LateReplay}
-	for _, out := range s.Resources.Kept() {
+	for _, out := range s.Resources.Source.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
 			count++
 			report(missing.Progress{Doing: "publishing rows", Done: count, Of: r.Missing})

@@ -20,12 +20,12 @@ type forgetRequest struct {
 const checkpointWait = 5 * time.Second
 
 func (s *Parker) beginForget(a *activeRequest, now time.Time) {
-	s.forgets = append(s.forgets, &forgetRequest{activeRequest: a, upto: s.Publisher.Highest(s.Resources.Bucket).Seq, deadline: now.Add(checkpointWait)})
+	s.forgets = append(s.forgets, &forgetRequest{activeRequest: a, upto: s.session.Publisher.Highest(s.session.Resources.Bucket).Seq, deadline: now.Add(checkpointWait)})
 }
 
 // startForget carries out the oldest request to forget rows, in the background.
 func (s *Parker) startForget(now time.Time) {
-	if len(s.forgets) == 0 || s.refreshing || !s.Resources.Link.State().Up {
+	if len(s.forgets) == 0 || s.refreshing || !s.session.Resources.Link.State().Up {
 		return
 	}
 	f, saved := s.forgets[0], s.removable()
@@ -33,10 +33,10 @@ func (s *Parker) startForget(now time.Time) {
 		return
 	}
 	s.refreshing = true
-	s.Spawn(func(ctx context.Context) {
+	s.session.Spawn(func(ctx context.Context) {
 		refused := map[int]string{}
-		err := bucket.Forget(ctx, s.Resources, &saved, f.Rows, refused, func() {})
-		s.Post(ctx, func(now time.Time) error {
+		err := bucket.Forget(ctx, s.session.Resources, &saved, f.Rows, refused, func() {})
+		s.session.Post(ctx, func(now time.Time) error {
 			s.finishForget(f, refused, err, now)
 			return nil
 		})
@@ -46,7 +46,7 @@ func (s *Parker) startForget(now time.Time) {
 // finishForget answers the request, or schedules another attempt after an error.
 func (s *Parker) finishForget(f *forgetRequest, refused map[int]string, err error, now time.Time) {
 	if s.refreshing = false; err != nil {
-		s.Log.Warn("cannot forget discarded rows; retrying", "error", err)
+		s.session.Log.Warn("cannot forget discarded rows; retrying", "error", err)
 		f.retryAt = now.Add(time.Second)
 		return
 	}

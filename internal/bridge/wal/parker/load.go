@@ -15,9 +15,9 @@ import (
 // Load reads the bucket before the first row of a session, and finishes what an earlier session was interrupted in.
 func (s *Parker) Load(ctx context.Context) error {
 	var rows []*parking.Row
-	saved := s.Saved()
-	err := s.ConfirmLoss(ctx, func(ctx context.Context) (err error) {
-		rows, err = parking.ReadRows(ctx, s.Resources.Conn, s.Resources.Bucket, s.Resources.Config.Source.Name, &saved)
+	saved := s.session.Saved()
+	err := s.session.ConfirmLoss(ctx, func(ctx context.Context) (err error) {
+		rows, err = parking.ReadRows(ctx, s.session.Resources.Conn, s.session.Resources.Bucket, s.session.Resources.Config.Source.Name, &saved)
 		return err
 	})
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *Parker) Load(ctx context.Context) error {
 			s.discarded(r)
 		}
 	}
-	s.room.Refresh(ctx, s.Resources, nil)
+	s.room.Refresh(ctx, s.session.Resources, nil)
 	now := time.Now()
 	for _, kept := range s.rows {
 		if kept.State.Unresolved() && s.isStored(kept.Row) { // published by a session that was killed before it recorded that
@@ -53,9 +53,9 @@ func (s *Parker) Load(ctx context.Context) error {
 		s.advanceQueue(q, now)
 	}
 	if saved.Phase == "" {
-		s.Spawn(func(ctx context.Context) {
-			if err := bucket.RemoveOld(ctx, s.Resources, &saved, time.Now()); err != nil && ctx.Err() == nil {
-				s.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)
+		s.session.Spawn(func(ctx context.Context) {
+			if err := bucket.RemoveOld(ctx, s.session.Resources, &saved, time.Now()); err != nil && ctx.Err() == nil {
+				s.session.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)
 			}
 		})
 	}
@@ -64,7 +64,7 @@ func (s *Parker) Load(ctx context.Context) error {
 
 // Checkpoint returns what the next session must find in the bucket.
 func (s *Parker) Checkpoint() publish.Parked {
-	p := publish.Parked{Upto: s.Publisher.Highest(s.Resources.Bucket).Seq}
+	p := publish.Parked{Upto: s.session.Publisher.Highest(s.session.Resources.Bucket).Seq}
 	for _, q := range s.queues {
 		for _, kept := range q.rows {
 			if !kept.busy {
@@ -83,7 +83,7 @@ func (s *Parker) reopen(kept *parkedRow) {
 	}
 	q := s.queues[key]
 	if q == nil {
-		q = s.newQueue(s.Resources.Outbox(kept.Table), kept.Aggregate, kept.Name)
+		q = s.newQueue(s.session.Resources.Source.Outbox(kept.Table), kept.Aggregate, kept.Name)
 	}
 	kept.queue, q.rows = q, append(q.rows, kept)
 	s.count++
@@ -92,13 +92,13 @@ func (s *Parker) reopen(kept *parkedRow) {
 // mayHaveLost reports whether the stream may have lost the event of a released row. If so, only reading the stream shows whether
 // it has the event.
 func (s *Parker) mayHaveLost(r *parking.Row) bool {
-	o := s.Resources.Outbox(r.Table)
-	return s.IsReplay() || o != nil && s.Saved().Lost[o.Stream.Name] > 0
+	o := s.session.Resources.Source.Outbox(r.Table)
+	return s.session.IsReplay() || o != nil && s.session.Saved().Lost[o.Stream.Name] > 0
 }
 
 // isStored reports whether the row's stream has its event.
 func (s *Parker) isStored(p *parking.Row) bool {
-	r := inflight.Row{Outbox: s.Resources.Outbox(p.Table), Parked: true}
+	r := inflight.Row{Outbox: s.session.Resources.Source.Outbox(p.Table), Parked: true}
 	if r.Outbox == nil || p.Key == "" {
 		return false
 	}
@@ -107,5 +107,5 @@ func (s *Parker) isStored(p *parking.Row) bool {
 	if p.AggregateID != "" {
 		r.Event.AggregateType, r.Event.AggregateID = []byte(p.AggregateType), []byte(p.AggregateID)
 	}
-	return s.IsStored(&r)
+	return s.session.IsStored(&r)
 }

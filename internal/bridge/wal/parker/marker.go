@@ -41,10 +41,10 @@ func (s *Parker) mayLeave(r *parkedRow) bool {
 
 // discarded tells the table's copy of a discarded row. Without a truncation, only the end of a full copy removes the consumers' old rows.
 func (s *Parker) discarded(r *parking.Row) {
-	s.Discarded(r.Table)
-	if state, live := s.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
+	s.session.Discarded(r.Table)
+	if state, live := s.session.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
 		state.Wanted = "a truncation was discarded"
-		s.SetTableState(r.Table, state)
+		s.session.SetTableState(r.Table, state)
 	}
 }
 

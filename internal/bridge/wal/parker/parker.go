@@ -26,7 +26,7 @@ import (
 // of parked rows, through the session's publisher. A row stays reserved until the bucket has it, so no checkpoint covers it
 // before. A row that leaves the bucket is published as a late row. Then its new state is written.
 type Parker struct {
-	*pipeline.Session
+	session *pipeline.Session
 	// rows holds, by name, all rows that the bucket held when the session began, in any state, and the unresolved ones since.
 	// resentUpTo is the highest outbox position of the former: up to there the slot may send a row that is in the bucket.
 	rows       map[string]*parkedRow
@@ -75,14 +75,14 @@ type parkedRow struct {
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
 // resources reads from the bucket and from the tables. Its methods may run outside the loop.
-type resources struct{ *instance.Resources }
+type resources struct{ Resources *instance.Resources }
 
 // New returns the Parker of a session.
 func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
 
 func newParker(s *pipeline.Session) *Parker {
 	return &Parker{
-		Session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
+		session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
 		aggregates: map[*source.Outbox]int{},
 	}
 }
@@ -92,7 +92,7 @@ func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || 
 
 // IsFull reports whether there is no room to park another row.
 func (s *Parker) IsFull() bool {
-	return s.count >= s.Resources.Config.Park.MaxRows || s.room.IsFull(s.unstored)
+	return s.count >= s.session.Resources.Config.Park.MaxRows || s.room.IsFull(s.unstored)
 }
 
 // Park parks a reserved row that cannot be published or has to wait.
@@ -161,7 +161,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		return
 	}
 	if r.Unpublishable != nil {
-		s.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
+		s.session.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
 	kept, lane := &parkedRow{Row: s.describe(r, q), queue: q}, r.Pub.Aggregate
 	if q.table && !q.ofMarkers() { // a marker needs no common lane: its barrier lets it be parked alone
@@ -171,7 +171,7 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	s.count++
 	q.writing++
 	r.Shed()
-	s.write(s.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
+	s.write(s.session.ReserveBucketWrite(lane), kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Queue, kept.Revision = seq, seq
 		s.finishReserved(r)
 		q.writing--
@@ -186,8 +186,8 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 
 // finishReserved marks a reserved row as done, and frees it.
 func (s *Parker) finishReserved(r *inflight.Row) {
-	s.Publisher.MarkDone(&r.Pub)
-	s.FinishRow(r)
+	s.session.Publisher.MarkDone(&r.Pub)
+	s.session.FinishRow(r)
 }
 
 // advanceQueue continues a queue when none of its rows is being released or discarded. If its first row may leave, it is released
@@ -223,19 +223,19 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 		if next != nil || r.Unpublishable != nil || s.markerWaits(r) {
 			s.park(r, next, now)
 		} else {
-			s.Publisher.Enqueue(&r.Pub, now)
+			s.session.Publisher.Enqueue(&r.Pub, now)
 		}
 	}
 }
 
 // Refused parks a row that the stream or the client has refused permanently, and the rows behind it in its aggregate.
 func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
-	for _, p := range s.Publisher.Remove(&refused.Pub) {
+	for _, p := range s.session.Publisher.Remove(&refused.Pub) {
 		switch r := inflight.Of(p); {
-		case p.Stream == s.Resources.Bucket: // a write to the bucket is sent again
-			s.Publisher.Enqueue(p, now)
+		case p.Stream == s.session.Resources.Bucket: // a write to the bucket is sent again
+			s.session.Publisher.Enqueue(p, now)
 		case r.Parked:
-			s.Publisher.MarkDone(p)
+			s.session.Publisher.MarkDone(p)
 			s.parkAgain(r, now)
 		default: // not behind rows of an unreadable table, which are later
 			s.park(r, s.ownQueue(r), now)
@@ -245,7 +245,7 @@ func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 
 // describe returns the bucket's entry for a row.
 func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
-	p := bucket.EntryOf(s.Resources.Config.Source.Name, r, time.Now())
+	p := bucket.EntryOf(s.session.Resources.Config.Source.Name, r, time.Now())
 	p.Position, p.Run, p.Late, p.State = r.Pub.Position, r.Event.Run, event.LateParked, parking.Waiting
 	p.Marker, p.Content.CommittedAt = r.IsMarker(), r.Event.CommittedAt
 	if q.key != p.Name {
@@ -271,15 +271,15 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 // write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
 // bucket has it.
 func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
-	conn, size := s.Resources.Conn, int64(0)
+	conn, size := s.session.Resources.Conn, int64(0)
 	if s.unstored == 0 {
-		s.storedUpTo = s.Publisher.Highest(s.Resources.Bucket).Seq
+		s.storedUpTo = s.session.Publisher.Highest(s.session.Resources.Bucket).Seq
 	}
 	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
-		p := s.ReserveBucketWrite(r.Pub.Aggregate)
+		p := s.session.ReserveBucketWrite(r.Pub.Aggregate)
 		p.Pub.Msg = part
 		size += bucket.SizeOf(&part)
-		s.Send(p, now)
+		s.session.Send(p, now)
 	}
 	state.Content = parking.Content{CommittedAt: state.Content.CommittedAt} // the messages have the values now
 	size += bucket.SizeOf(&r.Pub.Msg)
@@ -289,7 +289,7 @@ func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done 
 		s.room.Add(size)
 		done(seq, now)
 	}
-	s.Send(r, now)
+	s.session.Send(r, now)
 }
 
 // Show updates metrics and health.
@@ -309,7 +309,7 @@ func (s *Parker) Show() {
 		}
 	}
 	slices.Sort(unreadable)
-	s.Resources.ShowParked(stats, text(stats, unreadable))
+	s.session.Resources.ShowParked(stats, text(stats, unreadable))
 }
 
 func text(p instance.ParkedStats, unreadable []string) string {

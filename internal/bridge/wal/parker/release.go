@@ -43,7 +43,7 @@ type fetched struct {
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
 func (s *Parker) startRelease(now time.Time) {
-	if len(s.ready) == 0 || s.fetching || now.Before(s.fetchAfter) || !s.Resources.Link.State().Up {
+	if len(s.ready) == 0 || s.fetching || now.Before(s.fetchAfter) || !s.session.Resources.Link.State().Up {
 		return
 	}
 	var batch []*fetched
@@ -78,14 +78,14 @@ func (s *Parker) startRelease(now time.Time) {
 		return
 	}
 	s.fetching = true
-	s.Spawn(func(ctx context.Context) {
+	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		err := resources{s.Resources}.fetch(bounded, batch)
+		err := resources{s.session.Resources}.fetch(bounded, batch)
 		if last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) }); err == nil && last.readAt != 0 {
-			err = s.SaveTableRead(ctx, last.readAt)
+			err = s.session.SaveTableRead(ctx, last.readAt)
 		}
-		s.Post(ctx, func(now time.Time) error {
+		s.session.Post(ctx, func(now time.Time) error {
 			s.fetching = false
 			return s.release(batch, err, now)
 		})
@@ -140,7 +140,7 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 		}
 		if f.loaded == nil {
 			return errorpolicy.FromNATS(&publish.LostError{
-				Stream: b.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
+				Stream: b.Resources.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
 			})
 		}
 		f.kept.Content, f.loaded = f.loaded.Content, nil
@@ -167,11 +167,11 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 func (b resources) load(ctx context.Context, batch []*fetched) error {
 	var reads errgroup.Group
 	for i, f := range batch {
-		if i > 0 && (!f.together || i*b.Conn.MaxEntry() >= loadBytes) {
+		if i > 0 && (!f.together || i*b.Resources.Conn.MaxEntry() >= loadBytes) {
 			break
 		}
 		reads.Go(func() (err error) {
-			f.loaded, err = parking.LoadWithin(ctx, b.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
+			f.loaded, err = parking.LoadWithin(ctx, b.Resources.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
 			return err
 		})
 	}
@@ -185,7 +185,7 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 		if errorpolicy.Fatal(err) != nil {
 			return err
 		}
-		s.Log.Warn("cannot read parked rows; retrying", "error", err)
+		s.session.Log.Warn("cannot read parked rows; retrying", "error", err)
 		s.fetchAfter = now.Add(time.Second)
 	}
 	sent := 0
@@ -194,10 +194,10 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 			s.clearBusy(f.kept, now)
 			continue
 		}
-		f.kept.stateWrite = s.ReserveBucketWrite([]byte(f.kept.Name))
+		f.kept.stateWrite = s.session.ReserveBucketWrite([]byte(f.kept.Name))
 		if errors.Is(f.err, bucket.ErrExcluded) {
-			s.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
-			s.Resources.Metrics.Filtered.Inc()
+			s.session.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
+			s.session.Resources.Metrics.Filtered.Inc()
 			f.kept.Reason = f.err.Error()
 			s.resolve(f.kept, parking.Discarded, now)
 			continue
@@ -209,10 +209,10 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 		sent++
 		r := f.row
 		r.Owner, r.Parked = f.kept, true
-		s.PublishOutOfOrder(r)
+		s.session.PublishOutOfOrder(r)
 	}
 	if sent > 0 {
-		s.Log.Info("publishing parked rows", "rows", sent)
+		s.session.Log.Info("publishing parked rows", "rows", sent)
 	}
 	return nil
 }
@@ -226,17 +226,17 @@ func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
 	case r.Pub.Done:
 		s.Stored(r, now)
 	case !r.Parked && (r.Unpublishable != nil || s.MustWait(r)):
-		s.Publisher.Reserve(&r.Pub)
+		s.session.Publisher.Reserve(&r.Pub)
 		s.Park(r, now)
 	default:
-		s.Publisher.Add(&r.Pub, now)
+		s.session.Publisher.Add(&r.Pub, now)
 	}
 }
 
 // Stored records that the stream of a late row has stored it.
 func (s *Parker) Stored(r *inflight.Row, now time.Time) {
 	owner := r.Owner
-	s.FinishRow(r)
+	s.session.FinishRow(r)
 	switch owner := owner.(type) {
 	case *parkedRow:
 		s.resolve(owner, parking.Released, now)
@@ -249,7 +249,7 @@ func (s *Parker) Stored(r *inflight.Row, now time.Time) {
 func (s *Parker) resolve(kept *parkedRow, as parking.State, now time.Time) {
 	if kept.stateWrite == nil {
 		s.setBusy(kept)
-		kept.stateWrite = s.ReserveBucketWrite([]byte(kept.Name))
+		kept.stateWrite = s.session.ReserveBucketWrite([]byte(kept.Name))
 	}
 	kept.State, kept.Content = as, parking.Content{CommittedAt: kept.Content.CommittedAt}
 	s.write(kept.stateWrite, kept.Row, now, func(_ uint64, now time.Time) {
@@ -303,7 +303,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	default:
 		return false
 	}
-	s.FinishRow(r)
+	s.session.FinishRow(r)
 	return true
 }
 
@@ -340,7 +340,7 @@ func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(no
 	kept.State, kept.Reason = parking.Waiting, ""
 	refused := "it waits behind a parked row of its aggregate"
 	if why != nil {
-		s.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
+		s.session.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
 		kept.State, kept.Reason, refused = parking.Parked, why.Error(), why.Error()
 	}
 	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {

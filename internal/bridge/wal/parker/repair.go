@@ -46,10 +46,10 @@ func (q *parkedQueue) extendRetry() {
 // longestValue returns the bytes above which a parked value of a table is not loaded, because a repair replaces it; 0 for an outbox. The
 // bucket escapes the JSON of a change again, which may double it.
 func (b resources) longestValue(table string) int {
-	if o := b.Outbox(table); o == nil || o.Changes == nil {
+	if o := b.Resources.Source.Outbox(table); o == nil || o.Changes == nil {
 		return 0
 	}
-	return 2 * b.Pool.ChangeLimits().JSON()
+	return 2 * b.Resources.Pool.ChangeLimits().JSON()
 }
 
 // repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
@@ -69,7 +69,7 @@ func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched, 
 	}
 	c := lost.Outbox.Shape.Repair(&lost.Event, key, present)
 	origin := inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: event.LateRepair, Run: p.Run}
-	f.row = b.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
+	f.row = b.Resources.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
 	f.row.Pub.OutOfOrder = true
 }
 
@@ -88,7 +88,7 @@ func flushedEnd(ctx context.Context, sql *source.LazySQL) (decoder.LSN, error) {
 
 // readPresent returns the key of a change, and the table's row with that key; nil if there is none.
 func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
-	shape, most := r.Outbox.Shape, int(b.Config.Publish.MaxRow)
+	shape, most := r.Outbox.Shape, int(b.Resources.Config.Publish.MaxRow)
 	if shape == nil {
 		return nil, nil, fmt.Errorf("table %s is not published at present: see tidegate doctor", r.Outbox.Table.Name)
 	}

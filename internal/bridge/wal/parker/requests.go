@@ -48,19 +48,19 @@ const (
 // startRequest continues the request to publish rows, and looks for new requests.
 func (s *Parker) startRequest(now time.Time) {
 	s.publishNext(now)
-	if s.asking || now.Before(s.askAt) || !s.Resources.Link.State().Up {
+	if s.asking || now.Before(s.askAt) || !s.session.Resources.Link.State().Up {
 		return
 	}
 	s.asking, s.askAt = true, now.Add(requestEvery)
 	after := s.after
-	s.Spawn(func(ctx context.Context) {
-		e, answer, err := resources{s.Resources}.nextRequest(ctx, after)
+	s.session.Spawn(func(ctx context.Context) {
+		e, answer, err := resources{s.session.Resources}.nextRequest(ctx, after)
 		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
-		s.Resources.Pool.LimitChanges(s.Resources.Config.Publish.MaxRow, s.Resources.Conn.MaxPayload())
-		s.Post(ctx, func(now time.Time) error {
+		s.session.Resources.Pool.LimitChanges(s.session.Resources.Config.Publish.MaxRow, s.session.Resources.Conn.MaxPayload())
+		s.session.Post(ctx, func(now time.Time) error {
 			s.asking = false
 			if err != nil && ctx.Err() == nil {
-				s.Log.Warn("cannot read requests of commands; retrying", "error", err)
+				s.session.Log.Warn("cannot read requests of commands; retrying", "error", err)
 			}
 			if err == nil && e != nil && s.begin(e, answer, now) { // otherwise it is read again soon
 				s.after, s.askAt = e.Seq, time.Time{}
@@ -73,11 +73,11 @@ func (s *Parker) startRequest(now time.Time) {
 // nextRequest returns the first request after a revision, nil if there is none, and the last answer that an earlier session has
 // written to it.
 func (b resources) nextRequest(ctx context.Context, after uint64) (*publish.Message, parking.Answer, error) {
-	e, err := b.Conn.Next(ctx, parking.Requests(b.Config.Source.Name), after)
+	e, err := b.Resources.Conn.Next(ctx, parking.Requests(b.Resources.Config.Source.Name), after)
 	if err != nil || e == nil {
 		return nil, parking.Answer{}, err
 	}
-	answer, _, err := parking.ReadAnswer(ctx, b.Conn, b.Config.Source.Name, e.Seq)
+	answer, _, err := parking.ReadAnswer(ctx, b.Resources.Conn, b.Resources.Config.Source.Name, e.Seq)
 	return e, answer, err
 }
 
@@ -89,7 +89,7 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 	}
 	request, err := parking.ReadRequest(e)
 	if err != nil {
-		s.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
+		s.session.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
 		return true
 	}
 	if request.Action == parking.Publish && s.publishing != nil {
@@ -99,7 +99,7 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 		answer.Refused = map[int]string{}
 	}
 	a := &activeRequest{Request: *request, Answer: answer, revision: e.Seq}
-	s.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
+	s.session.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
 	if request.Action == parking.Copy {
 		s.beginCopy(a)
 		return true
@@ -120,7 +120,7 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 
 // beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
 func (s *Parker) beginCopy(a *activeRequest) {
-	s.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
+	s.session.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
 		if a.Done = true; refused != "" {
 			a.Refused[0] = refused
 		}
@@ -191,26 +191,26 @@ func (s *Parker) answerRows(a *activeRequest, now time.Time) {
 
 // lateAnswer reserves the row that writes an answer.
 func (s *Parker) lateAnswer(a *activeRequest) *inflight.Row {
-	return s.ReserveBucketWrite([]byte(parking.AnswerKey(s.Resources.Config.Source.Name, a.revision)))
+	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.session.Resources.Config.Source.Name, a.revision)))
 }
 
 // answer writes the progress of a request to the bucket.
 func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
-	source := s.Resources.Config.Source.Name
-	a.Answer.Fill(&by.Pub.Msg, source, s.Resources.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
+	source := s.session.Resources.Config.Source.Name
+	a.Answer.Fill(&by.Pub.Msg, source, s.session.Resources.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
 	by.Stored = func(uint64, time.Time) {
 		a.busy, a.answer = false, nil
 		if a.Done && s.publishing == a {
 			s.publishing = nil
 		}
 	}
-	s.Send(by, now)
+	s.session.Send(by, now)
 }
 
 // resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first.
 func (s *Parker) resumeRequests(ctx context.Context) error {
 	for {
-		e, answer, err := resources{s.Resources}.nextRequest(ctx, s.after)
+		e, answer, err := resources{s.session.Resources}.nextRequest(ctx, s.after)
 		if err != nil || e == nil || !s.begin(e, answer, time.Now()) {
 			return errorpolicy.FromNATS(err)
 		}
@@ -222,7 +222,7 @@ func (s *Parker) resumeRequests(ctx context.Context) error {
 // may still come from the slot.
 func (s *Parker) mayPublish(a *activeRequest) bool {
 	after, err := decoder.ParseLSN(a.After)
-	return err != nil || s.Saved().Confirmable >= after
+	return err != nil || s.session.Saved().Confirmable >= after
 }
 
 // publishNext reads the next rows of the request to publish.
@@ -234,11 +234,11 @@ func (s *Parker) publishNext(now time.Time) {
 	keys := a.Keys[min(a.Finished, len(a.Keys)):]
 	keys = keys[:min(len(keys), publishRows)]
 	a.busy = true
-	s.Spawn(func(ctx context.Context) {
+	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		rows, refused, err := bucket.ReadRequested(bounded, s.Resources, &a.Request, keys)
-		s.Post(ctx, func(now time.Time) error { return s.publishRequested(a, rows, refused, err, now) })
+		rows, refused, err := bucket.ReadRequested(bounded, s.session.Resources, &a.Request, keys)
+		s.session.Post(ctx, func(now time.Time) error { return s.publishRequested(a, rows, refused, err, now) })
 	})
 }
 
@@ -247,7 +247,7 @@ func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 		if errorpolicy.Fatal(err) != nil {
 			return err
 		}
-		s.Log.Warn("cannot read the rows of a request; retrying", "error", err)
+		s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
 		a.busy, s.fetchAfter = false, now.Add(time.Second)
 		return nil
 	}
@@ -264,7 +264,7 @@ func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 			continue
 		}
 		r.Owner = &requestedRow{a, first + i}
-		s.PublishOutOfOrder(r)
+		s.session.PublishOutOfOrder(r)
 	}
 	s.publishedOne(a, now)
 	return nil

@@ -19,7 +19,7 @@ type space struct {
 
 // removable returns the checkpoint up to which entries may be removed.
 func (s *Parker) removable() publish.Checkpoint {
-	saved := s.Saved()
+	saved := s.session.Saved()
 	if s.unstored > 0 { // parts are stored before their row, and look abandoned until then
 		saved.Parked.Upto = min(saved.Parked.Upto, s.storedUpTo)
 	}
@@ -28,19 +28,19 @@ func (s *Parker) removable() publish.Checkpoint {
 
 // startRefresh refreshes the room in the background.
 func (s *Parker) startRefresh(now time.Time) {
-	if s.refreshing || !s.room.IsDue(now) || !s.Resources.Link.State().Up {
+	if s.refreshing || !s.room.IsDue(now) || !s.session.Resources.Link.State().Up {
 		return
 	}
 	s.refreshing = true
 	saved := s.removable()
-	s.Spawn(func(ctx context.Context) {
-		s.room.Refresh(ctx, s.Resources, func(ctx context.Context, r *instance.Resources) error {
+	s.session.Spawn(func(ctx context.Context) {
+		s.room.Refresh(ctx, s.session.Resources, func(ctx context.Context, r *instance.Resources) error {
 			if saved.Phase != "" {
 				return nil
 			}
 			return bucket.RemoveOld(ctx, r, &saved, now)
 		})
-		s.Post(ctx, func(time.Time) error {
+		s.session.Post(ctx, func(time.Time) error {
 			s.refreshing = false
 			return nil
 		})

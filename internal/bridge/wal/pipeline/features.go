@@ -10,11 +10,11 @@ import (
 // ReadTables reads the OIDs of the outboxes, and decides whether this session reads the features' publication: only if the slot
 // has reached an LSN at which that existed. It is called before Run.
 func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
-	if s.receiver.oids, err = s.Resources.TableOIDs(ctx, sql); err != nil {
+	if s.receiver.oids, err = s.Resources.Source.TableOIDs(ctx, sql); err != nil {
 		return err
 	}
 	b := s.Resources
-	s.slot = b.Slot
+	s.slot = b.Source.Slot
 	planned := s.o.Tables.ledger(math.MaxUint64)
 	s.slot.Changes, s.slot.From = planned.Publication, planned.Since
 	if s.o.Tables.Survey.Cached {
@@ -23,14 +23,14 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	if s.o.Tables.Skip {
 		s.slot.From = s.o.Tables.Survey.Began
 	}
-	if s.withoutFeatures = b.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
+	if s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
 		s.slot.Features = ""
-		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Slot.Features, "lsn", s.o.FeaturesFrom.String())
+		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Source.Slot.Features, "lsn", s.o.FeaturesFrom.String())
 	} else {
-		s.receiver.featureTables = b.FeatureTables
+		s.receiver.featureTables = b.Source.FeatureTables
 	}
 	if s.slot.Features != "" || s.slot.Changes != "" {
-		s.receiver.published, err = b.PublishedTables(ctx, sql, s.slot.Changes)
+		s.receiver.published, err = b.Source.PublishedTables(ctx, sql, s.slot.Changes)
 	}
 	return err
 }

@@ -116,7 +116,7 @@ const (
 
 func NewSession(b *instance.Resources, o Options) *Session {
 	s := &Session{
-		Resources: b, Log: b.Log.With("slot", b.Slot.Slot), o: o, streamChecker: streamcheck.New(),
+		Resources: b, Log: b.Log.With("slot", b.Source.Slot.Slot), o: o, streamChecker: streamcheck.New(),
 		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
 		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes), barriers: map[*source.Outbox]*barrier{}, Discarded: func(string) {},
 	}
@@ -127,9 +127,9 @@ func NewSession(b *instance.Resources, o Options) *Session {
 	s.receiver = &receiver{
 		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.Pool,
 		metrics: b.Metrics, log: s.Log, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
-		contestPrefix: owner.ContestPrefix(b.Slot.Slot), contested: b.Contested,
+		contestPrefix: owner.ContestPrefix(b.Source.Slot.Slot), contested: b.Contested,
 	}
-	for _, o := range b.Outboxes {
+	for _, o := range b.Source.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o
 	}
 	s.transformer = newTransformer(b.NewPreparer(s.budget, nil, b.Conn.MaxPayload()), s.in, s.routed, s.budget)
@@ -180,7 +180,7 @@ func (s *Session) Run(ctx context.Context) error {
 
 	shutdown := make(chan struct{}, 1)
 	start(func(work context.Context) error {
-		return s.o.Postgres.WatchShutdown(work, s.Resources.Slot, func() {
+		return s.o.Postgres.WatchShutdown(work, s.Resources.Source.Slot, func() {
 			leave(errorpolicy.ErrShutdown)
 			select {
 			case shutdown <- struct{}{}:
@@ -255,7 +255,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	b := s.Resources
-	if s.transformer.Lookup, err = b.NewLookup(b.Conn.MaxPayload()); err != nil {
+	if s.transformer.Lookup, err = b.Source.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
 	}
 	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, history.CoveredBefore(&s.saved)

@@ -38,7 +38,7 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 		s.Walsender = stream.Walsender()
 	}
 	if s.o.Created != nil && (errorpolicy.IsMissingSlot(err) || err == nil && s.confirmed != s.o.Created.ConsistentPoint) {
-		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.Resources.Slot.Slot, errorpolicy.ErrConcurrentStart)
+		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.Resources.Source.Slot.Slot, errorpolicy.ErrConcurrentStart)
 	}
 	return err
 }
@@ -58,7 +58,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	if s.ledger = s.o.Tables.ledger(end); !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
 		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}
 	}
-	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Slot.Slot}
+	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Source.Slot.Slot}
 	var srv *history.Server // nil if there is no history to compare
 	if resume || s.o.Mode == ModeReplay {
 		srv = &history.Server{Identity: me, Timeline: sys.Timeline, WALEnd: sys.WALEnd, Confirmed: s.confirmed, History: s.history}

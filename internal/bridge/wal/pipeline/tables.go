@@ -88,7 +88,7 @@ func (s *Session) openTables(ctx context.Context) error {
 		t := cmp.Or(inputs[r.OID], &tableInput{})
 		t.ranges, inputs[r.OID] = append(t.ranges, r), t
 	}
-	for _, o := range s.Resources.Tables {
+	for _, o := range s.Resources.Source.Tables {
 		if o.Refused != nil || inputs[o.Shape.OID] == nil {
 			continue
 		}

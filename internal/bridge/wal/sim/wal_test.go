@@ -224,8 +224,8 @@ func messagesOf(n int, tx *transaction) []*decoder.Message {
 
 // copier implements pipeline.Copier. It passes on the copied rows of a transaction after its commit, once.
 type copier struct {
-	*pipeline.Session
-	wal *wal
+	Session *pipeline.Session
+	wal     *wal
 }
 
 func (copier) Changed(*source.Outbox, uint32, *changes.Change) {}
@@ -244,8 +244,8 @@ func (c copier) Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.Ite
 		if r.aggregate != "" {
 			change = changes.Change{Action: changes.Existing, Key: []byte(r.aggregate), New: r.values()}
 		}
-		record := inflight.ChangeRecord(c.Resources.Outbox("public."+r.table.Name), change, inflight.Origin{Run: fmt.Sprint(r.number)})
-		pending = c.AppendCopied(pending, c.Resources.Pool.Row(record))
+		record := inflight.ChangeRecord(c.Session.Resources.Source.Outbox("public."+r.table.Name), change, inflight.Origin{Run: fmt.Sprint(r.number)})
+		pending = c.Session.AppendCopied(pending, c.Session.Resources.Pool.Row(record))
 	}
 	tx.copied = true
 	return pending

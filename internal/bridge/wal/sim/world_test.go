@@ -239,11 +239,11 @@ func (w *world) session(ctx context.Context, r *instance.Resources) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	stream, err := r.Conn.OpenStream(ctx, "OUTBOX", r.Subjects("OUTBOX"))
+	stream, err := r.Conn.OpenStream(ctx, "OUTBOX", r.Source.Subjects("OUTBOX"))
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	for _, o := range r.All() {
+	for _, o := range r.Source.All() {
 		o.Stream = stream
 	}
 	o := pipeline.Options{

@@ -28,11 +28,11 @@ func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 	held, sent := j.window.take()
 	b.takenAt, b.marker = time.Now(), len(held) == 1 && held[0].Action.IsMarker()
 	for _, c := range held {
-		r := j.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
+		r := j.session.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
 		if !j.stored[string(r.Event.Key)] {
 			r.Owner, r.Pub.Bulk = b, !b.marker
 			b.open++
-			pending = j.AppendCopied(pending, r)
+			pending = j.session.AppendCopied(pending, r)
 		}
 	}
 	if b.rows = b.open; b.open == 0 {

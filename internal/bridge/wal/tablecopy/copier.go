@@ -25,8 +25,8 @@ const turns = 2
 
 // Copier implements pipeline.Copier. It keeps one job going for each run that the state of a live table has.
 type Copier struct {
-	*pipeline.Session
-	tables map[*source.Outbox]*copied
+	session *pipeline.Session
+	tables  map[*source.Outbox]*copied
 
 	// turn has a place for each chunk from its reading until it is stored, so that many tables load the pipeline like one.
 	turn       chan struct{}
@@ -50,8 +50,8 @@ func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run
 
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
-	c := &Copier{Session: s, sql: s.Resources.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, turns), keys: map[*source.Outbox][][]string{}}
-	for _, o := range s.Resources.Tables {
+	c := &Copier{session: s, sql: s.Resources.Source.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, turns), keys: map[*source.Outbox][][]string{}}
+	for _, o := range s.Resources.Source.Tables {
 		c.tables[o] = &copied{}
 	}
 	return c
@@ -89,14 +89,14 @@ func (c *Copier) Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.It
 func (c *Copier) Step() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.keys) == 0 && c.edits == c.TableEdits()+1 {
+	if len(c.keys) == 0 && c.edits == c.session.TableEdits()+1 {
 		return
 	}
-	defer func() { c.edits = c.TableEdits() + 1 }()
+	defer func() { c.edits = c.session.TableEdits() + 1 }()
 	for o, jobs := range c.tables {
-		state, live := c.TableState(o.Table.Name)
+		state, live := c.session.TableState(o.Table.Name)
 		if queued := queue(&state.Copy, c.keys[o]); live && begin(&state) || queued {
-			c.SetTableState(o.Table.Name, state)
+			c.session.SetTableState(o.Table.Name, state)
 		}
 		for i, run := range runs(&state) {
 			if j := jobs[i].Load(); j != nil && (!live || j.id != run.ID) {
@@ -116,10 +116,10 @@ func (c *Copier) start(o *source.Outbox, index int, run changes.Run) {
 	ctx, stop := context.WithCancel(context.Background())
 	j := &job{
 		Copier: c, outbox: o, index: index, id: run.ID, stop: stop, window: window{shape: o.Shape}, limit: firstChunkRows,
-		problem: run.Problem, endTurn: func() {}, log: c.Log.With("table", o.Table.Name, "run", run.ID),
+		problem: run.Problem, endTurn: func() {}, log: c.session.Log.With("table", o.Table.Name, "run", run.ID),
 	}
 	c.tables[o][index].Store(j)
-	c.Spawn(func(session context.Context) {
+	c.session.Spawn(func(session context.Context) {
 		defer context.AfterFunc(session, stop)()
 		j.run(ctx, &run)
 	})
@@ -158,16 +158,16 @@ func begin(s *changes.State) bool {
 
 // Discarded takes the end marker from a run that has begun. Its other rows are still copied.
 func (c *Copier) Discarded(table string) {
-	if state, _ := c.TableState(table); state.Copy.Run.Sending != "" {
+	if state, _ := c.session.TableState(table); state.Copy.Run.Sending != "" {
 		state.Copy.Run.Incomplete = "a parked row was discarded"
-		c.SetTableState(table, state)
+		c.session.SetTableState(table, state)
 	}
 }
 
 // Request begins the run of a command.
 func (c *Copier) Request(table string, run changes.Run, answer func(refused string)) {
-	o := c.Resources.Outbox(table)
-	switch state, live := c.TableState(table); {
+	o := c.session.Resources.Source.Outbox(table)
+	switch state, live := c.session.TableState(table); {
 	case c.tables[o] == nil:
 		answer(pipeline.NoSuchTable)
 	case run.ID == state.Copy.Run.ID || run.ID == state.Copy.Last.ID: // an earlier session did not get to answer
@@ -186,6 +186,6 @@ func (c *Copier) Request(table string, run changes.Run, answer func(refused stri
 
 // save changes the state of a table, and calls then when a saved checkpoint has it.
 func (c *Copier) save(table string, state changes.State, then func()) {
-	c.SetTableState(table, state)
-	c.AfterSave(then)
+	c.session.SetTableState(table, state)
+	c.session.AfterSave(then)
 }

@@ -54,7 +54,7 @@ type job struct {
 // run tries until the copy is complete or the job is stopped. A failure is reported, and stops nothing else.
 func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.closeSQL(ctx)
-	defer j.Resources.Health.Degrade("copy "+j.id, "")
+	defer j.session.Resources.Health.Degrade("copy "+j.id, "")
 	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
 	for delay := time.Second; ; delay = min(2*delay, maxRetry) {
@@ -85,8 +85,8 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 // inLoop calls do in the loop's goroutine, and waits until done is called. If the run was abandoned, Step stops the job instead.
 func (j *job) inLoop(ctx context.Context, do func(state changes.State, done func())) error {
 	done := make(chan struct{})
-	j.Post(ctx, func(time.Time) error {
-		if state, live := j.TableState(j.outbox.Table.Name); live && runs(&state)[j.index].ID == j.id {
+	j.session.Post(ctx, func(time.Time) error {
+		if state, live := j.session.TableState(j.outbox.Table.Name); live && runs(&state)[j.index].ID == j.id {
 			do(state, func() { close(done) })
 		}
 		return nil
@@ -113,7 +113,7 @@ func (j *job) edit(ctx context.Context, change func(*changes.CopyState, *changes
 
 // report tells why the copy does not advance. The next announcement takes that back.
 func (j *job) report(ctx context.Context, problem string) error {
-	j.Resources.Health.Degrade("copy "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
+	j.session.Resources.Health.Degrade("copy "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
 	if problem == j.problem {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (j *job) awaitUnparked(ctx context.Context) (bool, error) {
 	for {
 		var parked, discarded bool
 		err := j.inLoop(ctx, func(state changes.State, done func()) {
-			parked, discarded = j.HasParked(j.outbox), state.Copy.Run.Incomplete != ""
+			parked, discarded = j.session.HasParked(j.outbox), state.Copy.Run.Incomplete != ""
 			done()
 		})
 		if err != nil {
@@ -191,7 +191,7 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 			if err != nil {
 				return err
 			}
-			if id, ok := m.ID(j.Resources.Config.Source.Name); ok && id.Run == j.id {
+			if id, ok := m.ID(j.session.Resources.Config.Source.Name); ok && id.Run == j.id {
 				stored[id.Key] = true
 			}
 		}
@@ -202,7 +202,7 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *catalog.Chunk, err error) {
 	j.endTurn()
-	for j.unstored() >= turns || j.unstored() > 0 && j.IsCrowded() { // turns end after a while, even if a stream is full
+	for j.unstored() >= turns || j.unstored() > 0 && j.session.IsCrowded() { // turns end after a while, even if a stream is full
 		if err := await(ctx, j.flying[0].done); err != nil {
 			return nil, err
 		}
@@ -219,15 +219,15 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	j.endTurn = sync.OnceFunc(func() { <-j.turn })
 	time.AfterFunc(longestTurn, j.endTurn)
-	bytes := int(max(smallChunkBytes, min(chunkBytes, j.Resources.Config.Publish.MaxInFlightBytes/16)))
-	if j.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
+	bytes := int(max(smallChunkBytes, min(chunkBytes, j.session.Resources.Config.Publish.MaxInFlightBytes/16)))
+	if j.session.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
 		j.limit, bytes = min(j.limit, steadyRows), smallChunkBytes
 	}
 	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		j.window.open()
 		chunk, err = catalog.ReadChunk(ctx, conn, catalog.ChunkQuery{
 			Shape: j.window.shape, After: run.After, Upto: upto, Keys: run.Keys, Box: run.Box, AssumeSRID: j.outbox.Changes.AssumeSRID,
-			Rows: j.limit, Bytes: bytes, MaxRow: int(j.Resources.Config.Publish.MaxRow),
+			Rows: j.limit, Bytes: bytes, MaxRow: int(j.session.Resources.Config.Publish.MaxRow),
 		})
 		return err
 	})
@@ -249,14 +249,14 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
 	}
 	j.problem, j.waited, j.scanned = "", 0, 0
-	j.Resources.Health.Degrade("copy "+j.id, "")
+	j.session.Resources.Health.Degrade("copy "+j.id, "")
 	next, from := *run, uint64(0)
 	if oldest != nil {
 		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows
 	}
 	lags := oldest != nil
 	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
-		if from = j.Publisher.Highest(j.outbox.Stream).Seq; !lags {
+		if from = j.session.Publisher.Highest(j.outbox.Stream).Seq; !lags {
 			next.From = from
 		}
 		next.Incomplete, next.Problem = saved.Incomplete, ""
@@ -301,7 +301,7 @@ func (j *job) publish(ctx context.Context) (bool, error) {
 	}
 	j.mu.Unlock()
 	for delay := 50 * time.Millisecond; ; delay = min(2*delay, maxRetry) {
-		j.RequestKeepalive() // the stream may be there already, and idle
+		j.session.RequestKeepalive() // the stream may be there already, and idle
 		select {
 		case sent := <-b.taken:
 			if j.endTurn = func() {}; b.marker {
