@@ -47,7 +47,7 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			return err
 		}
 		end := showElapsed(cmd.ErrOrStderr(), "comparing database, streams and checkpoint")
-		a, err := accept.Survey(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
+		a, err := accept.Check(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
 		end()
 		if err != nil {
 			return err

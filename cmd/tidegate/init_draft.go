@@ -48,7 +48,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 		return config.Draft{}, err
 	}
 	end := showElapsed(ask.out, "searching the database for outboxes")
-	seen, err := look(ctx, f.url, f.outboxes, f.tables)
+	seen, err := readDatabase(ctx, f.url, f.outboxes, f.tables)
 	end()
 	if err != nil {
 		return config.Draft{}, err
@@ -251,7 +251,7 @@ type seen struct {
 	foreignSlots []string
 }
 
-func look(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
+func readDatabase(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	conn, err := connectToLook(ctx, at)

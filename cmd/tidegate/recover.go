@@ -69,7 +69,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			fmt.Fprint(text, "\nThat has shown more, so the plan changes.\n")
 			printPlan(text, p)
 		}
-		r, err = recovery.Observe(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log), o)
+		r, err = recovery.Read(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log), o)
 		prog.end()
 		if err != nil {
 			return err

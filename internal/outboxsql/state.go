@@ -17,14 +17,14 @@ import (
 // PublishedAt is the column in which polling marks published rows, unless another is configured.
 const PublishedAt = "published_at"
 
-// Mark is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
-type Mark struct {
+// PublishedColumn is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
+type PublishedColumn struct {
 	Column, Done string
 	At           string   // a timestamp column that is set too
 	Pending      []string // event.Null stands for NULL
 }
 
-func (m Mark) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
+func (m PublishedColumn) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
 
 // MarkColumn returns the column that shows whether a row is published, or "". Open requires it only if it is configured.
 func (s Spec) MarkColumn() string {
@@ -164,7 +164,7 @@ func (t *Table) isOneOf(column string, values []string) string {
 func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
 
 // isPending returns the condition for pending rows. column is the mark's column as SQL.
-func (m Mark) isPending(column string, flag bool) string {
+func (m PublishedColumn) isPending(column string, flag bool) string {
 	values := notNull(m.Pending)
 	in := column + " IN (" + List(values, Literal) + ")"
 	switch {

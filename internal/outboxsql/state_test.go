@@ -24,7 +24,7 @@ func TestNullCanBePendingAndIsIndexed(t *testing.T) {
 			want    string // the pending rows, and those that stay
 		}{{[]string{"0"}, "2 124"}, {[]string{event.Null}, "1 124"}, {[]string{"0", event.Null}, "12 124"}} {
 			s := delayedSpec("")
-			s.Published = outboxsql.Mark{Column: "status", Pending: c.pending, Done: "1"}
+			s.Published = outboxsql.PublishedColumn{Column: "status", Pending: c.pending, Done: "1"}
 			opened := openDelayed(t, conn, s)
 			if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) error { return opened.CheckConstraints(t.Context(), tx) }); err != nil {
 				t.Error(err)

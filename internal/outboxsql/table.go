@@ -20,12 +20,12 @@ import (
 // Spec is an outbox table as it is configured.
 type Spec struct {
 	*event.Table
-	OrderBy   []string // empty: Due, and then seq or an integer id
-	Due       string   // the column with the time before which polling leaves a row alone, or ""
-	TimeZone  string   // of the times that have none; "": the default of the session
-	Published Mark     // outboxes[].published; see MarkColumn
-	Marks     bool     // polling marks published rows
-	Deletes   bool     // polling deletes them. With a slot, neither is set.
+	OrderBy   []string        // empty: Due, and then seq or an integer id
+	Due       string          // the column with the time before which polling leaves a row alone, or ""
+	TimeZone  string          // of the times that have none; "": the default of the session
+	Published PublishedColumn // outboxes[].published; see MarkColumn
+	Marks     bool            // polling marks published rows
+	Deletes   bool            // polling deletes them. With a slot, neither is set.
 }
 
 // Quoted returns the table's name, quoted for SQL.

@@ -92,14 +92,14 @@ func must(t *testing.T, err error) {
 func TestEachKindOfMarkSelectsAndFinishesRows(t *testing.T) {
 	with := scenes(t)
 	for _, c := range []struct {
-		mark           outboxsql.Mark
+		mark           outboxsql.PublishedColumn
 		pending, after string
 	}{
-		{outboxsql.Mark{Column: "Sent"}, "Aa", "ABa"},
-		{outboxsql.Mark{Column: "Flag"}, "Aa", "ABa"},
-		{outboxsql.Mark{Column: "N", Done: "1"}, "Aa", "ABa"},
-		{outboxsql.Mark{Column: "State", Pending: []string{"NEW"}, Done: "SENT", At: "Sent"}, "A", "AB"},
-		{outboxsql.Mark{Column: "Key", Pending: []string{odd, "other"}, Done: "all"}, "A", "AB"},
+		{outboxsql.PublishedColumn{Column: "Sent"}, "Aa", "ABa"},
+		{outboxsql.PublishedColumn{Column: "Flag"}, "Aa", "ABa"},
+		{outboxsql.PublishedColumn{Column: "N", Done: "1"}, "Aa", "ABa"},
+		{outboxsql.PublishedColumn{Column: "State", Pending: []string{"NEW"}, Done: "SENT", At: "Sent"}, "A", "AB"},
+		{outboxsql.PublishedColumn{Column: "Key", Pending: []string{odd, "other"}, Done: "all"}, "A", "AB"},
 	} {
 		must(t, with(func(s *outboxsql.Spec) { s.Marks, s.Published = true, c.mark }, func(s scene) {
 			s.want(s.Unpublished(), c.pending)
@@ -132,14 +132,14 @@ func TestValueThatDoesNotFitIsNamed(t *testing.T) {
 	with := scenes(t)
 	for want, change := range map[string]func(*outboxsql.Spec){
 		`"new"`: func(s *outboxsql.Spec) { s.Only = map[string][]string{"State": {"NEW", "new"}} },
-		`"yes"`: func(s *outboxsql.Spec) { s.Published = outboxsql.Mark{Column: "N", Done: "yes"} },
+		`"yes"`: func(s *outboxsql.Spec) { s.Published = outboxsql.PublishedColumn{Column: "N", Done: "yes"} },
 		"also a value": func(s *outboxsql.Spec) {
-			s.Published = outboxsql.Mark{Column: "Flag", Done: "t", Pending: []string{"true"}}
+			s.Published = outboxsql.PublishedColumn{Column: "Flag", Done: "t", Pending: []string{"true"}}
 		},
 		"neither":          func(s *outboxsql.Spec) { s.Published.Column = "State" },
 		"set as published": func(s *outboxsql.Spec) { s.Published.Column = "sent" },
 		"set published.done": func(s *outboxsql.Spec) {
-			s.Marks, s.Published = true, outboxsql.Mark{Column: "N", Pending: []string{"0"}}
+			s.Marks, s.Published = true, outboxsql.PublishedColumn{Column: "N", Pending: []string{"0"}}
 		},
 	} {
 		var schema *event.SchemaError
@@ -167,7 +167,7 @@ func TestTimesAndListsOfColumnsAreCompared(t *testing.T) {
 func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 	with, fallback := scenes(t), odd
 	for _, id := range []event.Field{{Value: "i"}, {Column: "Key"}, {Column: "Key", Default: &fallback}, {Column: "Body", Path: "a"}} {
-		for _, mark := range []outboxsql.Mark{{Column: "Flag"}, {Column: "State", Pending: []string{"NEW"}, Done: "SENT"}} {
+		for _, mark := range []outboxsql.PublishedColumn{{Column: "Flag"}, {Column: "State", Pending: []string{"NEW"}, Done: "SENT"}} {
 			must(t, with(func(s *outboxsql.Spec) { s.Fields["aggregate_id"], s.Published, s.Marks = id, mark, true }, func(s scene) {
 				before, err := s.Access(t.Context(), s.tx, "Id")
 				must(t, err)
@@ -188,7 +188,7 @@ func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 
 func TestZonelessMarkIsWrittenInServerZone(t *testing.T) {
 	with := scenes(t)
-	for _, mark := range []outboxsql.Mark{{Column: "Sent"}, {Column: "Flag", At: "Sent"}} {
+	for _, mark := range []outboxsql.PublishedColumn{{Column: "Sent"}, {Column: "Flag", At: "Sent"}} {
 		if err := with(func(s *outboxsql.Spec) { s.Published, s.Marks = mark, true }, func(s scene) {
 			s.exec(s.Finish() + " WHERE " + s.Unpublished())
 			s.want(`"Sent" = now() AT TIME ZONE 'Asia/Tokyo'`, "Aa")

@@ -18,7 +18,7 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	conn := testkit.Connect(t, url)
 	opened, err := outboxsql.Open(t.Context(), conn, outboxsql.Spec{
 		Table:     &event.Table{Name: "public.outbox", Kind: event.KindEvent, Columns: event.Columns{ID: "id", Payload: "payload"}, Sparse: true},
-		Published: outboxsql.Mark{Column: "status", Pending: []string{"new"}, Done: "sent"}, Marks: true,
+		Published: outboxsql.PublishedColumn{Column: "status", Pending: []string{"new"}, Done: "sent"}, Marks: true,
 	})
 	var k outboxsql.Takeover
 	if err == nil {

@@ -37,8 +37,8 @@ const (
 	scanBytes = 32 << 20
 )
 
-// Mark pairs a snapshot with an LSN: once LSN is confirmed, every row that is visible in Snapshot is published.
-type Mark struct {
+// SnapshotLSN pairs a snapshot with an LSN: once LSN is confirmed, every row that is visible in Snapshot is published.
+type SnapshotLSN struct {
 	At       time.Time
 	Snapshot string
 	LSN      decoder.LSN
@@ -46,9 +46,9 @@ type Mark struct {
 
 // TakeMark returns a mark of the present. The snapshot is taken before the LSN is read, so the commit of every transaction that
 // the snapshot sees lies before the LSN.
-func TakeMark(ctx context.Context, conn *pgx.Conn) (Mark, error) {
+func TakeMark(ctx context.Context, conn *pgx.Conn) (SnapshotLSN, error) {
 	var (
-		m   Mark
+		m   SnapshotLSN
 		lsn string
 	)
 	err := conn.QueryRow(ctx, "SELECT pg_current_snapshot()::text, pg_current_wal_insert_lsn()::text, clock_timestamp()").Scan(&m.Snapshot, &lsn, &m.At)
@@ -63,15 +63,15 @@ func TakeMark(ctx context.Context, conn *pgx.Conn) (Mark, error) {
 
 // Marks holds the marks of one slot.
 type Marks struct {
-	open   []Mark
-	proven Mark // the newest confirmed mark; zero: none
+	open   []SnapshotLSN
+	proven SnapshotLSN // the newest confirmed mark; zero: none
 }
 
 // maxMarks is how many unconfirmed marks are kept.
 const maxMarks = 512
 
 // Add adds a mark. If there are too many, every other one is dropped.
-func (m *Marks) Add(mark Mark) {
+func (m *Marks) Add(mark SnapshotLSN) {
 	if len(m.open) >= maxMarks {
 		for i := range maxMarks / 2 {
 			m.open[i] = m.open[2*i]

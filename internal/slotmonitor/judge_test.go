@@ -300,7 +300,7 @@ func TestUnknownNumbersAreNullInJSON(t *testing.T) {
 func TestUnconfirmedMarksAreLimited(t *testing.T) {
 	var m Marks
 	for i := range 10 * maxMarks {
-		m.Add(Mark{LSN: decoder.LSN(i + 1)})
+		m.Add(SnapshotLSN{LSN: decoder.LSN(i + 1)})
 	}
 	if len(m.open) > maxMarks {
 		t.Errorf("%d unconfirmed marks", len(m.open))

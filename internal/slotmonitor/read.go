@@ -115,8 +115,8 @@ type slotRow struct {
 	Wait          string     `json:"wait"`
 }
 
-// Look reads a View.
-func Look(ctx context.Context, conn *pgx.Conn) (*View, error) {
+// ReadView reads a View.
+func ReadView(ctx context.Context, conn *pgx.Conn) (*View, error) {
 	var text string
 	if err := conn.QueryRow(ctx, viewSQL).Scan(&text); err != nil {
 		return nil, fmt.Errorf("read replication slots: %w", err)

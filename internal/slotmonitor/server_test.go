@@ -216,7 +216,7 @@ func readView(t *testing.T, url string) *slotmonitor.View {
 		t.Fatal(err)
 	}
 	defer conn.Close(context.Background())
-	v, err := slotmonitor.Look(t.Context(), conn)
+	v, err := slotmonitor.ReadView(t.Context(), conn)
 	if err != nil {
 		t.Fatal(err)
 	}

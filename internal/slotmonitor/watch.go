@@ -61,15 +61,15 @@ func Watch(ctx context.Context, o Options) {
 		defer beating.Stop()
 		beats = beating.C
 	}
-	w.look(ctx)
+	w.check(ctx)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			w.look(ctx)
+			w.check(ctx)
 		case <-w.Again:
-			w.look(ctx)
+			w.check(ctx)
 		case <-beats:
 			w.beat(ctx)
 		}
@@ -134,8 +134,8 @@ func (w *watcher) close(ctx context.Context) {
 	}
 }
 
-// look takes one look, and passes on the result.
-func (w *watcher) look(ctx context.Context) {
+// check takes one look, and passes on the result.
+func (w *watcher) check(ctx context.Context) {
 	reports, err := w.reports(ctx)
 	if ctx.Err() != nil {
 		return
@@ -175,7 +175,7 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := Look(ctx, conn)
+	v, err := ReadView(ctx, conn)
 	if err != nil {
 		return nil, err
 	}

@@ -60,8 +60,8 @@ func (s *Source) RequireKeptRows(doing string) error {
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("%s: %w", doing, o.Replayable()), Hint: hint}
 }
 
-// Sides opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
-func (r Records) Sides(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.Side, err error) {
+// TablesAndStreams opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
+func (r Records) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
 	streams := map[string]*publish.Stream{}
 	for _, o := range r.source.Kept() {
 		st := streams[o.StreamName]
@@ -77,7 +77,7 @@ func (r Records) Sides(ctx context.Context, cp *publish.Checkpoint, absent ...st
 			}
 			streams[st.Name] = st
 		}
-		side, err := r.Side(ctx, o, st, cp)
+		side, err := r.TableAndStream(ctx, o, st, cp)
 		if err != nil {
 			return nil, err
 		}
@@ -87,9 +87,9 @@ func (r Records) Sides(ctx context.Context, cp *publish.Checkpoint, absent ...st
 	return sides, nil
 }
 
-// Side returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
-func (r Records) Side(ctx context.Context, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.Side, err error) {
-	side = missing.Side{Table: o.Spec(), Stream: st}
+// TableAndStream returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
+func (r Records) TableAndStream(ctx context.Context, o *Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
+	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}

@@ -10,7 +10,7 @@ func SpecOf(cfg *config.Config, c *config.Outbox) outboxsql.Spec {
 	p := c.Published
 	return outboxsql.Spec{
 		Table: c.EventTable(), OrderBy: c.OrderBy, Due: c.Due, TimeZone: c.TimeZone,
-		Published: outboxsql.Mark{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
+		Published: outboxsql.PublishedColumn{Column: p.Column, Done: p.Done, At: p.At, Pending: p.Pending},
 		Marks:     cfg.Polls() && cfg.Poll.Published == "mark", Deletes: cfg.Polls() && cfg.Poll.Published == "delete",
 	}
 }

@@ -61,7 +61,7 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 		return nil, err
 	}
 	defer CloseSQL(ctx, sql)
-	tx, err := outboxsql.Look(ctx, sql)
+	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return nil, err
 	}

@@ -101,7 +101,7 @@ func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
 	_, err = e.js.PublishMsg(t.Context(), &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
 	noError(t, err)
 
-	loss, err := accept.Survey(t.Context(), e.load(pollConfig), slog.New(slog.DiscardHandler))
+	loss, err := accept.Check(t.Context(), e.load(pollConfig), slog.New(slog.DiscardHandler))
 	noError(t, err)
 	defer loss.Close()
 	noError(t, loss.Apply(t.Context()))

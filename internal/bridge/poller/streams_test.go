@@ -73,7 +73,7 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 			}
 			e.wantUnpublished("3")
 
-			a, err := accept.Survey(t.Context(), e.load(config), slog.New(slog.DiscardHandler))
+			a, err := accept.Check(t.Context(), e.load(config), slog.New(slog.DiscardHandler))
 			noError(t, err)
 			defer a.Close()
 			if len(a.Findings) != 1 {

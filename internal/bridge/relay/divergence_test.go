@@ -91,7 +91,7 @@ func (s *bridgeEnv) accept(t *testing.T, wantText string) []string {
 // surveyDivergence compares PostgreSQL and NATS, and returns the findings to accept.
 func surveyDivergence(t *testing.T, cfg *config.Config) (*accept.Acceptance, error) {
 	t.Helper()
-	a, err := accept.Survey(t.Context(), cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	a, err := accept.Check(t.Context(), cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err == nil {
 		t.Cleanup(a.Close)
 	}

@@ -67,7 +67,7 @@ func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 		return err
 	}
 	probe := &Relay{Resources: &instance.Resources{Source: b.Resources.Source, Config: b.Resources.Config, Log: b.Resources.Log, Conn: conn, Guard: b.Resources.Source.NewGuard()}, oneShot: true}
-	if err := probe.lookForHistory(ctx, srv); err != nil || probe.hasHistory {
+	if err := probe.readHistory(ctx, srv); err != nil || probe.hasHistory {
 		return err
 	}
 	if srv.Slot.ActivePID != 0 {

@@ -108,15 +108,15 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		if b.lookForHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Resources.Source.Slot.Slot) {
+		if b.readHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Resources.Source.Slot.Slot) {
 			return nil //nolint:nilerr // a standby needs no NATS
 		}
 	}
 	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)
 }
 
-// lookForHistory sets hasHistory if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
-func (b *Relay) lookForHistory(ctx context.Context, srv *slot.Server) error {
+// readHistory sets hasHistory if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
+func (b *Relay) readHistory(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if err := b.dialNATS(ctx); err != nil {

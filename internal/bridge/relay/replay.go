@@ -81,7 +81,7 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if b.Resources.Source.Polls() { // there is no slot to replace
 		return false, nil
 	}
-	sql, srv, err := b.look(ctx)
+	sql, srv, err := b.inspect(ctx)
 	lost := source.LostSlot(err)
 	if err != nil && lost == nil {
 		return false, err

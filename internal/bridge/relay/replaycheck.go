@@ -36,13 +36,13 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 			return err
 		}
 	}
-	tx, err := outboxsql.Look(ctx, sql)
+	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	for _, out := range b.Resources.Source.Kept() {
-		side := missing.Side{Table: out.Spec(), Replay: true}
+		side := missing.TableAndStream{Table: out.Spec(), Replay: true}
 		if i := slices.IndexFunc(streams, func(st *publish.Stream) bool { return st.Name == out.StreamName }); i >= 0 {
 			side.Stream = streams[i]
 		}

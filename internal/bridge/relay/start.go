@@ -32,7 +32,7 @@ func (b *Relay) start(ctx context.Context) error {
 	if b.Resources.Source.Polls() {
 		return b.poll(ctx)
 	}
-	sql, srv, err := b.look(ctx)
+	sql, srv, err := b.inspect(ctx)
 	lost := source.LostSlot(err)
 	if err != nil && lost == nil {
 		return err
@@ -139,16 +139,16 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, sql *pgx.Conn, srv *slot.Server, streams []*publish.Stream, schemaErr error) error {
 	o := pipeline.Options{
 		Mode: next, DatabaseOID: srv.DatabaseOID, Streams: streams, Found: srv.Slot, Unreadable: schemaErr, FeaturesFrom: b.featuresFrom,
-		Parker: parker.New, Copy: oldrows.CopyAll, ReplayOnly: b.replayOnly(),
+		Parker: parker.New, OldRows: oldrows.CopyAll, ReplayOnly: b.replayOnly(),
 		Postgres: pipeline.Postgres{Connect: connectSlot, WatchShutdown: slot.Watch, Drift: b.Drift, Tables: b.TableWatcher},
 	}
 	if next == pipeline.ModeReplay {
-		o.Copy = b.replayOptions().CopyMissing
+		o.OldRows = b.replayOptions().CopyMissing
 	}
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
 	}
-	survey, err := b.TableWatcher.Survey(ctx, sql, isFirst(next))
+	survey, err := b.TableWatcher.Read(ctx, sql, isFirst(next))
 	if err != nil {
 		return err
 	}
@@ -259,8 +259,8 @@ func (b *Relay) logBlockers() func([]slot.Blocker) {
 	}
 }
 
-// look calls Inspect, and records that postgres.url has led to a primary.
-func (b *Relay) look(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
+// inspect calls Inspect, and records that postgres.url has led to a primary.
+func (b *Relay) inspect(ctx context.Context) (*pgx.Conn, *slot.Server, error) {
 	sql, srv, err := b.Resources.Source.Inspect(ctx)
 	b.sawPrimary = b.sawPrimary || srv != nil && !srv.Standby
 	return sql, srv, err

@@ -72,7 +72,7 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 }
 
 // planTables sets o.Tables once the slot exists. The survey must be older than a slot that this start has created.
-func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, survey changes.Survey) (err error) {
+func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, survey changes.Reading) (err error) {
 	p := &o.Tables
 	if p.Survey = survey; o.Created == nil {
 		p.Confirmed, p.Dropped, p.Skip = o.Found.Confirmed, b.tablesAbsent, b.allAbsent

@@ -216,7 +216,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 // beginRead opens a transaction whose statements end after a time, and hardly wait for locks.
 func beginRead(ctx context.Context, sql *pgx.Conn, snapshot string, limit time.Duration) (tx pgx.Tx, err error) {
 	if snapshot == "" {
-		tx, err = outboxsql.Look(ctx, sql)
+		tx, err = outboxsql.BeginRead(ctx, sql)
 	} else {
 		tx, err = outboxsql.Snapshot(ctx, sql, snapshot)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Side is an outbox table and the stream that its rows are published to.
-type Side struct {
+// TableAndStream is an outbox table and the stream that its rows are published to.
+type TableAndStream struct {
 	Table    outboxsql.Spec
 	Takeover outboxsql.Takeover // its rows are left out, unless the window begins at an id
 	Boundary outboxsql.Boundary // as it is stored; the rows that the slot has not sent are doubtful
@@ -33,7 +33,7 @@ type Side struct {
 }
 
 // RemovesConsumed reports whether the stream may lack a message because it was delivered.
-func (s *Side) RemovesConsumed() bool {
+func (s *TableAndStream) RemovesConsumed() bool {
 	return s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy
 }
 
@@ -49,7 +49,7 @@ type Comparison struct {
 	// Upto is the end of the WAL, an LSN, after the snapshot was taken. Messages of later commits may belong to rows that Tx
 	// does not see.
 	Upto   decoder.LSN
-	Sides  []Side
+	Sides  []TableAndStream
 	Window Window
 	// NotBefore leaves out rows that were created earlier. Begun leaves out rows from before the table's first message, even if
 	// the stream still has all its messages. Both are ignored if the window has a start of its own.
@@ -201,7 +201,7 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		}
 	}
 	for i, s := range c.Sides {
-		opened := &side{Side: s}
+		opened := &side{TableAndStream: s}
 		err := opened.open(ctx, c.Tx, c.Window)
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
 			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)

@@ -108,7 +108,7 @@ func (s *setup) compare(change func(*missing.Comparison)) (missing.Counts, []str
 func (s *setup) tryCompare(change func(*missing.Comparison)) (found *missing.Found, findings []string, err error) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	tx, err := outboxsql.Look(ctx, testkit.Connect(s.t, s.url))
+	tx, err := outboxsql.BeginRead(ctx, testkit.Connect(s.t, s.url))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func (s *setup) tryCompare(change func(*missing.Comparison)) (found *missing.Fou
 	}
 	c := missing.Comparison{
 		Source: "app", Tx: tx, Now: testkit.Connect(s.t, s.url), Upto: 1 << 40, Dir: s.t.TempDir(),
-		Sides: []missing.Side{{Table: outboxsql.Spec{Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}}, Stream: st}},
+		Sides: []missing.TableAndStream{{Table: outboxsql.Spec{Table: &event.Table{Name: "public.outbox", Kind: event.KindEvent}}, Stream: st}},
 		Each:  func(f *missing.Finding) { findings = append(findings, fmt.Sprintf("%s %s", f.Kind, f.ID)) },
 	}
 	if change != nil {

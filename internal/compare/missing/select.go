@@ -12,8 +12,8 @@ import (
 )
 
 // Select calls each with the keys (event.AppendKey) of the rows that a window selects, in the table's order.
-func Select(ctx context.Context, tx pgx.Tx, of Side, w Window, each func(key string) error) error {
-	s := side{Side: of}
+func Select(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window, each func(key string) error) error {
+	s := side{TableAndStream: of}
 	err := s.open(ctx, tx, w)
 	if err == nil {
 		sql := "SELECT " + s.identity() + s.t.From() + " WHERE " + outboxsql.And(s.terms...) + " ORDER BY " + s.order.SQL()

@@ -42,7 +42,7 @@ func (e *WindowError) Hint() string { return e.Fix }
 
 // side is a table that is being compared.
 type side struct {
-	Side
+	TableAndStream
 	t         *outboxsql.Table
 	order     outboxsql.Order
 	ordered   bool     // order is more than a guess
@@ -96,8 +96,8 @@ func (s *side) published() string {
 
 // Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
 // table does not support, or because no column shows which rows are recent.
-func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
-	opened := &side{Side: s}
+func Check(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
+	opened := &side{TableAndStream: s}
 	err := opened.open(ctx, tx, w)
 	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() && !w.Recovery {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
@@ -109,8 +109,8 @@ func Check(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
 }
 
 // CheckWindow returns an error if a comparison would refuse the window.
-func CheckWindow(ctx context.Context, tx pgx.Tx, s Side, w Window) error {
-	if err := (&side{Side: s}).open(ctx, tx, w); err != nil {
+func CheckWindow(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
+	if err := (&side{TableAndStream: s}).open(ctx, tx, w); err != nil {
 		return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 	}
 	return nil

@@ -206,7 +206,7 @@ func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
 	if l.session == nil || !slices.ContainsFunc(rows, func(r *Row) bool { return r.Given && !l.sees(r) }) {
 		return
 	}
-	if err := l.session.look(ctx); err != nil {
+	if err := l.session.takeSnapshot(ctx); err != nil {
 		l.drop()
 	}
 }

@@ -82,11 +82,11 @@ func (s *session) prepare(ctx context.Context) error {
 	if !pgsession.Pooled(s.conn) {
 		s.watch.pid = strconv.FormatUint(uint64(s.conn.PID()), 10)
 	}
-	return s.look(ctx)
+	return s.takeSnapshot(ctx)
 }
 
-// look takes a new snapshot.
-func (s *session) look(ctx context.Context) error {
+// takeSnapshot takes a new snapshot.
+func (s *session) takeSnapshot(ctx context.Context) error {
 	text, err := s.one(ctx, "SELECT pg_catalog.pg_current_snapshot()::text")
 	if err != nil {
 		return err

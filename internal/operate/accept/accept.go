@@ -55,10 +55,10 @@ func (a *Acceptance) Close() {
 	}
 }
 
-// Survey is Observe for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
+// Check is Observe for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
 // Without a usable slot, it returns one unless there is something to accept before a replay. Errors are *exitcode.Error.
-func Survey(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
-	a, err := Observe(ctx, cfg, log)
+func Check(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
+	a, err := Read(ctx, cfg, log)
 	if err == nil && a.refusal != nil {
 		a.Close()
 		return nil, errorpolicy.ToExit(a.refusal)
@@ -66,20 +66,20 @@ func Survey(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Accepta
 	return a, err
 }
 
-// Observe finds what disagrees, and plans the new checkpoint. It writes nothing. Errors are *exitcode.Error.
-func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
+// Read finds what disagrees, and plans the new checkpoint. It writes nothing. Errors are *exitcode.Error.
+func Read(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	src, err := source.New(cfg, log)
 	if err != nil {
 		return nil, err
 	}
 	a := &Acceptance{source: src, drift: drift.New(src)}
 	if src.Polls() {
-		err = a.surveyPolled(ctx)
+		err = a.readPolled(ctx)
 	} else {
-		err = a.survey(ctx)
+		err = a.readWithSlot(ctx)
 	}
 	if err == nil {
-		err = cmp.Or(a.observeStreams(ctx), a.observeTables(ctx))
+		err = cmp.Or(a.readStreams(ctx), a.readTables(ctx))
 	}
 	if err != nil {
 		a.Close()
@@ -91,8 +91,8 @@ func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Accept
 // refuse records why tidegate accept cannot go on, unless an earlier reason is known. err may be nil.
 func (a *Acceptance) refuse(err error) { a.refusal = cmp.Or(a.refusal, err) }
 
-func (a *Acceptance) survey(ctx context.Context) error {
-	srv, err := a.surveyServer(ctx)
+func (a *Acceptance) readWithSlot(ctx context.Context) error {
+	srv, err := a.readServer(ctx)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if err := a.describeTables(ctx, cp); err != nil {
 		return err
 	}
-	if a.observeCheckpoint(cp, srv); a.State.Slot == incident.Held {
+	if a.setCheckpoint(cp, srv); a.State.Slot == incident.Held {
 		return nil
 	}
 	if a.NoSlot != nil && cp != nil && cp.Identity.SameDatabase(srv.Identity) {
@@ -135,7 +135,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		return err
 	}
 	a.source.RecallSubjects(cp)
-	found, open, err := a.surveyStreams(ctx, cp, srv)
+	found, open, err := a.checkStreams(ctx, cp, srv)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -143,7 +143,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 	if cp != nil && !cp.Identity.SameDatabase(srv.Identity) {
 		kept = nil
 	}
-	drifted, catalog, err := a.surveyDrift(ctx, kept)
+	drifted, catalog, err := a.checkDrift(ctx, kept)
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (a *Acceptance) survey(ctx context.Context) error {
 		a.gap = gapAfter(cp, srv, drifted != nil)
 	}
 	a.doubted = a.findDoubted(cp, srv)
-	a.observeDivergences(cp, srv, found, drifted)
+	a.setDivergences(cp, srv, found, drifted)
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
 
@@ -328,12 +328,12 @@ func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	return srv, nil
 }
 
-func (a *Acceptance) surveyServer(ctx context.Context) (*history.Server, error) {
+func (a *Acceptance) readServer(ctx context.Context) (*history.Server, error) {
 	srv, err := a.idleSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	a.observeSlot(srv)
+	a.setSlot(srv)
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	stream, err := slot.Connect(ctx, a.source.Slot)

@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// surveyPolled finds what keeps a polling source from resuming. Its tables show what is published, so it has no checkpoint.
-func (a *Acceptance) surveyPolled(ctx context.Context) (err error) {
+// readPolled finds what keeps a polling source from resuming. Its tables show what is published, so it has no checkpoint.
+func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	if a.conn, err = a.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -48,7 +48,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 		return errorpolicy.FromNATS(err)
 	}
 	for _, sc := range a.source.Config.Streams {
-		st, state, err := a.lookAt(ctx, sc.Name)
+		st, state, err := a.readStream(ctx, sc.Name)
 		if err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ import (
 
 const neverStarted = "; if this source was never started, use tidegate run instead"
 
-func (a *Acceptance) observeSlot(srv *slot.Server) {
+func (a *Acceptance) setSlot(srv *slot.Server) {
 	s, lost := &a.State, (*slot.LostError)(nil)
 	s.Slot, s.SlotName = incident.Free, a.source.Slot.Slot
 	switch held := a.checkFree(srv); {
@@ -38,7 +38,7 @@ func (a *Acceptance) observeSlot(srv *slot.Server) {
 	}
 }
 
-func (a *Acceptance) observeCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
+func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
 	s := &a.State
 	a.found = cp
 	switch {
@@ -58,7 +58,7 @@ func (a *Acceptance) observeCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 	}
 }
 
-func (a *Acceptance) observeDivergences(cp *publish.Checkpoint, srv *history.Server, streams []history.Stream, drifted *history.Finding) {
+func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server, streams []history.Stream, drifted *history.Finding) {
 	s := &a.State
 	add := func(k incident.Kind, format string, args ...any) {
 		s.Divergences = append(s.Divergences, k.Incident(fmt.Sprintf(format, args...)))
@@ -92,9 +92,9 @@ func (a *Acceptance) observeDivergences(cp *publish.Checkpoint, srv *history.Ser
 	s.ForeignEvents = int64(len(a.Events))
 }
 
-// surveyDrift is Monitor.Survey. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
-func (a *Acceptance) surveyDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
-	found, catalog, err := a.drift.Survey(ctx, cp)
+// checkDrift is Monitor.Survey. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
+func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
+	found, catalog, err := a.drift.CheckSince(ctx, cp)
 	c, unfit := a.source.Slot, (*slot.DriftError)(nil)
 	if !errors.As(err, &unfit) || unfit.Object != "publication "+c.Publication {
 		return found, catalog, err
@@ -128,8 +128,8 @@ func (a *Acceptance) mayPublish(ctx context.Context, sql *pgx.Conn, publication 
 	return may && a.source.Config.Slot.Create, err
 }
 
-// observeStreams adds the streams, and the open gap.
-func (a *Acceptance) observeStreams(ctx context.Context) error {
+// readStreams adds the streams, and the open gap.
+func (a *Acceptance) readStreams(ctx context.Context) error {
 	open, err := a.source.Records(a.conn).ReadGap(ctx)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (a *Acceptance) observeStreams(ctx context.Context) error {
 		if len(s.Subjects) == 0 {
 			continue
 		}
-		st, state, err := a.lookAt(ctx, sc.Name)
+		st, state, err := a.readStream(ctx, sc.Name)
 		if err != nil {
 			return err
 		}
@@ -153,8 +153,8 @@ func (a *Acceptance) observeStreams(ctx context.Context) error {
 	return nil
 }
 
-// lookAt returns a stream with its state, or nil if it does not exist.
-func (a *Acceptance) lookAt(ctx context.Context, name string) (st *publish.Stream, state publish.State, err error) {
+// readStream returns a stream with its state, or nil if it does not exist.
+func (a *Acceptance) readStream(ctx context.Context, name string) (st *publish.Stream, state publish.State, err error) {
 	st, err = a.conn.OpenStream(ctx, name, a.source.Subjects(name))
 	if err == nil {
 		state, err = st.Info(ctx)

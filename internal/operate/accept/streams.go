@@ -13,8 +13,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// surveyStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing.
-func (a *Acceptance) surveyStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
+// checkStreams inspects the streams of all outboxes and the bucket of parked rows, and changes nothing.
+func (a *Acceptance) checkStreams(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (found []history.Stream, open []*publish.Stream, err error) {
 	names := make([]string, 0, len(a.source.Config.Streams)+1)
 	for _, sc := range a.source.Config.Streams {
 		names = append(names, sc.Name)
@@ -36,7 +36,7 @@ func (a *Acceptance) surveyStreams(ctx context.Context, cp *publish.Checkpoint, 
 			continue
 		}
 		if err == nil {
-			err = a.surveyStream(ctx, st, cp, srv, &f)
+			err = a.checkStream(ctx, st, cp, srv, &f)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -54,7 +54,7 @@ func (a *Acceptance) openStream(ctx context.Context, name string, subjects []str
 	return a.conn.OpenStream(ctx, name, subjects)
 }
 
-func (a *Acceptance) surveyStream(ctx context.Context, st *publish.Stream, cp *publish.Checkpoint, srv *history.Server, f *history.Stream) error {
+func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *publish.Checkpoint, srv *history.Server, f *history.Stream) error {
 	if cp == nil {
 		cp = &publish.Checkpoint{}
 	}

@@ -58,8 +58,8 @@ func (a *Acceptance) discardCopied(ctx context.Context, tables []string) error {
 	return err
 }
 
-// observeTables adds the published tables to the State, each with what keeps it from being published.
-func (a *Acceptance) observeTables(ctx context.Context) error {
+// readTables adds the published tables to the State, each with what keeps it from being published.
+func (a *Acceptance) readTables(ctx context.Context) error {
 	if len(a.source.Tables) == 0 {
 		return nil
 	}

@@ -99,7 +99,7 @@ func (o Options) maxSubjects() float64 {
 // Run runs all checks, even after some have failed. If neither server answers, it returns after about half a minute.
 // Its error is that of an invalid configuration.
 func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) {
-	f, err := gather(ctx, cfg, o)
+	f, err := readFacts(ctx, cfg, o)
 	if err != nil {
 		return nil, err
 	}

@@ -70,18 +70,18 @@ const (
 	gatherTimeout  = 5 * time.Second // for one request
 )
 
-// gather reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
+// readFacts reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
 // running bridge does not look like a divergence.
-func gather(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
+func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
 	b, err := relay.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
 	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Resources.Source.Outboxes, slot: b.Resources.Source.Slot, provider: o.Provider}
-	f.gatherPostgres(ctx)
-	f.gatherNATS(ctx)
+	f.readPostgresFacts(ctx)
+	f.readNATSFacts(ctx)
 	if !f.polls() {
-		f.gatherReplication(ctx)
+		f.readReplication(ctx)
 	}
 	if f.provider == "" {
 		f.provider = own
@@ -103,7 +103,7 @@ func (f *Facts) close() {
 	}
 }
 
-func (f *Facts) gatherReplication(ctx context.Context) {
+func (f *Facts) readReplication(ctx context.Context) {
 	if f.server == nil {
 		f.replicationErr = errNotAsked
 		return

@@ -58,7 +58,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 	return err
 }
 
-func (f *Facts) gatherNATS(ctx context.Context) {
+func (f *Facts) readNATSFacts(ctx context.Context) {
 	connect, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	f.nats, f.natsErr = f.bridge.Resources.Source.DialNATS(connect, publish.Hooks{Refused: f.refusals.hear})

@@ -61,7 +61,7 @@ func (f *Facts) otherReaders() (names []string) {
 	return names
 }
 
-func (f *Facts) gatherPostgres(ctx context.Context) {
+func (f *Facts) readPostgresFacts(ctx context.Context) {
 	f.config.AwaitPassword(ctx)
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()

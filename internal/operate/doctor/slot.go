@@ -90,7 +90,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 }
 
 func checkRetained(ctx context.Context, f *Facts) []Finding {
-	v, err := slotmonitor.Look(ctx, f.sql)
+	v, err := slotmonitor.ReadView(ctx, f.sql)
 	if err != nil {
 		return one(unseen("how much WAL the slot retains", err))
 	}

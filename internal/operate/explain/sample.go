@@ -26,7 +26,7 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx, err := outboxsql.Look(ctx, x.sql)
+	tx, err := outboxsql.BeginRead(ctx, x.sql)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ func TestLargeTableIsSampledButItsPendingRowsAreCounted(t *testing.T) {
 		INSERT INTO outbox SELECT n, repeat('x', 800), CASE WHEN n > 3 THEN now() END FROM generate_series(1, 8003) n`)
 	conn := testkit.Connect(t, url)
 	mapping := &event.Table{Name: "public.outbox", Kind: event.KindEvent, Columns: event.Columns{ID: "id", Payload: "payload"}, Sparse: true}
-	opened, err := outboxsql.Open(t.Context(), conn, outboxsql.Spec{Table: mapping, Published: outboxsql.Mark{Column: "sent_at"}})
+	opened, err := outboxsql.Open(t.Context(), conn, outboxsql.Spec{Table: mapping, Published: outboxsql.PublishedColumn{Column: "sent_at"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 			done.Done = err == nil && !r.Has(incident.FixTable)
 			return done, errorpolicy.ToExit(err)
 		}
-		if err := r.observe(ctx, stuck); err != nil {
+		if err := r.read(ctx, stuck); err != nil {
 			return done, errorpolicy.ToExit(err)
 		}
 		r.o.OnPlan(r.Plan)
@@ -102,7 +102,7 @@ func (r *Recovery) fixPublication(ctx context.Context, statement string) (again 
 	if err != nil {
 		return false, fmt.Errorf("run %s: %w", statement, err)
 	}
-	if err := r.survey(ctx); err != nil {
+	if err := r.readIncidents(ctx); err != nil {
 		return false, err
 	}
 	now := &r.accepted.State

@@ -104,7 +104,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	tx, upto, err := c.look(ctx)
+	tx, upto, err := c.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -117,12 +117,12 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 	return c.compare(ctx, tx, upto)
 }
 
-// look takes the snapshot. Polling needs no LSN: every message with a position is from before the switch from a slot.
-func (v *verifying) look(ctx context.Context) (pgx.Tx, decoder.LSN, error) {
+// beginRead takes the snapshot. Polling needs no LSN: every message with a position is from before the switch from a slot.
+func (v *verifying) beginRead(ctx context.Context) (pgx.Tx, decoder.LSN, error) {
 	if !v.Source.Polls() {
-		return outboxsql.LookUpTo(ctx, v.read)
+		return outboxsql.BeginReadUpTo(ctx, v.read)
 	}
-	tx, err := outboxsql.Look(ctx, v.read)
+	tx, err := outboxsql.BeginRead(ctx, v.read)
 	return tx, math.MaxUint64, err
 }
 
@@ -207,7 +207,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, err
 	}
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
-	sides, err := v.Source.Records(v.conn).Sides(ctx, cp, v.o.Absent...)
+	sides, err := v.Source.Records(v.conn).TablesAndStreams(ctx, cp, v.o.Absent...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}

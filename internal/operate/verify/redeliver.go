@@ -76,13 +76,13 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	tx, err := outboxsql.Look(ctx, conn)
+	tx, err := outboxsql.BeginRead(ctx, conn)
 	if err != nil {
 		return err
 	}
 	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
 	for _, o := range v.Source.Kept() {
-		side, err := v.Source.Records(v.conn).Side(ctx, o, nil, nil)
+		side, err := v.Source.Records(v.conn).TableAndStream(ctx, o, nil, nil)
 		if err != nil {
 			return err
 		}

@@ -131,13 +131,13 @@ func (v *Verifier) checkRows(ctx context.Context, sql *pgx.Conn, w missing.Windo
 	if err := v.Source.RequireOrder(ctx, sql, unordered); err != nil {
 		return err
 	}
-	tx, err := outboxsql.Look(ctx, sql)
+	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	for _, o := range v.Source.Kept() {
-		side := missing.Side{Table: o.Spec()}
+		side := missing.TableAndStream{Table: o.Spec()}
 		if compare {
 			side.Stream, _ = v.conn.OpenStream(ctx, o.StreamName, v.Source.Subjects(o.StreamName)) // the bridge may have to create it first
 		}

@@ -99,7 +99,7 @@ func (p *Poller) Answer(ctx context.Context, sql *pgx.Conn) ([]Peer, error) {
 func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts time.Duration) (peers []Peer, err error) {
 	keys, rows := p.locks()
 	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) (err error) {
-		if peers, _, err = p.look(ctx, tx, nil); err != nil { // an instance that asks leaves as soon as it has seen the answer
+		if peers, _, err = p.readPeers(ctx, tx, nil); err != nil { // an instance that asks leaves as soon as it has seen the answer
 			return err
 		}
 		_, err = tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
@@ -107,7 +107,7 @@ func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts tim
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
 		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, lookEvery) {
 			var decided bool
-			if peers, decided, err = p.look(ctx, tx, peers); err != nil || asks && decided || time.Now().After(end) {
+			if peers, decided, err = p.readPeers(ctx, tx, peers); err != nil || asks && decided || time.Now().After(end) {
 				break
 			}
 		}
@@ -119,8 +119,8 @@ func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts tim
 	return peers, nil
 }
 
-// look adds the instances that are visible now. decided means that one of them has been polling, and takes the same rows.
-func (p *Poller) look(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Peer, decided bool, err error) {
+// readPeers adds the instances that are visible now. decided means that one of them has been polling, and takes the same rows.
+func (p *Poller) readPeers(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Peer, decided bool, err error) {
 	if _, err := tx.Exec(ctx, "SELECT pg_stat_clear_snapshot()"); err != nil {
 		return nil, false, err
 	}

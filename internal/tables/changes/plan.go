@@ -9,8 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 )
 
-// Survey is what the catalog says about the configured tables at one time.
-type Survey struct {
+// Reading is what the catalog says about the configured tables at one time.
+type Reading struct {
 	Publication string
 	Tables      map[string]Seen
 	// Conflict is why the slot cannot read the publication beside its others, with the fix; "" if it can.
@@ -37,7 +37,7 @@ type Seen struct {
 }
 
 // NewLedger returns the ledger of a slot that is newer than the survey. wanted returns State.Wanted of a table.
-func NewLedger(s Survey, wanted func(table string) string) Ledger {
+func NewLedger(s Reading, wanted func(table string) string) Ledger {
 	l := Ledger{Publication: s.Publication, Tables: map[string]State{}}
 	for name, seen := range s.Tables {
 		if seen.Problem == "" {
@@ -51,7 +51,7 @@ func NewLedger(s Survey, wanted func(table string) string) Ledger {
 }
 
 // Next returns the ledger for a new session. confirmed is the slot's position, and end lies beyond all that was ever streamed.
-func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
+func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	next := *l
 	next.Tables = make(map[string]State, len(s.Tables))
 	next.Ranges = slices.DeleteFunc(slices.Clone(l.Ranges), func(r Range) bool { return r.To != 0 && r.To <= confirmed })
@@ -109,7 +109,7 @@ func (l *Ledger) Next(s Survey, confirmed, end decoder.LSN) Ledger {
 }
 
 // admit returns why a published table cannot be streamed yet. Otherwise it records that the slot reads the publication.
-func (l *Ledger) admit(s Survey, seen Seen, confirmed decoder.LSN) (problem string) {
+func (l *Ledger) admit(s Reading, seen Seen, confirmed decoder.LSN) (problem string) {
 	switch publication := s.Publication; {
 	case seen.Settled == 0:
 		return addedWhen + "the open transactions have ended: " + seen.Blocker

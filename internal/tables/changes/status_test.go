@@ -14,7 +14,7 @@ func TestStatusNamesTheWorstStateOfATable(t *testing.T) {
 		{State{Copy: CopyState{Run: waiting}}, Postponed, "0 rows read (asked)"},
 		{State{Copy: CopyState{KeyRun: waiting}}, Postponed, ""},
 		{State{Copy: CopyState{Last: cut}}, Incomplete, "the last copy read 0 rows (gap)"},
-		{State{Problem: new(Ledger).admit(Survey{Publication: "p"}, Seen{}, 0)}, Adding, ""},
+		{State{Problem: new(Ledger).admit(Reading{Publication: "p"}, Seen{}, 0)}, Adding, ""},
 		{State{Problem: "dropped", Copy: CopyState{KeyRun: waiting}}, Suspended, ""},
 	} {
 		l := Ledger{Tables: map[string]State{"t": c.of}}

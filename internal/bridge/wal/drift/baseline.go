@@ -76,9 +76,9 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 	return nil
 }
 
-// Survey returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
+// CheckSince returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
 // accepted. Drift that still leaves rows out cannot be accepted.
-func (m *Monitor) Survey(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
+func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	sql, err := slot.ConnectSQL(ctx, m.source.Slot, "setup")
@@ -92,7 +92,7 @@ func (m *Monitor) Survey(ctx context.Context, cp *publish.Checkpoint) (*history.
 	if err := errors.Join(m.loadBaseline(cp), m.readCreatedAt(ctx, sql)); err != nil {
 		return nil, nil, err
 	}
-	return m.survey(ctx, sql)
+	return m.checkTwice(ctx, sql)
 }
 
 // LastGood returns when the last check began that found no change, as far as the checkpoint shows. It is zero if there was none.
@@ -110,8 +110,8 @@ func fixFirst(err error) error {
 	return &exitcode.Error{Code: exitcode.Code(fatal), Err: fmt.Errorf("accept divergence: %w", err), Hint: exitcode.Hint(fatal) + "; then run the command again"}
 }
 
-// survey checks twice, because only the second check can tell which transactions had ended before the first.
-func (m *Monitor) survey(ctx context.Context, sql *pgx.Conn) (found *history.Finding, data json.RawMessage, err error) {
+// checkTwice checks twice, because only the second check can tell which transactions had ended before the first.
+func (m *Monitor) checkTwice(ctx context.Context, sql *pgx.Conn) (found *history.Finding, data json.RawMessage, err error) {
 	err = m.check(ctx, sql)
 	var drifted *slot.DriftError
 	switch {

@@ -35,7 +35,7 @@ type member struct {
 	version string         // Signature.Member
 	open    []slot.Blocker // transactions that were open when version was first seen, and still are
 	settled decoder.LSN
-	look    *lastLook
+	last    *lastRead
 	warned  bool // of a partition that is not fit yet
 }
 
@@ -44,26 +44,26 @@ func NewTableWatcher(src *source.Source) *TableWatcher {
 	return &TableWatcher{source: src, sql: src.LazySQL("tables"), members: map[string]*member{}}
 }
 
-// Survey surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
-func (w *TableWatcher) Survey(ctx context.Context, sql *pgx.Conn, strict bool) (changes.Survey, error) {
-	return w.survey(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
+// Read surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
+func (w *TableWatcher) Read(ctx context.Context, sql *pgx.Conn, strict bool) (changes.Reading, error) {
+	return w.read(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
 }
 
 // Again surveys the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
 // and looks into the partitions that differ from the ledger.
-func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Survey, error) {
+func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Reading, error) {
 	sql, err := w.sql.Conn(ctx)
 	if err != nil {
-		return changes.Survey{}, err
+		return changes.Reading{}, err
 	}
-	return w.survey(ctx, sql, false, known, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
+	return w.read(ctx, sql, false, known, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
 }
 
 // maxListedParts bounds the partitions that the checkpoint lists. A table beyond it is copied after any change among its partitions.
 const maxListedParts = 4000
 
-func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Survey, err error) {
-	s = changes.Survey{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
+func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, known *changes.Ledger, shapeOf func(*source.Outbox) (*changes.Shape, error)) (s changes.Reading, err error) {
+	s = changes.Reading{Publication: w.source.Config.Slot.TablesPublication, Tables: map[string]changes.Seen{}}
 	if len(w.source.Tables) == 0 {
 		return s, nil
 	}
@@ -89,7 +89,7 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 		}
 		var seen changes.Seen
 		shape, err := shapeOf(o)
-		if m.look = nil; err == nil {
+		if m.last = nil; err == nil {
 			seen, err = w.see(ctx, sql, m, shape)
 		}
 		if err == nil {
@@ -99,7 +99,7 @@ func (w *TableWatcher) survey(ctx context.Context, sql *pgx.Conn, strict bool, k
 			} else {
 				room -= parts
 			}
-			err = lookInto(ctx, sql, shape, known.Tables[name], &seen)
+			err = readContent(ctx, sql, shape, known.Tables[name], &seen)
 		}
 		if err == nil && known.Tables != nil { // the shapes of a start are older than the versions
 			m.remember(versions.Tables[i], shape, seen)
@@ -128,8 +128,8 @@ func (w *TableWatcher) readVersions(ctx context.Context, sql *pgx.Conn) (catalog
 	return catalog.ReadVersions(ctx, sql, w.source.TableNames())
 }
 
-// lookInto adds the partitions and enums of a table.
-func lookInto(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, known changes.State, seen *changes.Seen) (err error) {
+// readContent adds the partitions and enums of a table.
+func readContent(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, known changes.State, seen *changes.Seen) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if len(shape.Parts) > 1 && seen.Signature.Shape != "" {

@@ -87,14 +87,14 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 	if err != nil {
 		return nil, err
 	}
-	var sides []missing.Side
+	var sides []missing.TableAndStream
 	for _, out := range b.Source.Outboxes {
 		if err := out.Replayable(); err != nil {
 			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
 				"since", left.CommittedAt, "hint", "let the application write them again")
 			continue
 		}
-		side, err := b.Source.Records(b.Conn).Side(ctx, out, out.Stream, left)
+		side, err := b.Source.Records(b.Conn).TableAndStream(ctx, out, out.Stream, left)
 		if err != nil {
 			return nil, err
 		}

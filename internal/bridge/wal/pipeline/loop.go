@@ -35,7 +35,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 		case <-s.Resources.Link.Changed:
 			err = s.linkChanged(time.Now())
 		case <-ticker.C:
-			s.observe(time.Now())
+			s.report(time.Now())
 		}
 		if err != nil {
 			return err

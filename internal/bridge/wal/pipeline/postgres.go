@@ -43,7 +43,7 @@ type Drift interface {
 
 // TableWatcher surveys the published tables. It must behave as *drift.TableWatcher does.
 type TableWatcher interface {
-	Again(context.Context, *changes.Ledger) (changes.Survey, error)
+	Again(context.Context, *changes.Ledger) (changes.Reading, error)
 	Part(ctx context.Context, table *changes.Shape, oid uint32) (changes.SeenPart, error)
 	Position(context.Context) (decoder.LSN, error)
 	Disconnect(context.Context)

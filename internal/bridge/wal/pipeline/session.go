@@ -45,8 +45,8 @@ type Options struct {
 
 	Postgres   Postgres
 	Parker     func(*Session) Parker
-	Copy       Copy // publishes rows that are older than the slot, in the modes that read tables
-	ReplayOnly bool // end with ErrReplayed once all rows older than the slot are stored
+	OldRows    OldRows // publishes rows that are older than the slot, in the modes that read tables
+	ReplayOnly bool    // end with ErrReplayed once all rows older than the slot are stored
 }
 
 // Session publishes rows for as long as this process holds the slot. Only the goroutine of publishLoop uses the publisher, the

@@ -28,7 +28,7 @@ const ProblemTables = "tables"
 type TablePlan struct {
 	Saved     []byte // the checkpoint's Tables, on which it was decided
 	Ledger    changes.Ledger
-	Survey    changes.Survey
+	Survey    changes.Reading
 	Confirmed decoder.LSN // the slot's position
 	Dropped   bool        // the slot cannot decode with the ledger's publication
 	Skip      bool        // nor without it: the session leaves out the commits before the survey. There are no outboxes.
@@ -157,7 +157,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 			before *changes.Ledger // nil unless the survey is new
 		)
 		if began := time.Now(); began.After(surveyAt) && known != nil {
-			var now changes.Survey
+			var now changes.Reading
 			if now, err = watcher.Again(ctx, known); err == nil {
 				earlier, survey, before = survey.Began, now, known
 			}
@@ -206,7 +206,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 }
 
 // compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
-func (s *Session) compareTables(survey changes.Survey) (restart bool) {
+func (s *Session) compareTables(survey changes.Reading) (restart bool) {
 	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
 	for name, planned := range next.Tables {
 		state := s.ledger.Tables[name]
@@ -241,7 +241,7 @@ func (s *Session) suspendInput(name string, from decoder.LSN) {
 
 // endRenamed ends the changes of each partitioned table that has lost its name since an LSN. The stream goes on naming it as before, because
 // it describes the table only together with a partition. The survey suspends such a table, or finds another one under its name.
-func (s *Session) endRenamed(survey changes.Survey, since decoder.LSN) {
+func (s *Session) endRenamed(survey changes.Reading, since decoder.LSN) {
 	for oid, t := range s.receiver.tables {
 		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && survey.Tables[t.outbox.Changes.Table].OID != oid {
 			t.endAt(since)
@@ -251,7 +251,7 @@ func (s *Session) endRenamed(survey changes.Survey, since decoder.LSN) {
 
 // followTables compares partitions and labels with a survey. It leaves out the tables of which the stream has shown more since before,
 // because the survey may be older than that.
-func (s *Session) followTables(survey changes.Survey, before *changes.Ledger) {
+func (s *Session) followTables(survey changes.Reading, before *changes.Ledger) {
 	for name, was := range s.ledger.Tables {
 		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {
 			continue

@@ -9,9 +9,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// Copy publishes rows that are older than the slot. It reads them in the snapshot that the slot has exported, and releases that
+// OldRows publishes rows that are older than the slot. It reads them in the snapshot that the slot has exported, and releases that
 // as soon as possible. left is the checkpoint with which the session began.
-type Copy func(ctx context.Context, s *Session, from *slot.Created, left publish.Checkpoint) error
+type OldRows func(ctx context.Context, s *Session, from *slot.Created, left publish.Checkpoint) error
 
 // ErrReplayed ends a session with ReplayOnly after a successful replay.
 var ErrReplayed = errors.New("replay complete")
@@ -20,7 +20,7 @@ var ErrReplayed = errors.New("replay complete")
 // checkpoint records that.
 func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) error {
 	defer s.snapshot.Release()
-	if err := s.o.Copy(ctx, s, s.snapshot, left); err != nil {
+	if err := s.o.OldRows(ctx, s, s.snapshot, left); err != nil {
 		return err
 	}
 

@@ -9,8 +9,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
-// observe updates metrics and health.
-func (s *Session) observe(now time.Time) {
+// report updates metrics and health.
+func (s *Session) report(now time.Time) {
 	m, h := s.Resources.Metrics, s.Resources.Health
 	h.Beat()
 	p := s.replication.Progress()

@@ -13,19 +13,19 @@ import (
 // unlimitedIdle is needed because the transaction that holds the snapshot is idle while a stream is read.
 const unlimitedIdle = "SET LOCAL idle_in_transaction_session_timeout = 0"
 
-// Look opens a read-only transaction that sees what is committed now. Row security is off, as in Snapshot.
-func Look(ctx context.Context, conn *pgx.Conn) (pgx.Tx, error) {
-	tx, _, err := look(ctx, conn, "'0/0'")
+// BeginRead opens a read-only transaction that sees what is committed now. Row security is off, as in Snapshot.
+func BeginRead(ctx context.Context, conn *pgx.Conn) (pgx.Tx, error) {
+	tx, _, err := beginRead(ctx, conn, "'0/0'")
 	return tx, err
 }
 
-// LookUpTo is Look, and also returns the end of the WAL after that, an LSN: everything that the transaction sees was committed before it.
+// BeginReadUpTo is Look, and also returns the end of the WAL after that, an LSN: everything that the transaction sees was committed before it.
 // A server without logical replication may refuse it.
-func LookUpTo(ctx context.Context, conn *pgx.Conn) (pgx.Tx, decoder.LSN, error) {
-	return look(ctx, conn, "pg_current_wal_insert_lsn()")
+func BeginReadUpTo(ctx context.Context, conn *pgx.Conn) (pgx.Tx, decoder.LSN, error) {
+	return beginRead(ctx, conn, "pg_current_wal_insert_lsn()")
 }
 
-func look(ctx context.Context, conn *pgx.Conn, lsnSQL string) (tx pgx.Tx, upto decoder.LSN, err error) {
+func beginRead(ctx context.Context, conn *pgx.Conn, lsnSQL string) (tx pgx.Tx, upto decoder.LSN, err error) {
 	tx, err = conn.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly})
 	if err != nil {
 		return nil, 0, fmt.Errorf("begin reading the tables: %w", err)

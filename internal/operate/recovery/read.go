@@ -44,15 +44,15 @@ type Recovery struct {
 	accepted *accept.Acceptance
 }
 
-// Observe inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
+// Read inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
 // *exitcode.Error.
-func Observe(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) (*Recovery, error) {
+func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) (*Recovery, error) {
 	v, err := verify.New(cfg, log)
 	if err != nil {
 		return nil, err
 	}
 	r := &Recovery{o: o, verifier: v}
-	if err := r.observe(ctx, false); err != nil {
+	if err := r.read(ctx, false); err != nil {
 		r.Close()
 		return nil, errorpolicy.ToExit(err)
 	}
@@ -67,9 +67,9 @@ func (r *Recovery) Close() {
 	}
 }
 
-// observe sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
-func (r *Recovery) observe(ctx context.Context, stuck bool) error {
-	if err := r.survey(ctx); err != nil {
+// read sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
+func (r *Recovery) read(ctx context.Context, stuck bool) error {
+	if err := r.readIncidents(ctx); err != nil {
 		return err
 	}
 	s := &r.State
@@ -78,7 +78,7 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	if stuck && s.Slot == incident.Free {
 		s.Slot, s.SlotWhy = incident.Stuck, "it cannot pass the time in which the publication did not exist"
 	}
-	if err := r.observeOutboxes(ctx); err != nil {
+	if err := r.readOutboxes(ctx); err != nil {
 		return err
 	}
 	if !s.CanCount() {
@@ -102,8 +102,8 @@ func (r *Recovery) observe(ctx context.Context, stuck bool) error {
 	return found.Close()
 }
 
-func (r *Recovery) survey(ctx context.Context) error {
-	a, err := accept.Observe(ctx, r.verifier.Source.Config, r.verifier.Source.Log)
+func (r *Recovery) readIncidents(ctx context.Context) error {
+	a, err := accept.Read(ctx, r.verifier.Source.Config, r.verifier.Source.Log)
 	if err != nil {
 		return err
 	}
@@ -118,8 +118,8 @@ func (r *Recovery) comparison(doubtful bool) verify.Options {
 	return verify.Options{Window: missing.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress}
 }
 
-// observeOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
-func (r *Recovery) observeOutboxes(ctx context.Context) error {
+// readOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.
+func (r *Recovery) readOutboxes(ctx context.Context) error {
 	sql, err := slot.ConnectSQL(ctx, r.verifier.Source.Slot, "recover")
 	if err != nil {
 		return err
