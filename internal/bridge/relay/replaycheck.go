@@ -99,13 +99,14 @@ func (b *Relay) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.
 	if err := errors.Join(err, stream.Close()); err != nil {
 		return err
 	}
-	if cp.Identity != server.Identity {
+	relation := history.Relate(cp, server)
+	if !relation.OfSlot() {
 		return history.OfAnother(cp, server.Identity)
 	}
-	parted := server.Diverged(cp)
-	if parted == nil {
+	if relation != history.Diverged {
 		return nil
 	}
+	parted := server.Diverged(cp)
 	if parted.Events, err = server.LackedEvents(ctx, cp.Source, cp, streams); err != nil {
 		b.Resources.Log.Warn("cannot list the events that the database does not have", "error", err)
 	}

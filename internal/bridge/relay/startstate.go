@@ -82,14 +82,7 @@ func (s startState) choose() (pipeline.StartMode, error) {
 // isForeign reports whether the checkpoint belongs to another database or slot. It is checked before a missing slot counts as
 // dropped, because the hint for a dropped slot would make a copy of the database publish as its original.
 func (s startState) isForeign() bool {
-	known, here := s.checkpoint.Identity, s.here
-	if here.SystemID == "" {
-		here.SystemID = known.SystemID
-	}
-	if s.slot != nil { // the database may have been renamed
-		here.Database = known.Database
-	}
-	return known.DatabaseOID != 0 && here.DatabaseOID != 0 && known != here
+	return history.Relate(s.checkpoint, &history.Server{Identity: s.here, NoSlot: s.slot == nil}).Foreign()
 }
 
 // first decides about rows that are older than the slot. If the slot is yet to be created, empty outboxes prove

@@ -12,13 +12,13 @@ import (
 // Compare returns an error if the checkpoint and the server do not belong to one history. It is called on every connect, because
 // a standby may have been promoted in a failover, or a backup restored, while this process was running.
 func Compare(cp *publish.Checkpoint, s *Server) error {
-	if !cp.Identity.SameSlot(s.Identity) {
+	switch Relate(cp, s) {
+	case Same, Renamed:
+	case OtherSlot, OtherDatabase, Unnamed:
 		return OfAnother(cp, s.Identity)
-	}
-	if parted := s.Diverged(cp); parted != nil {
-		return parted
-	}
-	if cp.Confirmable < s.Confirmed {
+	case Diverged:
+		return s.Diverged(cp)
+	case SlotAhead:
 		return &exitcode.Error{
 			Code: exitcode.NATS,
 			Err: fmt.Errorf("compare checkpoint of source %q: it ends at %s (%s), but the slot was confirmed up to %s: NATS has lost what it acknowledged between the two",

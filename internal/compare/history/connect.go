@@ -16,7 +16,7 @@ func ServerOf(ctx context.Context, stream *slot.Stream, srv *slot.Server, name s
 	sys := stream.System()
 	s := &Server{
 		Identity: publish.Identity{SystemID: sys.ID, DatabaseOID: srv.DatabaseOID, Database: sys.Database, Slot: name},
-		Timeline: sys.Timeline, WALEnd: sys.WALEnd, History: timelines,
+		Timeline: sys.Timeline, WALEnd: sys.WALEnd, History: timelines, NoSlot: srv.Slot == nil,
 	}
 	if srv.Slot != nil {
 		s.Confirmed = srv.Slot.Confirmed

@@ -50,7 +50,7 @@ func (h Horizon) Encode() json.RawMessage {
 // the same ids belong to other transactions.
 func (s *Server) Horizon(cp *publish.Checkpoint) Horizon {
 	h := HorizonOf(cp)
-	if h.XID == 0 || !cp.Identity.SameDatabase(s.Identity) || s.Lacks(event.Position{Timeline: h.Timeline, Commit: h.LSN - 1}) != "" {
+	if h.XID == 0 || !Relate(cp, s).OfDatabase() || s.Lacks(event.Position{Timeline: h.Timeline, Commit: h.LSN - 1}) != "" {
 		return Horizon{}
 	}
 	return h

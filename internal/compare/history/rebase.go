@@ -59,7 +59,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 	switch {
 	case cp == nil:
 		p.noCheckpoint(streams)
-	case !cp.Identity.SameDatabase(s.Identity):
+	case !Relate(cp, s).OfDatabase():
 		p.otherDatabase(cp, s, streams, marks)
 	default:
 		p.keep(cp)
@@ -162,7 +162,7 @@ func (p *Plan) ignoreOrder(streams []Stream) {
 }
 
 func (p *Plan) sameDatabase(cp *publish.Checkpoint, s *Server, streams []Stream, marks *map[string]publish.Mark) {
-	if cp.Identity.Slot != s.Identity.Slot || cp.Identity.Database != s.Identity.Database {
+	if Relate(cp, s) == OtherSlot {
 		p.find("", "the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
 	}
 	diverged := s.Diverged(cp)

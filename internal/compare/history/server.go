@@ -20,6 +20,7 @@ type Server struct {
 	WALEnd    decoder.LSN
 	Confirmed decoder.LSN // the slot's confirmed_flush_lsn
 	History   slot.History
+	NoSlot    bool // the slot does not exist
 	// Fork is the LSN from which the server has written WAL a second time on its timeline; 0 unless FindFork has found that.
 	Fork decoder.LSN
 }

@@ -116,7 +116,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	if a.setCheckpoint(cp, srv); a.State.Slot == incident.Held {
 		return nil
 	}
-	if a.NoSlot != nil && cp != nil && cp.Identity.SameDatabase(srv.Identity) {
+	if a.NoSlot != nil && history.Relate(cp, srv).OfDatabase() {
 		srv.Confirmed = min(cp.Confirmable, srv.WALEnd)
 	} else if a.NoSlot != nil {
 		srv.Confirmed = srv.WALEnd
@@ -140,7 +140,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 		return errorpolicy.FromNATS(err)
 	}
 	kept := cp // nil if it belongs to another database
-	if cp != nil && !cp.Identity.SameDatabase(srv.Identity) {
+	if !history.Relate(cp, srv).OfDatabase() {
 		kept = nil
 	}
 	drifted, catalog, err := a.checkDrift(ctx, kept)
@@ -211,7 +211,7 @@ func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
 }
 
 func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
-	if cp == nil || a.NoSlot != nil || !cp.Identity.SameSlot(srv.Identity) {
+	if a.NoSlot != nil || !history.Relate(cp, srv).OfSlot() {
 		return nil
 	}
 	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
@@ -229,7 +229,7 @@ const lately = time.Minute
 // alive returns an error if the checkpoint belongs to another slot or database whose bridge may
 // be running. A checkpoint that names another server passes, because findOwner has watched it.
 func (a *Acceptance) alive(cp *publish.Checkpoint, srv *history.Server, now time.Time) error {
-	if cp == nil || a.server.Differs(cp) || cp.Identity == srv.Identity || now.Sub(cp.WrittenAt).Abs() > lately {
+	if cp == nil || a.server.Differs(cp) || history.Relate(cp, srv).OfSlot() || now.Sub(cp.WrittenAt).Abs() > lately {
 		return nil
 	}
 	return &exitcode.Error{

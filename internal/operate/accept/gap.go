@@ -32,7 +32,7 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 		}
 	case cp.Phase != "": // the next copy or replay reads the tables
 		return nil
-	case !cp.Identity.SameDatabase(srv.Identity):
+	case !history.Relate(cp, srv).OfDatabase():
 		gap.Why = "the database was replaced"
 	case cp.Confirmable < srv.Confirmed:
 		gap.Why = "the slot was ahead of the checkpoint"

@@ -41,18 +41,19 @@ func (a *Acceptance) setSlot(srv *slot.Server) {
 func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) {
 	s := &a.State
 	a.found = cp
+	relation := history.Relate(cp, srv)
 	switch {
 	case cp == nil || cp.Phase == "":
-	case cp.Phase == pipeline.PhaseReplay && cp.Identity.SameDatabase(srv.Identity):
+	case cp.Phase == pipeline.PhaseReplay && relation.OfDatabase():
 		s.Phase = incident.Replaying
-	case cp.Identity.SameDatabase(srv.Identity) || cp.Identity.SystemID == "": // it has none until the slot exists
+	case relation.OfDatabase() || relation == history.Unnamed:
 		s.Phase = incident.FirstStart
 	}
 	switch {
 	case s.Slot != incident.Held:
 	case s.Phase != incident.Streaming:
 		s.Rival = "wait for the process that holds slot " + s.SlotName + ": it is publishing rows from the tables"
-	case cp == nil || !cp.Identity.SameSlot(srv.Identity):
+	case !relation.OfSlot():
 		s.Rival = "a process holds slot " + s.SlotName + ", but source " + a.source.Config.Source.Name + " has no checkpoint of that slot; " +
 			"if it is this source's bridge, stop it; otherwise correct source.name or slot.name"
 	}
@@ -63,15 +64,15 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 	add := func(k incident.Kind, format string, args ...any) {
 		s.Divergences = append(s.Divergences, k.Incident(fmt.Sprintf(format, args...)))
 	}
-	switch {
+	switch relation := history.Relate(cp, srv); {
 	case cp == nil:
 		add(incident.CheckpointLost, "bucket %s has no key %s%s", publish.Bucket, a.Source, neverStarted+"; if the slot is another environment's, do not go on")
 	case s.Phase == incident.FirstStart:
-	case cp.Identity != srv.Identity:
+	case !relation.OfSlot():
 		add(incident.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)
-	case srv.Diverged(cp) != nil:
+	case relation == history.Diverged:
 		add(incident.HistoryDiverged, "%s", srv.Diverged(cp).Why)
-	case cp.Confirmable < srv.Confirmed && s.Phase == incident.Streaming:
+	case relation == history.SlotAhead && s.Phase == incident.Streaming:
 		add(incident.SlotAhead, "it is confirmed up to %s, and the checkpoint ends at %s; NATS was restored, or the slot was replaced", srv.Confirmed, cp.Confirmable)
 	}
 	s.Unused = cp == nil && s.Slot == incident.Missing

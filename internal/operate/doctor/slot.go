@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -58,9 +58,9 @@ func (f *Facts) ownsSlot() bool {
 	case f.checkpoint == nil || f.server == nil:
 		return false
 	case f.walsender != nil: // it shows the system identifier to every role
-		return f.checkpoint.Identity.SameSlot(f.walsender.Identity)
+		return history.Relate(f.checkpoint, f.walsender).OfSlot()
 	}
-	return f.checkpoint.Identity.SameSlot(publish.Identity{SystemID: f.server.SystemID, DatabaseOID: f.server.DatabaseOID, Slot: f.slot.Slot})
+	return f.server.SystemID != "" && history.Relate(f.checkpoint, history.Named(f.server, f.slot.Slot)).OfSlot()
 }
 
 // otherSlot returns the step that configures a free slot name and leaves the existing slot alone.
@@ -132,7 +132,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 	if err == nil {
 		return one(ok("the checkpoint of source %s belongs to this database", cp.Source))
 	}
-	if !cp.Identity.SameDatabase(f.walsender.Identity) {
+	if !history.Relate(cp, f.walsender).OfDatabase() {
 		return one(found(Fail, oneLine(err), step(Config, "source.name: %s", f.otherSource()), step(Do, "%s", exitcode.Hint(err))))
 	}
 	return one(found(Fail, oneLine(err), append(f.recover(), step(Do, "%s", exitcode.Hint(err)))...))

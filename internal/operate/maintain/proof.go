@@ -149,13 +149,9 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	if cp == nil {
 		return nil, m.unproven("there is none, so nothing shows what was published", "start the bridge: tidegate run")
 	}
-	here := publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: m.Source.Slot.Slot}
-	if here.SystemID == "" { // the role may not read it
-		here.SystemID = cp.Identity.SystemID
-	}
-	switch {
-	case !cp.Identity.SameSlot(here):
-		return nil, history.OfAnother(cp, here)
+	switch here := history.Named(srv, m.Source.Slot.Slot); {
+	case !history.Relate(cp, here).OfSlot():
+		return nil, history.OfAnother(cp, here.Identity)
 	case cp.Phase != "":
 		return nil, m.unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
 	case m.now.Sub(cp.AcceptedAt) < m.Source.Config.Retention.Keep:

@@ -134,7 +134,7 @@ func (s *State) checkHistory(ctx context.Context, srv *slot.Server) error {
 	if err != nil {
 		return err
 	}
-	if known := s.Checkpoint.Identity; known.SystemID != "" && !known.SameSlot(server.Identity) {
+	if history.Relate(s.Checkpoint, server).Foreign() {
 		return history.OfAnother(s.Checkpoint, server.Identity)
 	}
 	if f := Lost(s.Checkpoint, server); f != nil {

@@ -149,17 +149,17 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	if cp == nil || cp.Phase != PhaseReplay {
 		return nil, errorpolicy.ErrConcurrentStart
 	}
-	if cp.Identity != srv.Identity {
+	switch relation := history.Relate(cp, srv); {
+	case !relation.OfSlot():
 		return nil, history.OfAnother(cp, srv.Identity)
-	}
-	if parted := srv.Diverged(cp); parted != nil {
-		return nil, s.addMissingEvents(ctx, cp, srv, parted)
+	case relation == history.Diverged:
+		return nil, s.addMissingEvents(ctx, cp, srv, srv.Diverged(cp))
 	}
 	next := *cp
 	if srv.Horizon(cp).XID == 0 { // once the WAL has grown, that could not be seen any more
 		next.Horizon = nil
 	}
-	next.Confirmable, next.WrittenAt = s.confirmed, time.Now()
+	next.Identity, next.Confirmable, next.WrittenAt = srv.Identity, s.confirmed, time.Now()
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON
 	}
