@@ -1,6 +1,8 @@
 package arch
 
 import (
+	"go/ast"
+	"go/types"
 	"os"
 	"regexp"
 	"slices"
@@ -8,44 +10,72 @@ import (
 	"testing"
 )
 
-// outsideTheProgram lists the folders that have no line in the table of packages.
+// outsideTheProgram lists the folders that have no line in the tree of packages.
 var outsideTheProgram = []string{"bench", "examples", "test", "internal/arch", "internal/testkit", "decoder/testdata"}
 
-// layers returns the packages of each line of the table in docs/architecture.md. A name that ends with a slash stands for a whole folder.
-func layers(t *testing.T) (lines [][]string) {
+// treeOrder returns the packages of the tree in docs/architecture.md, from top to bottom. A name that ends with a slash is a folder, and the
+// lines that are indented below it are in that folder.
+func treeOrder(t *testing.T) (packages []string) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "\n## Packages\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, cell := range regexp.MustCompile("(?m)^\\| `([^|]+)` \\|").FindAllStringSubmatch(section, -1) {
-		lines = append(lines, strings.Split(cell[1], "`, `"))
+	_, tree, _ := strings.Cut(string(page), "\n## Packages\n")
+	_, tree, _ = strings.Cut(tree, "```text\n")
+	tree, _, _ = strings.Cut(tree, "```")
+	var folders []string
+	for _, line := range regexp.MustCompile(`(?m)^((?:  )*)(\S+)`).FindAllStringSubmatch(tree, -1) {
+		if folders = append(folders[:len(line[1])/2], line[2]); !strings.HasSuffix(line[2], "/") {
+			packages = append(packages, strings.Join(folders, ""))
+		}
 	}
-	return lines
+	return packages
 }
 
 func TestNoImportRunsUpward(t *testing.T) {
-	lines := layers(t)
-	lineOf := func(pkg string) int {
-		return slices.IndexFunc(lines, func(names []string) bool {
-			return slices.ContainsFunc(names, func(name string) bool {
-				return name == pkg || strings.HasSuffix(name, "/") && strings.HasPrefix(pkg, name)
-			})
-		})
+	order := treeOrder(t)
+	for _, pkg := range order {
+		if _, err := os.Stat("../../" + pkg); err != nil {
+			t.Errorf("the tree in docs/architecture.md has a package that does not exist: %v", err)
+		}
 	}
 	for _, f := range source(t) {
 		if slices.ContainsFunc(outsideTheProgram, func(folder string) bool { return under(f.pkg, folder) }) {
 			continue
 		}
-		own := lineOf(f.pkg)
+		own := slices.Index(order, f.pkg)
 		if own < 0 {
-			t.Errorf("%s: the table in docs/architecture.md lacks package %s", f.path, f.pkg)
+			t.Errorf("%s: the tree in docs/architecture.md lacks package %s", f.path, f.pkg)
 		}
 		for _, name := range f.imports {
-			if pkg, ours := strings.CutPrefix(name, module+"/"); ours && lineOf(pkg) < own {
+			if pkg, ours := strings.CutPrefix(name, module+"/"); ours && slices.Index(order, pkg) < own {
 				t.Errorf("%s imports %s, which stands above it in docs/architecture.md", f.path, pkg)
+			}
+		}
+	}
+}
+
+func TestInternalHasFewEntries(t *testing.T) {
+	if entries, err := os.ReadDir(".."); err != nil || len(entries) > 20 {
+		t.Errorf("internal/ has %d entries (%v): put a new package into one of its groups", len(entries), err)
+	}
+}
+
+// A reader would have to search several packages for the methods that a struct inherits from one of these.
+func TestLargeTypesAreNotEmbedded(t *testing.T) {
+	for _, f := range source(t) {
+		for node := range ast.Preorder(f.tree) {
+			s, ok := node.(*ast.StructType)
+			if !ok {
+				continue
+			}
+			for _, field := range s.Fields.List {
+				name := strings.TrimPrefix(types.ExprString(field.Type), "*")
+				isLarge := func(large string) bool { return large == name || large == f.name+"."+name }
+				if len(field.Names) == 0 && slices.ContainsFunc([]string{"pipeline.Session", "instance.Resources", "source.Source"}, isLarge) {
+					t.Errorf("%s embeds %s: make it a named field", f.at(field), name)
+				}
 			}
 		}
 	}

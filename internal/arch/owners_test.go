@@ -8,17 +8,7 @@ import (
 	"testing"
 )
 
-func TestBridgeDoesNotImportOperate(t *testing.T) {
-	files, seen := source(t), map[string]bool{}
-	for _, f := range files {
-		if under(f.pkg, "internal/bridge") && !seen[f.pkg] {
-			seen[f.pkg] = true
-			checkImports(t, files, f.pkg, []ban{{module + "/internal/operate", "commands use the bridge"}})
-		}
-	}
-}
-
-func TestOnlyTableAsksForTheColumnsOfAnEvent(t *testing.T) {
+func TestOnlyOutboxSQLAsksForTheColumnsOfAnEvent(t *testing.T) {
 	onlyIn(t, "internal/outboxsql", func(s *ast.SelectorExpr) bool {
 		return slices.Contains([]string{"IDColumn", "AggregateColumns", "CreatedAtColumn"}, s.Sel.Name)
 	})
