@@ -10,10 +10,10 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/spf13/cobra"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -246,7 +246,7 @@ func backlogText(b *slotmonitor.Backlog) string {
 func printRole(line liner, b *slotmonitor.Bridge) {
 	line("bridge", "%s", strings.TrimSpace(b.Role+" "+b.Holder))
 	for _, p := range append(b.Problems, b.Degraded...) {
-		if p.What != relay.ProblemUnsent { // the level's reasons have it
+		if p.What != health.ProblemUnsent { // the level's reasons have it
 			line("", "%s: %s (for %s)", p.What, p.Why, slotmonitor.Span(time.Since(p.Since)))
 		}
 	}
@@ -254,7 +254,7 @@ func printRole(line liner, b *slotmonitor.Bridge) {
 
 func printBridge(line liner, b *slotmonitor.Bridge) {
 	brief := *b // tables have lines of their own
-	brief.Degraded = slices.DeleteFunc(slices.Clone(b.Degraded), func(p slotmonitor.Problem) bool { return p.What == pipeline.ProblemTables })
+	brief.Degraded = slices.DeleteFunc(slices.Clone(b.Degraded), func(p health.Problem) bool { return p.What == health.ProblemTables })
 	printRole(line, &brief)
 	if b.Role == "active" {
 		line("in flight", "%d rows, %s of %s; %s rows per second", b.Rows, slotmonitor.Size(slotmonitor.Number(b.Bytes)), slotmonitor.Size(slotmonitor.Number(b.Budget)), b.Rate.Count())

@@ -3,6 +3,8 @@ package slotmonitor
 import (
 	"fmt"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
 // Bridge is what a running bridge reports about itself. Where rows wait in the pipeline cannot be seen in the database.
@@ -14,9 +16,9 @@ type Bridge struct {
 	Holder string    `json:"holder,omitempty"`
 	Ready  bool      `json:"ready"` // as /readyz
 
-	NATSDown string    `json:"nats_down,omitempty"` // why NATS is not connected; "" if it is
-	Problems []Problem `json:"problems"`            // keep rows from being published
-	Degraded []Problem `json:"degraded,omitempty"`
+	NATSDown string           `json:"nats_down,omitempty"` // why NATS is not connected; "" if it is
+	Problems []health.Problem `json:"problems"`            // keep rows from being published
+	Degraded []health.Problem `json:"degraded,omitempty"`
 
 	// Stage is where rows were waiting in most recent samples: decode, lookup, publish or checkpoint; "": nowhere.
 	Stage     string `json:"stage,omitempty"`
@@ -36,34 +38,15 @@ type Bridge struct {
 	Heartbeat     Number `json:"heartbeat_seconds"`
 }
 
-// Problem is a fault in one part of the bridge.
-type Problem struct {
-	What  string    `json:"what"`
-	Why   string    `json:"why"`
-	Since time.Time `json:"since"`
-}
-
 // problem returns the problem that the bridge reports under a name.
-func (b *Bridge) problem(what string) (Problem, bool) {
+func (b *Bridge) problem(what string) (health.Problem, bool) {
 	for _, p := range b.Problems {
 		if p.What == what {
 			return p, true
 		}
 	}
-	return Problem{}, false
+	return health.Problem{}, false
 }
-
-// Names under which a bridge reports its problems.
-const (
-	ProblemSession    = "session"
-	ProblemNATS       = "nats"
-	ProblemPublish    = "publish"
-	ProblemLookup     = "lookup"
-	ProblemCheckpoint = "checkpoint"
-	ProblemDrift      = "drift"
-	ProblemParking    = "parking"
-	ProblemConsumers  = "consumers"
-)
 
 // Stages of the pipeline, in the order in which a row passes them.
 const (

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
 // Cause is a reason why a slot retains WAL.
@@ -91,7 +93,7 @@ func natsDown(f Facts) (Cause, bool) {
 		return Cause{}, false
 	}
 	why := f.Bridge.NATSDown
-	if p, ok := f.Bridge.problem(ProblemNATS); ok && why == "" {
+	if p, ok := f.Bridge.problem(health.ProblemNATS); ok && why == "" {
 		why = p.Why
 	}
 	return Cause{CauseNATSDown, "NATS down: " + why}, why != ""
@@ -102,7 +104,7 @@ func natsDown(f Facts) (Cause, bool) {
 // WAL from its start on.
 func commitWaits(f Facts) (Cause, bool) {
 	if f.Bridge != nil {
-		if p, ok := f.Bridge.problem(ProblemLookup); ok && strings.HasPrefix(p.Why, "commit of xid") {
+		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && strings.HasPrefix(p.Why, "commit of xid") {
 			return Cause{CauseCommitWaits, p.Why + f.standbys()}, true
 		}
 	}
@@ -142,7 +144,7 @@ func noSession(f Facts) (Cause, bool) {
 	if f.Bridge == nil || !f.Mine || !f.exists() || f.Slot.Holder != nil {
 		return Cause{}, false
 	}
-	if p, ok := f.Bridge.problem(ProblemSession); ok {
+	if p, ok := f.Bridge.problem(health.ProblemSession); ok {
 		return Cause{CauseNoSession, "the bridge does not read the slot: " + p.Why}, true
 	}
 	return Cause{CauseNoSession, "the bridge is running but does not read the slot"}, f.Report.Inactive >= Number(longOpen.Seconds())
@@ -206,7 +208,7 @@ func slow(f Facts) (Cause, bool) {
 	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
 		return Cause{CauseSlow, "the pipeline has not responded for " + Span(quiet)}, true
 	}
-	for _, what := range []string{ProblemPublish, ProblemConsumers, ProblemLookup, ProblemCheckpoint, ProblemParking, ProblemDrift} {
+	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {
 		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, "commit of xid") {
 			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
 		}

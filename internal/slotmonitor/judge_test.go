@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -196,7 +198,7 @@ func facts() Facts {
 
 func TestEachCauseIsReported(t *testing.T) {
 	problem := func(what, why string) func(*Facts) {
-		return func(f *Facts) { f.Bridge.Problems = []Problem{{What: what, Why: why}} }
+		return func(f *Facts) { f.Bridge.Problems = []health.Problem{{What: what, Why: why}} }
 	}
 	open := func(b slot.Blocker, age time.Duration) func(*Facts) {
 		return func(f *Facts) { f.View.Open = []Open{{b, noon.Add(-age)}} }
@@ -214,20 +216,20 @@ func TestEachCauseIsReported(t *testing.T) {
 		{"bridge down", []func(*Facts){release, func(f *Facts) { f.Bridge, f.Report.Inactive = nil, 90 }}, CauseBridgeDown, "bridge down: the slot has been inactive for 1m30s"},
 		{"bridge down, duration unknown", []func(*Facts){release, func(f *Facts) { f.Bridge, f.Report.Inactive = nil, Unknown() }}, CauseBridgeDown, "bridge down: the slot is inactive"},
 		{"another program's slot", []func(*Facts){release, func(f *Facts) { f.Bridge, f.Mine, f.Report.Inactive = nil, false, 90 }}, CauseUnread, "the slot has been inactive for 1m30s"},
-		{"no session", []func(*Facts){release, problem(ProblemSession, "connection refused")}, CauseNoSession, "connection refused"},
+		{"no session", []func(*Facts){release, problem(health.ProblemSession, "connection refused")}, CauseNoSession, "connection refused"},
 		{"between two sessions", []func(*Facts){release, func(f *Facts) { f.Report.Inactive = 3 }}, "", ""},
 		{"NATS down", []func(*Facts){func(f *Facts) { f.Bridge.NATSDown = "EOF" }}, CauseNATSDown, "NATS down: EOF"},
-		{"NATS down from the start", []func(*Facts){release, problem(ProblemNATS, "no servers available")}, CauseNATSDown, "no servers available"},
+		{"NATS down from the start", []func(*Facts){release, problem(health.ProblemNATS, "no servers available")}, CauseNATSDown, "no servers available"},
 		{"slow sink", []func(*Facts){func(f *Facts) { f.Bridge.Stage, f.Bridge.Rows, f.Bridge.Rate = StagePublish, 4096, 12 }}, CauseSlow, "stage publish: 4096 rows waiting, 12 rows/s"},
 		{"slow sink, budget full", []func(*Facts){func(f *Facts) { f.Bridge.Stage, f.Bridge.Paused, f.Bridge.Budget = StagePublish, true, 64*mib }}, CauseSlow, "the memory budget of 64 MiB is full"},
 		{"slow look-ups", []func(*Facts){func(f *Facts) { f.Bridge.Stage = StageLookup }}, CauseSlow, "stage lookup"},
-		{"stream full", []func(*Facts){problem(ProblemPublish, "the stream does not accept messages: stream_full")}, CauseSlow, "publish: the stream does not accept messages"},
+		{"stream full", []func(*Facts){problem(health.ProblemPublish, "the stream does not accept messages: stream_full")}, CauseSlow, "publish: the stream does not accept messages"},
 		{"busy and up to date", []func(*Facts){func(f *Facts) { f.Bridge.Stage, f.Report.Unconfirmed = StagePublish, mib }}, "", ""},
 		{"hung pipeline", []func(*Facts){func(f *Facts) { f.Bridge.At = noon.Add(-time.Minute) }}, CauseSlow, "has not responded for 1m00s"},
 		{"budget, one hot aggregate", []func(*Facts){func(f *Facts) {
 			f.Bridge.Paused, f.Bridge.Rows, f.Bridge.HotRows, f.Bridge.Bytes, f.Bridge.Budget = true, 1000, 900, 64*mib, 64*mib
 		}}, CausePaused, "900 of them belong to one aggregate"},
-		{"commit waits, by the bridge", []func(*Facts){problem(ProblemLookup, "commit of xid 731 waits for a synchronous standby"), func(f *Facts) { f.View.SynchronousStandbys = "s1" }}, CauseCommitWaits, "xid 731 waits for a synchronous standby (synchronous_standby_names = s1)"},
+		{"commit waits, by the bridge", []func(*Facts){problem(health.ProblemLookup, "commit of xid 731 waits for a synchronous standby"), func(f *Facts) { f.View.SynchronousStandbys = "s1" }}, CauseCommitWaits, "xid 731 waits for a synchronous standby (synchronous_standby_names = s1)"},
 		{"commit waits, by the server", []func(*Facts){func(f *Facts) { f.View.Waiting = []Committer{{99, noon.Add(-20 * time.Second)}} }}, CauseCommitWaits, "commit of pid 99 has waited for a synchronous standby for 20s"},
 		{"commit has waited only briefly", []func(*Facts){func(f *Facts) { f.View.Waiting = []Committer{{99, noon.Add(-time.Second)}} }}, "", ""},
 		{"standby slot unread", []func(*Facts){func(f *Facts) {

@@ -5,11 +5,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
-
-// ProblemContested is the restriction of a bridge whose source, slot or table another environment has tried to take.
-const ProblemContested = "contested"
 
 // contestedFor is how long the restriction outlasts the last attempt. That is long enough for its alert to fire.
 const contestedFor = 20 * time.Minute
@@ -33,7 +32,7 @@ func (r *Resources) Contested(by string, at time.Time) {
 		r.Log.Warn("another environment has tried to take this source; this bridge continues", "rival", by, "hint", "find it, and "+owner.Separate)
 	}
 	c.by, c.at = by, at
-	r.Health.Degrade(ProblemContested, by+" has tried to take this source; "+owner.Separate)
+	r.Health.Degrade(health.ProblemContested, by+" has tried to take this source; "+owner.Separate)
 }
 
 // showContest reports the note of a refused bridge, and ends the restriction after its time.
@@ -44,6 +43,6 @@ func (r *Resources) showContest(ctx context.Context) {
 	r.contest.mu.Lock()
 	defer r.contest.mu.Unlock()
 	if time.Since(r.contest.at) > contestedFor {
-		r.Health.Degrade(ProblemContested, "")
+		r.Health.Degrade(health.ProblemContested, "")
 	}
 }

@@ -7,9 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -18,8 +19,6 @@ var ErrStreamChanged = errors.New("settings of a stream changed")
 
 // CheckEvery is the interval at which the streams are checked.
 const CheckEvery = 1500 * time.Millisecond
-
-const problemConsumers = slotmonitor.ProblemConsumers
 
 // FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
 // error when ctx ends.
@@ -56,12 +55,12 @@ func (r *Resources) CheckSettings(ctx context.Context) error {
 		}
 	}
 	if problem == "" {
-		r.Health.Clear(problemConsumers)
+		r.Health.Clear(health.ProblemConsumers)
 	} else if ctx.Err() == nil {
-		if !r.Health.Reported(problemConsumers) {
+		if !r.Health.Reported(health.ProblemConsumers) {
 			r.Log.Warn("rows wait for a consumer", "reason", problem)
 		}
-		r.Health.Report(problemConsumers, problem)
+		r.Health.Report(health.ProblemConsumers, problem)
 	}
 	return nil
 }

@@ -3,11 +3,10 @@ package instance
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
-
-// ProblemGap is the restriction of a bridge while rows may be missing because of an incident.
-const ProblemGap = "gap"
 
 // ShowGap reads whether the source has an open gap, and reports it.
 func (r *Resources) ShowGap(ctx context.Context) error {
@@ -22,7 +21,7 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	if was := r.hasGap.Swap(gap != nil); !was && gap != nil {
 		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", source.GapHint)
 	}
-	r.Health.Degrade(ProblemGap, why)
+	r.Health.Degrade(health.ProblemGap, why)
 	return nil
 }
 

@@ -3,7 +3,7 @@ package instance
 import (
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
 // ParkedStats counts unresolved rows: Parked those that cannot be published, Rows also those that wait behind them.
@@ -26,23 +26,20 @@ func (s *ParkedStats) Add(at time.Time, waits bool) {
 func (r *Resources) ShowParked(stats ParkedStats, why string) {
 	r.Metrics.SetParked(stats.Rows, stats.Oldest)
 	r.Parked.Store(&stats)
-	r.Health.Degrade(ProblemParked, why)
+	r.Health.Degrade(health.ProblemParked, why)
 }
 
 // ShowParkingFull reports that there is no room to park more rows, or withdraws that.
 func (r *Resources) ShowParkingFull(full bool) {
 	if !full {
-		r.Health.Clear(slotmonitor.ProblemParking)
+		r.Health.Clear(health.ProblemParking)
 		return
 	}
-	if !r.Health.Reported(slotmonitor.ProblemParking) {
+	if !r.Health.Reported(health.ProblemParking) {
 		r.Log.Error("park.max_rows or the bucket's size reached; publishing is paused", "max_rows", r.Config.Park.MaxRows)
 	}
-	r.Health.Report(slotmonitor.ProblemParking, ParkingFull)
+	r.Health.Report(health.ProblemParking, ParkingFull)
 }
-
-// ProblemParked is the restriction of a bridge that has parked rows. The bridge itself works.
-const ProblemParked = "parked"
 
 // ParkingFull explains that there is no room to park more rows.
 const ParkingFull = "park.max_rows is reached, or 3/4 of the bucket's max_bytes: nothing more is published until parked rows are retried or discarded (tidegate parked list), discarded rows are removed from the bucket (tidegate parked forget), or the limit is raised"

@@ -16,7 +16,6 @@ import (
 var errStreamFull = errors.New("the stream is full")
 
 const (
-	problemPublish = "publish"
 	// retryFull is how long an outbox is left out after its stream has refused a whole batch.
 	retryFull = 200 * time.Millisecond
 	// forgetFull, plus poll.max_delay, is how long a stream counts as full after a refusal. Another instance may have published the rows.
@@ -58,8 +57,8 @@ func (f *fullStreams) record(t *table, stored int, full bool) {
 		why["the stream does not accept messages: "+publish.ReasonStreamFull+" in "+o.stream] = true
 	}
 	if len(why) == 0 {
-		f.health.Clear(problemPublish)
+		f.health.Clear(health.ProblemPublish)
 	} else {
-		f.health.Report(problemPublish, strings.Join(slices.Sorted(maps.Keys(why)), "; "))
+		f.health.Report(health.ProblemPublish, strings.Join(slices.Sorted(maps.Keys(why)), "; "))
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -92,7 +94,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		why = "this instance does not publish " + t.Table.Name + " until those with a different mapping have stopped"
 	}
 	if p.first {
-		p.res.Health.Degrade("mapping of "+t.Table.Name, why)
+		p.res.Health.Degrade(health.ProblemMapping+" of "+t.Table.Name, why)
 	}
 	if errors.Is(err, publish.ErrChanged) { // the next call reads it again
 		return nil

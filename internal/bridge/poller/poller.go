@@ -129,7 +129,7 @@ func (p *Poller) loop(ctx context.Context) error {
 	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay
 	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age
 		if p.proven.Add(1) == pollers {
-			p.res.Health.Clear("session")
+			p.res.Health.Clear(health.ProblemSession)
 		}
 	})
 	for delay := least; ; {

@@ -7,9 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -167,7 +168,7 @@ func TestPublishingPausesWhileParkedRowsFillTheBucket(t *testing.T) {
 	e.insert("b", 2, 10)
 	b := e.start(config) // it finds the bucket full
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		return slices.ContainsFunc(b.Status().Bridge.Problems, func(p slotmonitor.Problem) bool { return p.What == slotmonitor.ProblemParking })
+		return slices.ContainsFunc(b.Status().Bridge.Problems, func(p health.Problem) bool { return p.What == health.ProblemParking })
 	}, "the status reports that publishing is paused")
 	if stored := e.stored("b"); stored != "" {
 		t.Errorf("row %s was published", stored)

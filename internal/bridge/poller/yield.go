@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -38,7 +40,7 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 		_, err = p.sql.Exec(ctx, "rollback")
 	}
 	if p.first {
-		p.res.Health.Degrade("lock on "+t.Table.Name, why)
+		p.res.Health.Degrade(health.ProblemLock+" on "+t.Table.Name, why)
 	}
 	return locked, err
 }

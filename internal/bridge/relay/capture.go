@@ -30,7 +30,7 @@ func (b *Relay) watchCaptures(ctx context.Context) {
 			b.Resources.Log.Warn("capture needs attention", "error", why, "hint", "run tidegate doctor")
 		}
 		reported = why
-		b.Resources.Health.Degrade("capture", why)
+		b.Resources.Health.Degrade(health.ProblemCapture, why)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -20,9 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
-
-// problemOwner is the problem of a bridge that waits, because the source is published from another server.
-const problemOwner = "owner"
 
 // findServer records the server that postgres.url leads to.
 func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
@@ -37,7 +35,7 @@ func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
 func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
 	rival, err := b.Resources.Source.Records(b.Resources.Conn).FindRival(ctx, b.Resources.Guard, &b.Resources.Server)
 	if rival == nil {
-		b.Resources.Health.Clear(problemOwner)
+		b.Resources.Health.Clear(health.ProblemOwner)
 		return err
 	}
 	if b.oneShot || b.replay != nil {
@@ -51,16 +49,16 @@ func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
 	}
 	if cp, err := b.Resources.Conn.ReadCheckpoint(ctx, rival.Source); err != nil {
 		return errorpolicy.FromNATS(err)
-	} else if cp != nil && (startState{checkpoint: cp, slot: srv.Slot, here: b.identity(srv)}).isForeign() {
+	} else if history.Relate(cp, history.Named(srv, b.Resources.Source.Slot.Slot)).Foreign() {
 		return rival.Exit()
 	}
 	if b.refused.At.IsZero() {
 		b.Resources.Log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
 	}
 	b.refused = owner.Contest{Owner: rival.Owner, Rival: rival.Here, At: time.Now()}
-	b.Resources.Health.Clear("session")
+	b.Resources.Health.Clear(health.ProblemSession)
 	b.Resources.Health.SetRole(health.RoleStandby, rival.Owner.String())
-	b.Resources.Health.Report(problemOwner, rival.Error()+"; "+rival.Hint())
+	b.Resources.Health.Report(health.ProblemOwner, rival.Error()+"; "+rival.Hint())
 	return errStartAgain
 }
 
@@ -133,7 +131,7 @@ func (b *Relay) readHistory(ctx context.Context, srv *slot.Server) error {
 }
 
 func (b *Relay) namesSlot(cp *publish.Checkpoint, srv *slot.Server) bool {
-	return cp != nil && cp.Identity.DatabaseOID != 0 && !(startState{checkpoint: cp, slot: srv.Slot, here: b.identity(srv)}).isForeign()
+	return history.Relate(cp, history.Named(srv, b.Resources.Source.Slot.Slot)).OfSlot()
 }
 
 // isUnproven reports whether nothing shows that a slot is this source's. The checkpoint of a first start names no slot until that is

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -46,7 +45,7 @@ func newFullParkingEnv(t *testing.T, config string, before func(e *parkingEnv)) 
 }
 
 // problem returns the problem that the bridge reports about parking, or nil.
-func (e *fullParkingEnv) problem() *slotmonitor.Problem {
+func (e *fullParkingEnv) problem() *health.Problem {
 	for _, p := range e.relay.Status().Bridge.Problems {
 		if p.What == "parking" {
 			return &p

@@ -155,7 +155,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if link := b.Resources.Link.State(); b.Resources.Conn != nil && !link.Up {
 			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 		}
-		b.Resources.Health.Report("session", err.Error())
+		b.Resources.Health.Report(health.ProblemSession, err.Error())
 		log := b.Resources.Log
 		if hint := publish.Explain(err); side == string(errorpolicy.SideNATS) && hint != "" {
 			log = log.With("hint", hint)

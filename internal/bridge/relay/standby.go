@@ -22,7 +22,7 @@ var errStartAgain = errors.New("start again")
 // the instance that holds it publishes.
 func (b *Relay) standBy(ctx context.Context) error {
 	b.Resources.Metrics.Active.Set(0)
-	b.Resources.Health.Clear("session")
+	b.Resources.Health.Clear(health.ProblemSession)
 	last := 0
 	err := slot.WaitFree(ctx, b.Resources.Source.Slot, func(h slot.Holder) {
 		b.Resources.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
@@ -52,7 +52,7 @@ const replayPoll = time.Second
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
 	b.Resources.Metrics.Active.Set(0)
-	b.Resources.Health.Clear("session")
+	b.Resources.Health.Clear(health.ProblemSession)
 	b.Resources.Health.SetRole(health.RoleStandby, why.Error())
 	if b.replaySeenAt != why.since {
 		b.replaySeenAt = why.since

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
@@ -231,7 +233,7 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 	}
 	at := b.Resources.Source.Slot
 	at.CreateWaits = b.logBlockers()
-	defer b.Resources.Health.Clear(problemSlot)
+	defer b.Resources.Health.Clear(health.ProblemSlot)
 	created, err := slot.CreateSlot(ctx, at, next != pipeline.ModeCreate)
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code == "42710" { // duplicate_object
@@ -244,14 +246,11 @@ func (b *Relay) createSlot(ctx context.Context, next pipeline.StartMode, sql *pg
 	return created, nil
 }
 
-// problemSlot is the health problem that is reported while the creation of the slot waits.
-const problemSlot = "slot"
-
 // logBlockers returns a function that logs and reports the open transactions for which the creation of the slot waits.
 func (b *Relay) logBlockers() func([]slot.Blocker) {
 	last := ""
 	return func(open []slot.Blocker) {
-		b.Resources.Health.Report(problemSlot, "slot creation is waiting for open transactions: "+open[0].String())
+		b.Resources.Health.Report(health.ProblemSlot, "slot creation is waiting for open transactions: "+open[0].String())
 		if open[0].XID != last {
 			last = open[0].XID
 			b.Resources.Log.Warn("slot creation is waiting for open transactions", "slot", b.Resources.Source.Slot.Slot, "oldest", open[0].String(), "transactions", len(open))
@@ -352,5 +351,5 @@ func (b *Relay) ensureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*p
 
 // identity returns the identity of the slot as far as SQL shows it: SystemID is empty if the role cannot read it.
 func (b *Relay) identity(srv *slot.Server) publish.Identity {
-	return publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: b.Resources.Source.Slot.Slot}
+	return history.Named(srv, b.Resources.Source.Slot.Slot).Identity
 }

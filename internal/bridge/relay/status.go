@@ -67,7 +67,7 @@ func (b *Relay) own() slotmonitor.Bridge {
 	if b.Resources.Source.Polls() {
 		g.Slot = ""
 	}
-	g.Problems, g.Degraded, g.Budget = problemsOf(r.Problems), problemsOf(r.Degraded), b.Resources.Config.Publish.MaxInFlightBytes
+	g.Problems, g.Degraded, g.Budget = r.Problems, r.Degraded, b.Resources.Config.Publish.MaxInFlightBytes
 	if l := b.Resources.Link.State(); !l.Up {
 		g.NATSDown = l.Why
 	}
@@ -82,14 +82,6 @@ func (b *Relay) own() slotmonitor.Bridge {
 	}
 	g.Heartbeat = b.Resources.Metrics.Heartbeat.Seconds(time.Now())
 	return g
-}
-
-func problemsOf(from []health.Problem) []slotmonitor.Problem {
-	all := make([]slotmonitor.Problem, 0, len(from))
-	for _, p := range from {
-		all = append(all, slotmonitor.Problem(p))
-	}
-	return all
 }
 
 // watchSlot runs the slot monitor until ctx ends, whether or not a session is running.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
@@ -118,7 +120,7 @@ func TestStatusNamesTheTransactionThatBlocksSlotCreation(t *testing.T) {
 	}
 	b := startMonitored(t, cfg)
 	waits := func(st relay.Status) bool {
-		return slices.ContainsFunc(st.Bridge.Problems, func(p slotmonitor.Problem) bool {
+		return slices.ContainsFunc(st.Bridge.Problems, func(p health.Problem) bool {
 			return p.What == "slot" && strings.Contains(p.Why, fmt.Sprintf("pid %d (", writer.PgConn().PID()))
 		})
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -79,7 +78,7 @@ func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
 	testkit.Exec(t, s.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 36000) i")
 	s.awaitMessages(t, "OTHER", 36000)
 	awaitStatus(t, b, "the full stream", func(st relay.Status) bool {
-		return slices.ContainsFunc(st.Bridge.Problems, func(p slotmonitor.Problem) bool {
+		return slices.ContainsFunc(st.Bridge.Problems, func(p health.Problem) bool {
 			return strings.HasSuffix(p.Why, publish.ReasonStreamFull+" in OUTBOX")
 		})
 	})

@@ -19,9 +19,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// ProblemUnsent is the restriction of a bridge whose outboxes have rows that it will not publish by itself.
-const ProblemUnsent = "unsent"
-
 const (
 	unsentInterval = 10 * time.Second
 	unsentTimeout  = 30 * time.Second
@@ -95,5 +92,5 @@ func (b *Relay) showUnsent(before, found []slotmonitor.Unsent) {
 		}
 	}
 	b.Resources.Metrics.Unsent.Set(found)
-	b.Resources.Health.Degrade(ProblemUnsent, strings.Join(all, "; "))
+	b.Resources.Health.Degrade(health.ProblemUnsent, strings.Join(all, "; "))
 }

@@ -87,19 +87,6 @@ type backlogJSON struct {
 	MoreNotDue bool `json:"more_not_due,omitempty"`
 }
 
-// facts is what was found out about all parts. The verdict follows from it.
-type facts struct {
-	bridge      *slotmonitor.Bridge // nil if none answers
-	bridgeErr   string
-	slot        *slotmonitor.Report // nil with a polling source, and if PostgreSQL cannot be read
-	backlog     *slotmonitor.Backlog
-	tables      []tableJSON
-	unsent      []slotmonitor.Unsent
-	postgresErr error
-	natsErr     error
-	streamErrs  []error
-}
-
 // statusTimeout is how long it may take to read the status of all parts.
 const statusTimeout = 8 * time.Second
 
@@ -108,52 +95,50 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var (
-		f    facts
-		out  statusJSON
-		both sync.WaitGroup
+		f, nats status.Facts
+		out     statusJSON
+		both    sync.WaitGroup
 	)
-	both.Go(func() { out.NATS = s.readNATS(ctx, &f) })
-	both.Go(func() { s.readSource(ctx, &f) })
+	both.Go(func() { out.NATS = s.readNATS(ctx, &nats) })
+	both.Go(func() { f, out.Tables = s.readSource(ctx) })
 	both.Wait()
+	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
 	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f)
-	if b := f.backlog; b != nil {
+	b := f.Backlog
+	if f.Slot != nil {
+		b = f.Slot.Backlog
+	}
+	if b != nil {
 		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, b.NotDue, b.MoreNotDue}
 	}
-	if r := f.slot; r != nil && r.Exists {
+	if r := f.Slot; r != nil && r.Exists {
 		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA}
 		if len(r.Causes) > 0 {
 			out.WAL.Cause = r.Causes[0].Text
 		}
 	}
-	out.Verdict, out.Tables = s.judge(&f), f.tables
+	out.Verdict = verdictOf(&f)
 	return &out
 }
 
 // readSource reads the state of the bridge and of PostgreSQL.
-func (s *Server) readSource(ctx context.Context, f *facts) {
+func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []tableJSON) {
 	if s.config.Polls() {
-		st := status.ReadPolled(ctx, s.src, s.Options.Bridge)
-		f.bridge, f.bridgeErr, f.backlog, f.postgresErr = st.Bridge, st.BridgeUnknown, st.Backlog, st.Err
-		f.unsent = st.Unsent
-		return
+		return status.ReadPolled(ctx, s.src, s.Options.Bridge).Facts, nil
 	}
 	st := status.Read(ctx, s.config, s.Options.Bridge)
-	f.bridge, f.bridgeErr, f.slot, f.postgresErr = st.Bridge, st.BridgeUnknown, st.Slot, st.Err
-	f.unsent = st.Unsent
 	for _, t := range st.Tables {
-		f.tables = append(f.tables, tableJSON{t, t.Copied(), st.TablesSaved})
+		tables = append(tables, tableJSON{t, t.Copied(), st.TablesSaved})
 	}
-	if st.Slot != nil {
-		f.backlog = st.Slot.Backlog
-	}
+	return st.Facts, tables
 }
 
-func (s *Server) readNATS(ctx context.Context, f *facts) natsJSON {
+func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 	out := natsJSON{Streams: []streamJSON{}}
 	conn, err := s.nats.answering(ctx)
 	if err != nil {
-		f.natsErr, out.Text = err, err.Error()
+		f.NATSErr, out.Text = err, err.Error()
 		return out
 	}
 	out.Up, out.Text = true, "nats-server "+conn.ServerVersion()
@@ -162,9 +147,9 @@ func (s *Server) readNATS(ctx context.Context, f *facts) natsJSON {
 		state, err := streamState(ctx, conn, c.Name)
 		switch {
 		case errors.Is(err, jetstream.ErrStreamNotFound):
-			f.streamErrs = append(f.streamErrs, &publish.LostError{Stream: c.Name, Reason: "the stream does not exist"})
+			f.StreamErrs = append(f.StreamErrs, &publish.LostError{Stream: c.Name, Reason: "the stream does not exist"})
 		case err != nil:
-			f.streamErrs = append(f.streamErrs, fmt.Errorf("read stream %s: %w", c.Name, err))
+			f.StreamErrs = append(f.StreamErrs, fmt.Errorf("read stream %s: %w", c.Name, err))
 		default:
 			st.Messages, st.Bytes = &state.Msgs, &state.Bytes
 		}
@@ -173,10 +158,10 @@ func (s *Server) readNATS(ctx context.Context, f *facts) natsJSON {
 	return out
 }
 
-func (s *Server) postgresPart(ctx context.Context, f *facts, t *tail) partJSON {
-	if f.postgresErr != nil {
+func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) partJSON {
+	if f.PostgresErr != nil {
 		t.postgres = ""
-		return partJSON{Text: f.postgresErr.Error()}
+		return partJSON{Text: f.PostgresErr.Error()}
 	}
 	if t.postgres == "" {
 		if sql, err := slot.ConnectSQL(ctx, s.src.Slot, "console"); err == nil {
@@ -185,7 +170,7 @@ func (s *Server) postgresPart(ctx context.Context, f *facts, t *tail) partJSON {
 		}
 	}
 	text := "PostgreSQL " + t.postgres
-	if r := f.slot; r != nil {
+	if r := f.Slot; r != nil {
 		state := "inactive"
 		switch {
 		case !r.Exists:
@@ -200,10 +185,10 @@ func (s *Server) postgresPart(ctx context.Context, f *facts, t *tail) partJSON {
 	return partJSON{true, text}
 }
 
-func bridgePart(f *facts) bridgeJSON {
-	b := f.bridge
+func bridgePart(f *status.Facts) bridgeJSON {
+	b := f.Bridge
 	if b == nil {
-		return bridgeJSON{partJSON: partJSON{Text: f.bridgeErr}}
+		return bridgeJSON{partJSON: partJSON{Text: f.BridgeUnknown}}
 	}
 	text := b.Role
 	if b.Holder != "" {

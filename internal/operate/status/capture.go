@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -28,6 +27,6 @@ func (s *Summary) addCaptures(ctx context.Context, cfg *config.Config) {
 		return
 	}
 	for _, f := range faults {
-		s.raise(slotmonitor.Warn, f.Table+": "+f.Why+"; run tidegate doctor")
+		s.Facts.Captures = append(s.Facts.Captures, f.Table+": "+f.Why)
 	}
 }

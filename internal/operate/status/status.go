@@ -36,7 +36,12 @@ const BetweenLooks = time.Second
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
-	defer st.summarize()
+	defer func() {
+		f := &st.Facts
+		f.Config, f.Bridge, f.BridgeUnknown, f.Slot, f.PostgresErr = cfg, st.Bridge, st.BridgeUnknown, st.Slot, st.Err
+		f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
+		st.summarize()
+	}()
 	defer st.readTables(ctx, cfg)
 	st.addCaptures(ctx, cfg)
 	answer, err := Ask(ctx, cfg, listen)
@@ -93,7 +98,11 @@ type Polled struct {
 // ReadPolled returns the status of a source without a slot.
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
 	st := &Polled{}
-	defer st.summarize(src.Config)
+	defer func() {
+		f := &st.Facts
+		f.Config, f.Bridge, f.BridgeUnknown, f.Backlog, f.PostgresErr = src.Config, st.Bridge, st.BridgeUnknown, st.Backlog, st.Err
+		st.summarize()
+	}()
 	st.addCaptures(ctx, src.Config)
 	if answer, err := Ask(ctx, src.Config, listen); err != nil {
 		st.BridgeUnknown = err.Error()

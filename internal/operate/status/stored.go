@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -39,6 +37,6 @@ func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
 		return src.Records(conn).ReadGap(ctx)
 	})
 	if gap != nil {
-		s.raise(slotmonitor.Warn, incident.GapOpen.Incident(gap.String()).What+"; "+source.GapHint)
+		s.Facts.Gap = gap.String()
 	}
 }

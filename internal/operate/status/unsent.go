@@ -15,14 +15,14 @@ import (
 
 // addUnsent adds the rows that nothing will publish. Only an active bridge counts them.
 func (s *Summary) addUnsent(ctx context.Context, cfg *config.Config, answer *relay.Status) {
-	if s.Unsent = answer.Unsent; answer.Bridge.Role == string(health.RoleStandby) {
+	if s.Facts.Unsent = answer.Unsent; answer.Bridge.Role == string(health.RoleStandby) {
 		s.countUnsent(ctx, cfg)
 	}
 }
 
 // countUnsent counts them in this process. It adds what it can read within storedTimeout.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
-	s.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
+	s.Facts.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
 		sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent")
 		if err != nil {
 			return nil, err
@@ -30,18 +30,4 @@ func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 		defer source.CloseSQL(ctx, sql)
 		return (&unsent.Counter{Source: src, Timeout: storedTimeout / 3}).Count(ctx, sql, conn)
 	})
-}
-
-func (s *Summary) raiseUnsent() {
-	for _, u := range s.Unsent {
-		s.raise(UnsentLevel(u), u.String())
-	}
-}
-
-// UnsentLevel returns the level of unsent rows. It is critical if the slot has missed ordinary inserts.
-func UnsentLevel(u slotmonitor.Unsent) slotmonitor.Level {
-	if u.Reason == unsent.PassedOver {
-		return slotmonitor.Critical
-	}
-	return slotmonitor.Warn
 }

@@ -47,7 +47,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 
 // label returns the first word of a problem's name. The rest names a table or a copy, and would make the label's values unbounded.
 func label(what string) string {
-	if what == "table check" { // its first word would be mistaken for the restriction "tables"
+	if what == ProblemTableCheck { // its first word would be mistaken for the restriction "tables"
 		return "table_check"
 	}
 	first, _, _ := strings.Cut(what, " ")

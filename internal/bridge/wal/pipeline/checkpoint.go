@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
@@ -129,7 +131,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 			return err
 		}
 		s.notBefore = now.Add(checkpointRetry)
-		s.Resources.Health.Report(problemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+err.Error())
+		s.Resources.Health.Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+err.Error())
 		s.Log.Warn("checkpoint write failed; retrying", "error", err, "retry_in", checkpointRetry.String())
 		return nil
 	}
@@ -137,7 +139,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 	s.saved, s.savedRows, s.savedAt, s.catalog, s.savedEdits = c.checkpoint, c.rows, now, c.catalog, c.edits
 	s.horizons.saved = history.HorizonOf(&s.saved)
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
-	s.Resources.Health.Clear(problemCheckpoint)
+	s.Resources.Health.Clear(health.ProblemCheckpoint)
 	s.Publisher.Covered(c.rows, now)
 	s.confirm()
 	if opens {

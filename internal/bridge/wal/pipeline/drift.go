@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
@@ -37,10 +39,10 @@ func (s *Session) watchDrift(work context.Context) error {
 	}
 	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
 		if err == nil {
-			s.Resources.Health.Clear(problemDrift)
+			s.Resources.Health.Clear(health.ProblemDrift)
 			return
 		}
-		s.Resources.Health.Report(problemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
+		s.Resources.Health.Report(health.ProblemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
 	})
 }
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -29,23 +31,23 @@ func (s *Session) report(now time.Time) {
 	doubt, uncertain := s.Publisher.Uncertain()
 	switch {
 	case uncertain:
-		h.Report(problemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
+		h.Report(health.ProblemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
 	case probing:
-		h.Report(problemPublish, "the stream does not accept messages: "+reason+" in "+strings.Join(s.Publisher.Refusing(), ", "))
+		h.Report(health.ProblemPublish, "the stream does not accept messages: "+reason+" in "+strings.Join(s.Publisher.Refusing(), ", "))
 	case now.Before(s.duplicateUntil):
-		h.Report(problemPublish, "republishing lost messages after the stream's duplicate window")
+		h.Report(health.ProblemPublish, "republishing lost messages after the stream's duplicate window")
 	default:
 		s.duplicateSince = time.Time{}
-		h.Clear(problemPublish)
+		h.Clear(health.ProblemPublish)
 	}
 	if s.receiver.rolledBack.Load() {
-		h.Degrade(problemRollback, rollbackWhy+"; "+rollbackHint)
+		h.Degrade(health.ProblemRollback, rollbackWhy+"; "+rollbackHint)
 	}
 	if l := s.transformer.Lookup; l != nil {
 		if why, waiting := l.Waiting(); waiting {
-			h.Report(problemLookup, why)
+			h.Report(health.ProblemLookup, why)
 		} else {
-			h.Clear(problemLookup)
+			h.Clear(health.ProblemLookup)
 		}
 	}
 }
@@ -78,9 +80,9 @@ func (s *Session) linkChanged(now time.Time) error {
 		s.Resources.Metrics.Reconnects.WithLabelValues(string(errorpolicy.SideNATS), "disconnected").Inc()
 	}
 	if l.Up {
-		s.Resources.Health.Clear(problemNATS)
+		s.Resources.Health.Clear(health.ProblemNATS)
 	} else {
-		s.Resources.Health.Report(problemNATS, "NATS is not connected: "+l.Why)
+		s.Resources.Health.Report(health.ProblemNATS, "NATS is not connected: "+l.Why)
 	}
 	return nil
 }

@@ -1,9 +1,8 @@
 package pipeline
 
 const (
-	problemRollback = "restore"
-	rollbackWhy     = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
-	rollbackHint    = "run tidegate recover, and tidegate snapshot for each published table; then restart the bridge"
+	rollbackWhy  = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
+	rollbackHint = "run tidegate recover, and tidegate snapshot for each published table; then restart the bridge"
 )
 
 // checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were

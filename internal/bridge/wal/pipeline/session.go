@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -277,12 +276,12 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Began()
 	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
-	b.Health.Clear("session")
+	b.Health.Clear(health.ProblemSession)
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	if s.o.Unreadable != nil {
 		s.Log.Error("outbox cannot be read as configured; its rows will be parked", "error", s.o.Unreadable)
-		b.Health.Degrade(problemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())
+		b.Health.Degrade(health.ProblemMapping, "an outbox cannot be read as configured, and its rows are parked: "+s.o.Unreadable.Error())
 	}
 	if s.snapshot != nil {
 		left := s.saved // a copy, because the loop changes s.saved
@@ -315,25 +314,15 @@ func (s *Session) clearStatus() {
 	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
-	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint, problemDrift, slotmonitor.ProblemParking, slotmonitor.ProblemConsumers} {
+	for _, what := range []string{health.ProblemNATS, health.ProblemPublish, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemDrift, health.ProblemParking, health.ProblemConsumers} {
 		h.Clear(what)
 	}
-	h.Degrade(problemMapping, "")
-	h.Degrade(instance.ProblemGap, "")
-	h.Degrade(ProblemTables, "")
-	h.Degrade(problemTableCheck, "")
+	h.Degrade(health.ProblemMapping, "")
+	h.Degrade(health.ProblemGap, "")
+	h.Degrade(health.ProblemTables, "")
+	h.Degrade(health.ProblemTableCheck, "")
 	s.Resources.ShowParked(instance.ParkedStats{}, "")
 }
-
-// The problems that a session reports.
-const (
-	problemNATS       = "nats"
-	problemPublish    = "publish"
-	problemLookup     = "lookup"
-	problemCheckpoint = "checkpoint"
-	problemDrift      = "drift"
-	problemMapping    = "mapping"
-)
 
 // openGate lets the receiver take rows.
 func (s *Session) openGate() {

@@ -14,7 +14,7 @@ func newRow() *inflight.Row { return new(inflight.Pool).Get() }
 // Nothing clears what a session has reported after it has ended, and an instance that is now a standby must be ready.
 func TestEndedSessionClearsItsProblems(t *testing.T) {
 	b := &instance.Resources{Metrics: metrics.New("s"), Health: health.NewHealth(0), Stats: metrics.NewStats()}
-	for _, what := range []string{problemNATS, problemPublish, problemLookup, problemCheckpoint} {
+	for _, what := range []string{health.ProblemNATS, health.ProblemPublish, health.ProblemLookup, health.ProblemCheckpoint} {
 		b.Health.Report(what, "why")
 	}
 	(&Session{Resources: b}).clearStatus()

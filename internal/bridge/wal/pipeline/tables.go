@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
@@ -20,9 +22,6 @@ import (
 
 // ErrTablesChanged ends a session so that the next one adds a table, reads it with other columns, or leaves the tables' publication.
 var ErrTablesChanged = errors.New("published tables changed")
-
-// ProblemTables is the restriction of a bridge that does not publish some table.
-const ProblemTables = "tables"
 
 // TablePlan is what a start has decided about tables. It is zero if there are none.
 type TablePlan struct {
@@ -279,10 +278,8 @@ func (s *Session) showTables() {
 		}
 	}
 	s.Resources.Metrics.Tables.Set(s.ledger.Statuses())
-	s.Resources.Health.Degrade(ProblemTables, strings.Join(all, "; "))
+	s.Resources.Health.Degrade(health.ProblemTables, strings.Join(all, "; "))
 }
-
-const problemTableCheck = "table check"
 
 // showTableCheck reports whether the tables could be checked.
 func (s *Session) showTableCheck(ctx context.Context, err error) {
@@ -291,7 +288,7 @@ func (s *Session) showTableCheck(ctx context.Context, err error) {
 		if err != nil {
 			why = "published tables cannot be checked for drift: " + err.Error()
 		}
-		s.Resources.Health.Degrade(problemTableCheck, why)
+		s.Resources.Health.Degrade(health.ProblemTableCheck, why)
 		return nil
 	})
 }

@@ -8,10 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
@@ -255,7 +256,7 @@ func TestBucketAtItsMaxBytesIsFreedByDiscard(t *testing.T) {
 		}
 		w.insert("z", small)
 		time.Sleep(10 * time.Second)
-		if w.wantStates("parked 1, parked 2"); !w.bridge.resources.Health.Reported(slotmonitor.ProblemParking) || w.events("z") != "" {
+		if w.wantStates("parked 1, parked 2"); !w.bridge.resources.Health.Reported(health.ProblemParking) || w.events("z") != "" {
 			w.t.Error("the bridge does not report that the bucket is full, or does not wait")
 		}
 		w.wantAnswer(w.request(parking.Discard, 1), "")

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -54,7 +56,7 @@ type job struct {
 // run tries until the copy is complete or the job is stopped. A failure is reported, and stops nothing else.
 func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.closeSQL(ctx)
-	defer j.session.Resources.Health.Degrade("copy "+j.id, "")
+	defer j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "")
 	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
 	for delay := time.Second; ; delay = min(2*delay, maxRetry) {
@@ -113,7 +115,7 @@ func (j *job) edit(ctx context.Context, change func(*changes.CopyState, *changes
 
 // report tells why the copy does not advance. The next announcement takes that back.
 func (j *job) report(ctx context.Context, problem string) error {
-	j.session.Resources.Health.Degrade("copy "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
+	j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
 	if problem == j.problem {
 		return nil
 	}
@@ -249,7 +251,7 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
 	}
 	j.problem, j.waited, j.scanned = "", 0, 0
-	j.session.Resources.Health.Degrade("copy "+j.id, "")
+	j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "")
 	next, from := *run, uint64(0)
 	if oldest != nil {
 		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows

@@ -1,0 +1,217 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Facts is what was read of a source and its bridge.
+type Facts struct {
+	Config *config.Config
+
+	Bridge        *slotmonitor.Bridge // nil if none answers
+	BridgeUnknown string
+	Slot          *slotmonitor.Report  // nil with polling, and after PostgresErr
+	Backlog       *slotmonitor.Backlog // only with polling
+	PostgresErr   error
+	Tables        []changes.Status
+	TablesUnknown string
+	Captures      []string // what is wrong with each capture that has ended or fails
+	Gap           string   // the open gap, if no bridge reports it
+	Unsent        []slotmonitor.Unsent
+
+	// Only the console reads NATS for its own sake.
+	NATSErr    error
+	StreamErrs []error
+}
+
+// runDoctor names the statement or setting for what it finds.
+const runDoctor = "tidegate doctor"
+
+// Judge returns what is wrong. It is the only place that judges health, for tidegate status and for the console.
+func Judge(f *Facts) []Finding {
+	return slices.Concat(f.stored(), f.servers(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
+}
+
+// stored judges the captures and the gap.
+func (f *Facts) stored() (all []Finding) {
+	for _, fault := range f.Captures {
+		all = append(all, Finding{
+			Kind: CaptureFails, Level: slotmonitor.Warn, Reasons: []string{fault + "; run " + runDoctor},
+			Title: "A capture trigger needs attention", Why: fault, Command: runDoctor,
+		})
+	}
+	if f.Gap != "" {
+		all = append(all, Finding{
+			Kind: GapOpen, Level: slotmonitor.Warn, Reasons: []string{incident.GapOpen.Incident(f.Gap).What + "; " + source.GapHint},
+			Title: sentence(incident.GapOpen.Headline()), Why: f.Gap, Command: incident.Command,
+		})
+	}
+	return all
+}
+
+// servers judges whether this process can read NATS and PostgreSQL. A bridge that answers reports whether it is affected too.
+func (f *Facts) servers() (all []Finding) {
+	if f.NATSErr != nil {
+		down := finding(NATSDown, slotmonitor.Critical, "NATS cannot be reached", f.NATSErr.Error(), runDoctor)
+		down.Hint = publish.Explain(f.NATSErr)
+		all = append(all, down)
+	}
+	if f.PostgresErr != nil {
+		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
+		if down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct"); f.Bridge == nil {
+			down.Level = slotmonitor.Critical
+		}
+		all = append(all, down)
+	}
+	return all
+}
+
+// slot judges a slot that is lost, missing, retains too much WAL, or whose publication leaves rows out.
+func (f *Facts) slot() (all []Finding) {
+	r := f.Slot
+	if r == nil {
+		return nil
+	}
+	var causes []string
+	for _, c := range r.Causes {
+		if c.Kind != slotmonitor.CauseDrift {
+			causes = append(causes, c.Text)
+			continue
+		}
+		all = append(all, Finding{Kind: Drift, Level: r.Level, Title: "The publication leaves rows out", Why: c.Text, Hint: incident.PublicationAltered.Advice(), Command: incident.Command})
+	}
+	state := Finding{Level: r.Level, Reasons: slices.Clone(r.Reasons), Why: strings.Join(slices.Concat(r.Reasons, causes), "; "), Command: incident.Command}
+	switch {
+	case r.Level == slotmonitor.Lost:
+		state.Kind, state.Title, state.Hint = SlotLost, "The slot is lost", (&slot.LostError{Reason: r.Invalid}).Hint()
+		state.Reasons = append(state.Reasons, incident.SlotLost.Advice())
+	case !r.Exists && r.Level != slotmonitor.OK:
+		state.Kind, state.Title, state.Hint = SlotMissing, "The slot does not exist", (&slot.MissingSlotError{}).Hint()
+		state.Reasons = append(state.Reasons, "unless this is before the first start, "+incident.SlotMissing.Advice())
+	default:
+		if len(all) > 0 {
+			all[0].Reasons = []string{incident.PublicationAltered.Advice()}
+		}
+		if len(r.Reasons) == 0 {
+			return all
+		}
+		state.Kind, state.Title, state.Why, state.Command = SlotRetains, sentence(r.Reasons[0]), strings.Join(slices.Concat(r.Reasons[1:], causes), "; "), runDoctor
+	}
+	return slices.Insert(all, 0, state)
+}
+
+// backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
+func (f *Facts) backlog() []Finding {
+	b, level := f.Backlog, slotmonitor.Warn
+	older := func(limit time.Duration) bool {
+		return b != nil && limit > 0 && b.Age.Known() && b.Age.Duration() >= limit
+	}
+	if older(f.Config.Monitor.Critical.Age) && (f.Bridge == nil || f.Bridge.Parked == 0) {
+		level = slotmonitor.Critical
+	} else if !older(f.Config.Monitor.Warn.Age) {
+		return nil
+	}
+	return []Finding{finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", runDoctor)}
+}
+
+// noBridge is only a warning, because the bridge may run on another machine.
+func (f *Facts) noBridge() Finding {
+	found := Finding{
+		Kind: NoBridge, Level: slotmonitor.Warn, Reasons: []string{"no bridge answers: start one, or give its address with --bridge"},
+		Title: "No bridge is running", Why: f.BridgeUnknown, Command: "tidegate run",
+		Hint: "if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why",
+	}
+	switch {
+	case f.Slot == nil:
+	case f.Slot.Active:
+		found.Kind, found.Title = BridgeUnreachable, "A bridge is running, but its status cannot be read"
+		found.Hint, found.Command = "name the address of its HTTP server (http.listen there)", "tidegate console --bridge HOST:9464"
+	case !f.Slot.Exists:
+		found.Hint = "the slot does not exist. At a first start the bridge creates it; otherwise " + (&slot.MissingSlotError{}).Hint()
+	}
+	return found
+}
+
+// bridge judges what the bridge reports of itself.
+func (f *Facts) bridge() (all []Finding) {
+	b := f.Bridge
+	if b == nil {
+		return []Finding{f.noBridge()}
+	}
+	for _, err := range f.StreamErrs {
+		unreadable := finding(StreamUnreadable, slotmonitor.Critical, "a stream cannot be read", err.Error(), runDoctor)
+		unreadable.Hint = publish.Explain(err)
+		all = append(all, unreadable)
+	}
+	for _, p := range b.Problems {
+		all = append(all, finding(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p.Why, runDoctor))
+	}
+	switch {
+	case len(b.Problems) > 0:
+	case b.Role == string(health.RoleStarting):
+		all = append(all, finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, ""))
+	case b.NATSDown != "":
+		all = append(all, finding(Problem, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, runDoctor))
+	}
+	for _, p := range b.Degraded {
+		restriction := finding(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p.Why, runDoctor)
+		switch {
+		case p.What == health.ProblemTables, p.What == health.ProblemUnsent, p.What == health.ProblemParked && b.Parked > 0:
+			continue // they have findings of their own
+		case p.What == health.ProblemGap:
+			restriction.Command = incident.Command
+		}
+		all = append(all, restriction)
+	}
+	if b.Parked > 0 {
+		text := slotmonitor.ParkedText(b.Parked, b.Waiting)
+		all = append(all, Finding{
+			Kind: Parked, Level: slotmonitor.Warn, Reasons: []string{text + ": tidegate parked list"}, Title: text, Command: "tidegate parked",
+			Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it",
+		})
+	}
+	return all
+}
+
+// unsent judges the rows that nothing will publish. It is critical if the slot has missed ordinary inserts.
+func (f *Facts) unsent() (all []Finding) {
+	for _, u := range f.Unsent {
+		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: sentence(u.What), Why: sentence(u.Why), Command: u.Command}
+		if u.Reason == unsent.PassedOver {
+			found.Level = slotmonitor.Critical
+		}
+		all = append(all, found)
+	}
+	return all
+}
+
+// tables judges tables that are not published, or whose copy does not go on.
+func (f *Facts) tables() (all []Finding) {
+	if f.TablesUnknown != "" {
+		all = append(all, finding(Table, slotmonitor.Warn, "the state of the tables cannot be read", f.TablesUnknown, ""))
+	}
+	for _, t := range f.Tables {
+		switch t.State {
+		case changes.Suspended:
+			all = append(all, finding(Table, slotmonitor.Critical, "changes of table "+t.Table+" are not published", t.Problem, runDoctor))
+		case changes.Adding:
+			all = append(all, finding(Table, slotmonitor.Warn, "table "+t.Table+" is not published yet", t.Problem, ""))
+		case changes.Postponed, changes.Incomplete:
+			all = append(all, finding(Table, slotmonitor.Warn, "the copy of table "+t.Table+" is "+t.State, t.Problem, ""))
+		}
+	}
+	return all
+}

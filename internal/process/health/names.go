@@ -1,0 +1,31 @@
+package health
+
+// The names of problems, which keep a bridge from publishing or confirming. They are values in /readyz and labels of a metric.
+const (
+	ProblemSession    = "session"
+	ProblemSlot       = "slot"
+	ProblemOwner      = "owner"
+	ProblemNATS       = "nats"
+	ProblemPublish    = "publish"
+	ProblemLookup     = "lookup"
+	ProblemCheckpoint = "checkpoint"
+	ProblemDrift      = "drift"
+	ProblemParking    = "parking"
+	ProblemConsumers  = "consumers"
+)
+
+// The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock and
+// ProblemCopy may be followed by a space and the table or copy that they concern.
+const (
+	ProblemGap        = "gap"
+	ProblemUnsent     = "unsent"
+	ProblemParked     = "parked"
+	ProblemContested  = "contested"
+	ProblemRollback   = "restore"
+	ProblemMapping    = "mapping"
+	ProblemLock       = "lock"
+	ProblemCapture    = "capture"
+	ProblemTables     = "tables"
+	ProblemTableCheck = "table check"
+	ProblemCopy       = "copy"
+)
