@@ -26,7 +26,7 @@ import (
 const (
 	module = "github.com/tidegate-cdc/tidegate/"
 	root   = "../.."
-	page   = "docs/upgrade-go.md"
+	page   = "docs/deprecated.md"
 	// contradicted is the only release with exceptions, because the next one declared some of its names differently.
 	contradicted = "1e0e163"
 )
