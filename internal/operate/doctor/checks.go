@@ -308,7 +308,7 @@ func natsChecks() []check {
 		},
 		{
 			"nats-checkpoint", "whether the checkpoint can be read from the KV bucket, and whether a limit of the bucket could delete it", "the bridge resumes from it, and does not start if it cannot be read",
-			"see [operations](operations.md); `nats stream edit` for the bucket",
+			"see [recovery](recovery.md#accept-a-divergence); `nats stream edit` for the bucket",
 			[]need{withSlot(), nats},
 			checkCheckpoint,
 		},
