@@ -25,8 +25,8 @@ const exampleURL = "postgres://localhost:5432/app"
 // defaultSlot is the default of slot.name.
 const defaultSlot = "tidegate"
 
-// lookTimeout bounds the search for outboxes in a database.
-const lookTimeout = 30 * time.Second
+// readTimeout bounds the search for outboxes in a database.
+const readTimeout = 30 * time.Second
 
 // draft returns the new configuration: for the outboxes of the database at --url, or else for the tables that migrate creates.
 func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (config.Draft, error) {
@@ -252,9 +252,9 @@ type seen struct {
 }
 
 func readDatabase(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	conn, err := connectToLook(ctx, at)
+	conn, err := connectToRead(ctx, at)
 	if err == nil {
 		defer conn.Close(context.WithoutCancel(ctx))
 		s.database = conn.Config().Database
@@ -280,8 +280,8 @@ func readDatabase(ctx context.Context, at string, outboxes, tables []string) (s 
 	return s, nil
 }
 
-// connectToLook connects without prepared statements, so that it also works through poolers.
-func connectToLook(ctx context.Context, at string) (*pgx.Conn, error) {
+// connectToRead connects without prepared statements, so that it also works through poolers.
+func connectToRead(ctx context.Context, at string) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig(at)
 	if err != nil {
 		return nil, err

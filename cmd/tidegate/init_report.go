@@ -75,7 +75,7 @@ func (r *initReport) add(s seen) {
 
 // preview adds each outbox's plan, and a message. It loads the new file as run will, but logs in with url.
 func (r *initReport) preview(ctx context.Context, text, url string) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	environ := slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "PG") })
 	var src *source.Source
@@ -102,7 +102,7 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 
 // plan counts the rows of the outboxes. One that cannot be counted gets a note.
 func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
-	conn, failed := connectToLook(ctx, url)
+	conn, failed := connectToRead(ctx, url)
 	if failed == nil {
 		defer conn.Close(context.WithoutCancel(ctx))
 	}

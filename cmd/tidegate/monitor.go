@@ -72,7 +72,7 @@ func asker(listen string, cfg *config.Config) func(context.Context) *slotmonitor
 }
 
 func monitorOnce(cmd *cobra.Command, o slotmonitor.Options, asJSON bool) error {
-	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenLooks)
+	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenReads)
 	if err != nil {
 		return notSeen(err)
 	}

@@ -90,13 +90,13 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 	case needed && f.redeliver:
 		return usage("replay: --redeliver needs the slot, which is lost or missing", "first create a new one: tidegate recover")
 	case f.dryRun && !f.redeliver:
-		look := v.Verify
+		compare := v.Verify
 		if needed {
-			look = v.Missing
+			compare = v.Missing
 		}
 		_, err := f.show(cmd, window, func(o verify.Options, _ *progress) (*verify.Repaired, error) {
 			o.Each = nil // only missing rows are of interest
-			return compared(look(ctx, o))
+			return compared(compare(ctx, o))
 		})
 		return err
 	case needed:

@@ -136,7 +136,7 @@ func (t *Table) sortKey(column string) string {
 }
 
 // SQL returns the list for ORDER BY. NULL comes first, as in rows that are older than the column.
-func (o Order) SQL() string { return o.sorted(o.Columns[0]) + o.Ties() }
+func (o Order) SQL() string { return o.sorted(o.Columns[0]) + o.TieBreakers() }
 
 func (o Order) sorted(column string) string {
 	key := "t." + o.table.sortKey(column)
@@ -146,8 +146,8 @@ func (o Order) sorted(column string) string {
 	return key
 }
 
-// Ties returns what follows the first column in ORDER BY, with a leading comma; "" if no two rows can have the same value.
-func (o Order) Ties() (sql string) {
+// TieBreakers returns what follows the first column in ORDER BY, with a leading comma; "" if no two rows can have the same value.
+func (o Order) TieBreakers() (sql string) {
 	if len(o.Columns) > 1 {
 		sql = ", " + List(o.Columns[1:], o.sorted)
 	}
@@ -164,9 +164,9 @@ func (o Order) Ties() (sql string) {
 	return sql + ", " + written(created)
 }
 
-// Places returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
+// PublishingKeys returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
 // has not gone before older rows.
-func (o Order) Places() []string {
+func (o Order) PublishingKeys() []string {
 	keys := o.Keys()
 	if o.table.Due != "" {
 		keys[0] = o.table.ReadyAt()
@@ -176,7 +176,7 @@ func (o Order) Places() []string {
 
 // Compare returns the condition that compares a row's place with the values that another has in the first of the Places.
 func (o Order) Compare(operator string, values []string) string {
-	return "(" + strings.Join(o.Places()[:len(values)], ", ") + ") " + operator + " (" + List(values, Literal) + ")"
+	return "(" + strings.Join(o.PublishingKeys()[:len(values)], ", ") + ") " + operator + " (" + List(values, Literal) + ")"
 }
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as

@@ -19,18 +19,18 @@ const lowest = "(-9223372036854775808)::bigint"
 
 // The columns of the rows that the statements of Polling return.
 const (
-	ColPart      = iota
-	ColRelation  // the OID of the table or its partition
-	ColCtid      // unique only within that
-	ColXmin      // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
-	ColPlace     // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
-	ColTie       // with Due, the same for the next order column, which orders the rows of one place; else 0
-	ColStamp     // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns without Due
-	ColAggregate // a hash; with Paged, that of a row whose aggregate is unknown
-	ColID        // a hash
-	ColVersion   // a hash: see Read and Listed
-	_            // the rank in a read
-	ColValues    // the first of the table's own
+	ColPart             = iota
+	ColRelation         // the OID of the table or its partition
+	ColCtid             // unique only within that
+	ColXmin             // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
+	ColOrderValue       // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
+	ColSecondOrderValue // with Due, the same for the next order column, which orders the rows of one place; else 0
+	ColRowIdentity      // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns without Due
+	ColAggregate        // a hash; with Paged, that of a row whose aggregate is unknown
+	ColID               // a hash
+	ColVersion          // a hash: see Read and Listed
+	_                   // the rank in a read
+	ColValues           // the first of the table's own
 )
 
 // Polling builds the statements of a poller. A row is due if it is unpublished, its time has come, and it is not blocked. In statements about
@@ -40,8 +40,8 @@ type Polling struct {
 	Paged bool // SQL cannot tell the aggregate, so the poller has to pass blocked rows itself. Implies ByID and Whole.
 	Whole bool // all partitions are read in one scan, because there is only one, or no index separates them
 
-	t                                      *Table
-	by, part, place, tie, stamp, aggregate string
+	t                                                              *Table
+	by, part, orderValue, secondOrderValue, rowIdentity, aggregate string
 }
 
 // Polling returns the statements for the table. indexed is Access.Indexed.
@@ -49,18 +49,18 @@ func (t *Table) Polling(indexed bool) *Polling {
 	_, known := t.AggregateHash("")
 	p := &Polling{
 		ByID: !t.order.Integer || !known, Paged: !known, Whole: !indexed || !known || !t.Partitioned(),
-		t: t, by: t.order.Keys()[0], part: t.Partition(), place: t.placeBy(t.order.Columns[0]), tie: "0",
+		t: t, by: t.order.Keys()[0], part: t.Partition(), orderValue: t.orderValueOf(t.order.Columns[0]), secondOrderValue: "0",
 	}
 	if t.Due != "" && len(t.order.Columns) > 1 {
-		p.tie = t.placeBy(t.order.Columns[1])
+		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
 	}
-	own := p.place
-	if p.stamp = p.place; p.ByID {
+	own := p.orderValue
+	if p.rowIdentity = p.orderValue; p.ByID {
 		columns := t.lasting(t.order.Columns)
 		if len(columns) == 0 {
 			columns = append(t.Counters(), t.IDName())
 		}
-		p.stamp = hashOf(List(columns, Column))
+		p.rowIdentity = hashOf(List(columns, Column))
 		own = hashOf(t.ID() + ", " + List(columns, Column))
 	}
 	if p.aggregate, _ = t.AggregateHash(own); p.Paged {
@@ -69,18 +69,18 @@ func (t *Table) Polling(indexed bool) *Polling {
 	return p
 }
 
-// placeBy returns an order column as an integer, or 0 if its type has none.
-func (t *Table) placeBy(column string) string {
-	by, place := "t."+t.sortKey(column), "0"
+// orderValueOf returns an order column as an integer, or 0 if its type has none.
+func (t *Table) orderValueOf(column string) string {
+	by, orderValue := "t."+t.sortKey(column), "0"
 	switch oid := t.typeOf(column); {
 	case isInteger(oid):
-		place = by
+		orderValue = by
 	case isTime(oid): // microseconds; the limits are for infinity
-		place = "least(greatest(date_part('epoch', " + by + ") * 1e6, -9e18), 9e18)::bigint"
+		orderValue = "least(greatest(date_part('epoch', " + by + ") * 1e6, -9e18), 9e18)::bigint"
 	case oid == pgtype.XID8OID:
-		place = "least(" + by + "::text::numeric, 9e18)::bigint"
+		orderValue = "least(" + by + "::text::numeric, 9e18)::bigint"
 	}
-	return "CASE WHEN " + by + " IS NULL THEN " + lowest + " ELSE " + place + " END"
+	return "CASE WHEN " + by + " IS NULL THEN " + lowest + " ELSE " + orderValue + " END"
 }
 
 func hashOf(values string) string { return "hashtextextended(ROW(" + values + ")::text, 0)" }
@@ -131,14 +131,14 @@ func (p *Polling) due(part, within string) string {
 	if p.ByID { // the planner removes the second term
 		free += " OR $2::bigint[] IS NULL"
 	} else {
-		free += " OR " + p.place + " < (SELECT b.place FROM unnest($1::bigint[], $2::bigint[]) AS b(aggregate, place) WHERE b.aggregate = " + p.aggregate + ")"
+		free += " OR " + p.orderValue + " < (SELECT b.place FROM unnest($1::bigint[], $2::bigint[]) AS b(aggregate, place) WHERE b.aggregate = " + p.aggregate + ")"
 	}
 	return And(p.unpublished(part), within, "(cardinality($1::bigint[]) = 0 OR "+free+")")
 }
 
 func (p *Polling) selectRows(version, rank string) string {
-	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.place + " AS row_place, " + p.tie + ", " +
-		p.stamp + ", " + p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
+	return "SELECT " + p.part + ", t.tableoid AS row_relation, t.ctid AS row_ctid, t.xmin AS row_xmin, " + p.orderValue + " AS row_place, " + p.secondOrderValue + ", " +
+		p.rowIdentity + ", " + p.aggregate + ", " + p.t.IDHash() + " AS row_id_hash, " + version + " AS tidegate_version, " + rank + " AS row_rank, " + p.t.All()
 }
 
 func everyPartition() string {
@@ -156,7 +156,7 @@ func (p *Polling) Claim(floor bool) string {
 		if floor {
 			within = And(within, p.by+" >= $5::bigint")
 		}
-		return "SELECT " + p.place + " AS place, " + p.by + " AS head" + p.due("p.part", within) + " ORDER BY " + p.by + " LIMIT 1"
+		return "SELECT " + p.orderValue + " AS place, " + p.by + " AS head" + p.due("p.part", within) + " ORDER BY " + p.by + " LIMIT 1"
 	})
 	if len(p.t.dueRanges()) > 1 {
 		head += " ORDER BY head NULLS FIRST LIMIT 1"
@@ -186,16 +186,16 @@ func (p *Polling) Read(retried bool) string {
 	if p.Paged {
 		version = "hashtext(concat(t.tableoid, t.ctid, t.xmin))"
 	}
-	ties := o.Ties()
+	tieBreakers := o.TieBreakers()
 	if retried {
-		ties = ", concat(" + p.t.ID() + ") <> ALL ($5::text[])" + ties
+		tieBreakers = ", concat(" + p.t.ID() + ") <> ALL ($5::text[])" + tieBreakers
 		if len(o.Columns) > 1 {
-			ties = ", " + List(o.Columns[1:], o.sorted) + ties
+			tieBreakers = ", " + List(o.Columns[1:], o.sorted) + tieBreakers
 		}
 	}
 	first := func(within string) string { // the hashes are computed after a sort, for fewer rows
 		return p.selectRows(version, "row_number() OVER (ROWS UNBOUNDED PRECEDING)") + " FROM (SELECT t.tableoid, t.ctid, t.xmin, " + p.t.All() +
-			p.due(part, within) + " ORDER BY " + p.by + ties + " LIMIT $4::int) AS t"
+			p.due(part, within) + " ORDER BY " + p.by + tieBreakers + " LIMIT $4::int) AS t"
 	}
 	valued := p.by + " IS NOT NULL"
 	rows := first("true")

@@ -47,7 +47,7 @@ func (w *watcher) beat(ctx context.Context) {
 	if w.last == nil || w.conn == nil || w.conn.IsClosed() {
 		return
 	}
-	bounded, cancel := context.WithTimeout(ctx, lookTimeout)
+	bounded, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	err := w.Heartbeat.Emit(bounded, w.conn, w.last)
 	if ctx.Err() != nil {

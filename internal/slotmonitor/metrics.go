@@ -16,7 +16,7 @@ type Metrics struct {
 	mu      sync.Mutex
 	polled  *Backlog // of a source without a slot
 	reports []Report
-	looked  time.Time
+	readAt  time.Time
 	failed  int // consecutive looks that failed
 }
 
@@ -124,7 +124,7 @@ func causes(r *Report) (all []sample) {
 	return all
 }
 
-func lookedDesc() *prometheus.Desc {
+func readAtDesc() *prometheus.Desc {
 	return prometheus.NewDesc("tidegate_guard_last_look_timestamp_seconds", "When the slots, or with polling the unpublished rows, were last read from the server; 0 before the first successful read.", nil, nil)
 }
 
@@ -141,7 +141,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	for _, of := range measures() {
 		out <- of.Desc
 	}
-	out <- lookedDesc()
+	out <- readAtDesc()
 	if m.backlog {
 		out <- rowsDesc()
 		out <- ageDesc()
@@ -167,11 +167,11 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 			}
 		}
 	}
-	looked := 0.0
-	if !m.looked.IsZero() {
-		looked = float64(m.looked.UnixMilli()) / 1e3
+	readAt := 0.0
+	if !m.readAt.IsZero() {
+		readAt = float64(m.readAt.UnixMilli()) / 1e3
 	}
-	gauge(lookedDesc(), looked)
+	gauge(readAtDesc(), readAt)
 	if m.backlog {
 		b := Backlog{Rows: Unknown(), Age: Unknown()}
 		if m.polled != nil {
@@ -191,7 +191,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 func (m *Metrics) ShowBacklog(b Backlog) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.polled, m.looked = &b, time.Now()
+	m.polled, m.readAt = &b, time.Now()
 }
 
 // Polled returns the backlog of a source without a slot, nil if it has one or the rows were not counted yet.
@@ -206,7 +206,7 @@ func (m *Metrics) Show(reports []Report, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
-		m.reports, m.looked, m.failed = reports, time.Now(), 0
+		m.reports, m.readAt, m.failed = reports, time.Now(), 0
 		return
 	}
 	if m.failed++; m.failed >= staleAfter {

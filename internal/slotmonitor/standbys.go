@@ -57,11 +57,11 @@ func StandbySlots(ctx context.Context, primary *pgx.Conn, name string) (found []
 		return nil, nil
 	}
 	slots, errs := make([]*StandbySlot, len(hosts)), make([]error, len(hosts))
-	var looking sync.WaitGroup
+	var reading sync.WaitGroup
 	for i, c := range hosts {
-		looking.Go(func() { slots[i], errs[i] = standbySlot(ctx, c, ours, name) })
+		reading.Go(func() { slots[i], errs[i] = standbySlot(ctx, c, ours, name) })
 	}
-	looking.Wait()
+	reading.Wait()
 	for i, s := range slots {
 		if errs[i] != nil {
 			unseen = append(unseen, fmt.Errorf("read slots of %s: %w", address(hosts[i]), errs[i]))

@@ -45,8 +45,8 @@ type Options struct {
 	Log  *slog.Logger
 }
 
-// lookTimeout is how long one look may take.
-const lookTimeout = 10 * time.Second
+// readTimeout is how long one look may take.
+const readTimeout = 10 * time.Second
 
 // Watch looks at the slots every interval until ctx ends. It reconnects when the connection is lost. Only changes are logged: a
 // lost and a restored connection, and each new level of a slot.
@@ -169,7 +169,7 @@ func (w *watcher) connected(ctx context.Context) (*pgx.Conn, error) {
 }
 
 func (w *watcher) reports(ctx context.Context) ([]Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	conn, err := w.connected(ctx)
 	if err != nil {

@@ -18,23 +18,23 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// LostNotes holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
-type LostNotes struct {
-	Streams  []*publish.LostError
-	keys     map[string]savedNote // all notes, as they are to be if their stream has lost messages
-	receipts []lostReceipt
-	parked   []*parking.Row // the unresolved rows of these streams
+// LostRecords holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
+type LostRecords struct {
+	Streams       []*publish.LostError
+	keys          map[string]savedRecord // all notes, as they are to be if their stream has lost messages
+	streamRecords []lostStreamRecord
+	parked        []*parking.Row // the unresolved rows of these streams
 }
 
-// lostReceipt is a stored receipt, and the last sequence that its stream has now.
-type lostReceipt struct {
+// lostStreamRecord is a stored receipt, and the last sequence that its stream has now.
+type lostStreamRecord struct {
 	key           string
 	revision, end uint64
 }
 
-// FindLostNotes compares the notes of a source with its streams. It changes nothing.
-func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostNotes, error) {
-	found := &LostNotes{keys: map[string]savedNote{}}
+// FindLostRecords compares the notes of a source with its streams. It changes nothing.
+func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostRecords, error) {
+	found := &LostRecords{keys: map[string]savedRecord{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
 	for _, o := range src.Outboxes {
 		for part := range partitions {
@@ -48,7 +48,7 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 			if m == nil {
 				continue
 			}
-			var n note
+			var n batchRecord
 			if err := json.Unmarshal(m.Data, &n); err != nil {
 				return nil, fmt.Errorf("read key %s of bucket %s: %w", m.Key(), publish.ParkedBucket, err)
 			}
@@ -60,7 +60,7 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 				ends[n.Stream] = end
 			}
 			recent := uint64(2 * partitions * src.Config.Poll.Batch) // messages of all batches that can run at once, with departures
-			found.keys[m.Key()] = savedNote{note: n.rewound(end - min(end, recent)), revision: m.Seq}
+			found.keys[m.Key()] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), revision: m.Seq}
 			if n.After <= end {
 				continue
 			}
@@ -73,7 +73,7 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 		}
 	}
 	for _, s := range src.Config.Streams {
-		if err := found.checkReceipt(ctx, src, conn, s.Name); err != nil {
+		if err := found.checkStreamRecord(ctx, src, conn, s.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -85,13 +85,13 @@ func FindLostNotes(ctx context.Context, src *source.Source, conn *publish.Conn) 
 	return found, err
 }
 
-func (l *LostNotes) has(stream string) bool {
+func (l *LostRecords) has(stream string) bool {
 	return slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == stream })
 }
 
 // forgetParked releases the entries of parked rows. A restored bucket may list rows that were published and marked since, and a
 // retry would take those for discarded. The others are still unpublished in their tables, and are parked again.
-func (l *LostNotes) forgetParked(ctx context.Context, conn *publish.Conn) error {
+func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) error {
 	for _, r := range l.parked {
 		var m event.Message
 		r.State = parking.Released
@@ -106,7 +106,7 @@ func (l *LostNotes) forgetParked(ctx context.Context, conn *publish.Conn) error 
 
 // rewound returns the note with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
 // at lower sequences than the note has.
-func (n *note) rewound(to uint64) note {
+func (n *batchRecord) rewound(to uint64) batchRecord {
 	next := *n
 	next.After, next.Former, next.Recent = min(n.After, to), min(n.Former, to), min(n.Recent, to)
 	if i := n.Interrupted; i != nil {
@@ -115,10 +115,10 @@ func (n *note) rewound(to uint64) note {
 	return next
 }
 
-// checkReceipt adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
-func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
-	key, subjects := parking.ReceiptKey(src.Config.Source.Name, name), src.Subjects(name)
-	r, revision, err := readReceipt(ctx, conn, key)
+// checkStreamRecord adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
+func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
+	key, subjects := parking.StreamRecordKey(src.Config.Source.Name, name), src.Subjects(name)
+	r, revision, err := readStreamRecord(ctx, conn, key)
 	if err != nil || r.Mark.Seq == 0 || len(subjects) == 0 {
 		return err
 	}
@@ -137,7 +137,7 @@ func (l *LostNotes) checkReceipt(ctx context.Context, src *source.Source, conn *
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
-	l.receipts = append(l.receipts, lostReceipt{key, revision, end})
+	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, revision, end})
 	return err
 }
 
@@ -161,7 +161,7 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 
 // Remove rewinds the notes and empties the receipts of the streams that have lost messages, so that the source resumes.
 // The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
-func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
+func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 	if err := l.forgetParked(ctx, conn); err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
 		if !l.has(next.Stream) {
 			continue
 		}
-		body, err := json.Marshal(next.note)
+		body, err := json.Marshal(next.batchRecord)
 		if err != nil {
 			return err
 		}
@@ -177,8 +177,8 @@ func (l *LostNotes) Remove(ctx context.Context, conn *publish.Conn) error {
 			return err
 		}
 	}
-	for _, lost := range l.receipts {
-		next := receipt{AcceptedAt: time.Now(), LostUpTo: lost.end}
+	for _, lost := range l.streamRecords {
+		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end}
 		if _, err := next.write(ctx, conn, lost.key, lost.revision); err != nil {
 			return err
 		}

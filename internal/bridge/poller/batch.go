@@ -54,19 +54,19 @@ func (b *batch) isFinished() bool {
 // row is an unpublished row of the table.
 type row struct {
 	*inflight.Row
-	relation  int64 // the OID of its table or partition
-	ctid      string
-	xmin      int64
-	part      int32
-	place     int64        // never decreases in the order of the table: the value of an integer order column
-	tie       int64        // see table.ColTie
-	stamp     int64        // tells it from a later row with its id: the place, or a hash of the order columns without the due column
-	aggregate int64        // a hash of it, as the table's statements compute it
-	id        int64        // a hash of it too
-	parked    *parking.Row // its entry in the bucket, nil if there is none
-	finished  bool         // its message is stored, or it was discarded
-	begun     bool         // Pub.Begun, once Row is freed
-	requested bool         // a command has requested it, so it is not parked
+	relation         int64 // the OID of its table or partition
+	ctid             string
+	xmin             int64
+	part             int32
+	orderValue       int64        // never decreases in the order of the table: the value of an integer order column
+	secondOrderValue int64        // see table.ColTie
+	rowIdentity      int64        // tells it from a later row with its id: the place, or a hash of the order columns without the due column
+	aggregate        int64        // a hash of it, as the table's statements compute it
+	id               int64        // a hash of it too
+	parked           *parking.Row // its entry in the bucket, nil if there is none
+	finished         bool         // its message is stored, or it was discarded
+	begun            bool         // Pub.Begun, once Row is freed
+	requested        bool         // a command has requested it, so it is not parked
 
 	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
 	removed            bool             // its message was stored, and the stream has removed it
@@ -142,7 +142,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
 	if len(parts) > 0 && t.agreed {
-		p.shareNotes(t, parts)
+		p.shareRecords(t, parts)
 		if err := p.fill(ctx, b, parts, p.parked.blocked(t)); err != nil {
 			return 0, false, err
 		}
@@ -165,9 +165,9 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if refused {
 		failed, t.refusedAt = nil, time.Now()
 	} else if full || timeIsUp || failed == nil {
-		failed = p.narrowNotes(ctx, b)
+		failed = p.narrowRecords(ctx, b)
 	}
-	p.shareNotes(t, parts)
+	p.shareRecords(t, parts)
 	// 3. Mark the rows that are stored.
 	n, err = p.commit(ctx, b)
 	if err = cmp.Or(failed, err); err != nil {
@@ -244,7 +244,7 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	full := p.budget.Full()
 	cut := full || b.more || len(b.rows) == b.limit
 	for _, read := range b.read {
-		read.full = cut || !b.sql.Whole && len(read.places) == b.limit/len(parts)
+		read.full = cut || !b.sql.Whole && len(read.orderValues) == b.limit/len(parts)
 		b.more = b.more || read.full
 	}
 	if b.limit = min(2*b.limit, p.res.Config.Poll.Batch); full && len(b.rows) > 0 { // the rows are large: read no more next time than the memory allows

@@ -17,20 +17,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// note records where a partition's batch begins in the stream. It is written to the bucket of parked rows before the batch is
+// batchRecord records where a partition's batch begins in the stream. It is written to the bucket of parked rows before the batch is
 // published. If the batch is interrupted, the stream may have rows that are still unpublished in the table, and its duplicate
 // window may have passed. The next batch then reads the stream from there. Each partition has one note.
-type note struct {
+type batchRecord struct {
 	Stream string `json:"stream"`
 	span
 	// FirstID is a hash of the first row's id, because other rows may have its place; 0: unknown.
 	FirstID int64 `json:"first_id,omitempty"`
-	// LastTie is the tie of the last row. Very many rows may have one due time, or none.
-	LastTie int64 `json:"last_tie,omitempty"`
-	// TopTie is the highest tie of all batches so far, and InterruptedTie what that was at the last interruption. A row with a higher one was
+	// LastSecondOrderValue is the tie of the last row. Very many rows may have one due time, or none.
+	LastSecondOrderValue int64 `json:"last_tie,omitempty"`
+	// TopSecondOrderValue is the highest tie of all batches so far, and InterruptedTie what that was at the last interruption. A row with a higher one was
 	// not sent before, however low its place is: new rows without a due time come before all others.
-	TopTie         int64 `json:"top_tie,omitempty"`
-	InterruptedTie int64 `json:"interrupted_tie,omitempty"`
+	TopSecondOrderValue         int64 `json:"top_tie,omitempty"`
+	InterruptedSecondOrderValue int64 `json:"interrupted_tie,omitempty"`
 	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
 	Whole bool `json:"whole,omitempty"`
 	// IDs holds four bytes of the hash of each row's id, unless they do not fit into a message. A batch that fails marks some of its
@@ -67,7 +67,7 @@ const noneSent = math.MaxUint64
 
 // follow returns the note of the next batch, and the stream sequence after which some of its rows may already be stored, or noneSent. end is
 // the stream's last sequence. interrupted reports whether the previous batch was interrupted.
-func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next note, after uint64) {
+func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next batchRecord, after uint64) {
 	next = *n
 	next.cover(end, rows)
 	next.Rows, next.Open = nil, nil
@@ -108,22 +108,22 @@ func (n *note) follow(rows *unpublished, end uint64, interrupted bool, now time.
 }
 
 // cover makes the note describe a batch with these rows, whose messages are stored after a stream sequence.
-func (n *note) cover(after uint64, rows *unpublished) {
-	n.span = span{after, rows.places[0], rows.places[len(rows.places)-1]}
-	n.FirstID, n.LastTie, n.Whole, n.IDs = rows.ids[0], rows.ties[len(rows.ties)-1], !rows.full, nil
+func (n *batchRecord) cover(after uint64, rows *unpublished) {
+	n.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
+	n.FirstID, n.LastSecondOrderValue, n.Whole, n.IDs = rows.ids[0], rows.secondOrderValues[len(rows.secondOrderValues)-1], !rows.full, nil
 	for _, id := range rows.ids {
 		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
 	}
 }
 
 // overlaps reports whether a row of a note's batch is among the unpublished rows, or follows them.
-func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *note) (found bool, err error) {
-	if len(n.IDs) == 0 || rows.places[0] > n.Last {
+func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
+	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
 	}
 	had := ranksOf(n.IDs)
 	found = slices.ContainsFunc(rows.ids, func(id int64) bool { return had[uint32(id)] > 0 })
-	if found || !rows.full || rows.places[len(rows.places)-1] >= n.Last {
+	if found || !rows.full || rows.orderValues[len(rows.orderValues)-1] >= n.Last {
 		return found, nil
 	}
 	var ids []int64
@@ -145,7 +145,7 @@ func ranksOf(ids []byte) map[uint32]int {
 	return ranks
 }
 
-func (p *Poller) noteKey(t *table, part int32) string {
+func (p *Poller) recordKey(t *table, part int32) string {
 	return parking.PollKey(p.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
@@ -161,21 +161,21 @@ func (p *Poller) getJSON(ctx context.Context, key string, v any) (uint64, error)
 	return m.Seq, nil
 }
 
-func (p *Poller) getNote(ctx context.Context, key string) (n savedNote, err error) {
-	n.revision, err = p.getJSON(ctx, key, &n.note)
+func (p *Poller) getRecord(ctx context.Context, key string) (n savedRecord, err error) {
+	n.revision, err = p.getJSON(ctx, key, &n.batchRecord)
 	return n, err
 }
 
 // retryIfChanged classifies the error of a write that no other poller should have come before.
 func retryIfChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
-		return errorpolicy.FromNATS(errNoteGone)
+		return errorpolicy.FromNATS(errRecordGone)
 	}
 	return errorpolicy.FromNATS(err)
 }
 
-// putNote writes a note if its key is still at a revision, and returns the new one.
-func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint64) (uint64, error) {
+// putRecord writes a note if its key is still at a revision, and returns the new one.
+func (p *Poller) putRecord(ctx context.Context, key string, n batchRecord, revision uint64) (uint64, error) {
 	if len(n.IDs)+len(n.Seen) > p.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
 	}
@@ -192,9 +192,9 @@ func (p *Poller) putNote(ctx context.Context, key string, n note, revision uint6
 	return p.res.Conn.Put(ctx, key, body, revision)
 }
 
-// narrowNotes removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or
+// narrowRecords removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or
 // wait. Otherwise every later batch with one of them would have to read the stream.
-func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
+func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
 	}
@@ -208,47 +208,47 @@ func (p *Poller) narrowNotes(ctx context.Context, b *batch) error {
 		if len(stored.ids) == len(read.ids) {
 			continue
 		}
-		key := p.noteKey(b.table, part)
-		saved := p.notes[key]
+		key := p.recordKey(b.table, part)
+		saved := p.batchRecords[key]
 		if was := saved.replaced; len(stored.ids) == 0 {
 			saved.span, saved.FirstID, saved.IDs, saved.Rows, saved.Whole = was.span, was.FirstID, was.IDs, was.Rows, false
-			saved.LastTie = was.LastTie
+			saved.LastSecondOrderValue = was.LastSecondOrderValue
 		} else if saved.cover(saved.After, stored); b.sql.ByID {
 			saved.Rows = pack(stored.ids)
 		}
 		var err error
-		if saved.revision, err = p.putNote(ctx, key, saved.note, saved.revision); err != nil {
+		if saved.revision, err = p.putRecord(ctx, key, saved.batchRecord, saved.revision); err != nil {
 			return retryIfChanged(err)
 		}
-		p.notes[key] = saved
+		p.batchRecords[key] = saved
 	}
 	return nil
 }
 
-// savedNote is a note with its revision in the bucket.
-type savedNote struct {
-	note
+// savedRecord is a note with its revision in the bucket.
+type savedRecord struct {
+	batchRecord
 	revision uint64
-	replaced note
+	replaced batchRecord
 }
 
-// shareNotes exchanges the newest notes of locked partitions with the other pollers of the session, which saves reading them. A
+// shareRecords exchanges the newest notes of locked partitions with the other pollers of the session, which saves reading them. A
 // statement must confirm the locks before such a note is replaced.
-func (p *Poller) shareNotes(t *table, parts []int32) {
+func (p *Poller) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
-		key := p.noteKey(t, part)
+		key := p.recordKey(t, part)
 		value, _ := p.shared.Load(key)
-		if other, _ := value.(savedNote); other.revision > p.notes[key].revision {
-			p.notes[key] = other
-		} else if other.revision < p.notes[key].revision {
-			p.shared.Store(key, p.notes[key])
+		if other, _ := value.(savedRecord); other.revision > p.batchRecords[key].revision {
+			p.batchRecords[key] = other
+		} else if other.revision < p.batchRecords[key].revision {
+			p.shared.Store(key, p.batchRecords[key])
 		}
 	}
 }
 
-// writeNotes writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
+// writeRecords writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
 // the sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
-func (p *Poller) writeNotes(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	var (
 		all  sync.WaitGroup
 		mu   sync.Mutex
@@ -256,19 +256,19 @@ func (p *Poller) writeNotes(ctx context.Context, b *batch, end uint64) (after ui
 	)
 	after = noneSent
 	for part, rows := range b.read {
-		key := p.noteKey(b.table, part)
+		key := p.recordKey(b.table, part)
 		mu.Lock()
-		known := p.notes[key]
+		known := p.batchRecords[key]
 		mu.Unlock()
 		all.Go(func() {
-			saved, from, err := p.writeNote(ctx, key, known, b.table, part, rows, end)
+			saved, from, err := p.writeRecord(ctx, key, known, b.table, part, rows, end)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				errs = append(errs, err)
 				return
 			}
-			p.notes[key], after = saved, min(after, from)
+			p.batchRecords[key], after = saved, min(after, from)
 		})
 	}
 	all.Wait()
@@ -278,38 +278,38 @@ func (p *Poller) writeNotes(ctx context.Context, b *batch, end uint64) (after ui
 // unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
 // full is set.
 type unpublished struct {
-	places   []int64
-	ids      []int64  // hashes
-	released []uint64 // see row.releasedAt
-	ties     []int64
-	full     bool
+	orderValues       []int64
+	ids               []int64  // hashes
+	released          []uint64 // see row.releasedAt
+	secondOrderValues []int64
+	full              bool
 }
 
 func (u *unpublished) add(r *row) {
-	u.places, u.ids, u.released = append(u.places, r.place), append(u.ids, r.id), append(u.released, r.releasedAt)
-	u.ties = append(u.ties, r.tie)
+	u.orderValues, u.ids, u.released = append(u.orderValues, r.orderValue), append(u.ids, r.id), append(u.released, r.releasedAt)
+	u.secondOrderValues = append(u.secondOrderValues, r.secondOrderValue)
 }
 
 // endsAfter reports whether the last row comes after all rows of a note's batch.
-func (u *unpublished) endsAfter(n *note) bool {
-	return cmp.Or(cmp.Compare(u.places[len(u.places)-1], n.Last), cmp.Compare(u.ties[len(u.ties)-1], n.LastTie)) > 0
+func (u *unpublished) endsAfter(n *batchRecord) bool {
+	return cmp.Or(cmp.Compare(u.orderValues[len(u.orderValues)-1], n.Last), cmp.Compare(u.secondOrderValues[len(u.secondOrderValues)-1], n.LastSecondOrderValue)) > 0
 }
 
 // earliest returns the lowest place at which a row may have lost its mark with a commit. Rows that were released after the revision
 // of the partition's note have never had one.
 func (u *unpublished) earliest(revision uint64) int64 {
-	for i, place := range u.places {
-		if u.released[i] < revision || u.full && i == len(u.places)-1 {
-			return place
+	for i, orderValue := range u.orderValues {
+		if u.released[i] < revision || u.full && i == len(u.orderValues)-1 {
+			return orderValue
 		}
 	}
 	return math.MaxInt64
 }
 
 // isUnpublished reports whether the first row of a partition's previous batch is unpublished.
-func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *note) (is bool, err error) {
-	i, found := slices.BinarySearch(rows.places, before.First)
-	if !found && (!rows.full || i < len(rows.places)) && !p.parked.isParked(t, before.First) {
+func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
+	i, found := slices.BinarySearch(rows.orderValues, before.First)
+	if !found && (!rows.full || i < len(rows.orderValues)) && !p.parked.isParked(t, before.First) {
 		return false, nil
 	}
 	err = p.ask(ctx, func() error {
@@ -318,15 +318,15 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 	return is, err
 }
 
-// writeNote writes the note of one partition. known is the one that this session has written last; if no other has
+// writeRecord writes the note of one partition. known is the one that this session has written last; if no other has
 // replaced it, it need not be read. after is as for follow.
-func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *table, part int32, rows *unpublished, end uint64) (saved savedNote, after uint64, err error) {
+func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream, fresh := t.Stream.Name, known.revision == 0
 	for {
-		before, interrupted := known.note, false
+		before, interrupted := known.batchRecord, false
 		switch {
 		case before.Stream != stream:
-			before = note{Stream: stream}
+			before = batchRecord{Stream: stream}
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
@@ -340,14 +340,14 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 			interrupted = interrupted || fresh && rows.earliest(known.revision) <= before.Last
 		}
 		next, after := before.follow(rows, end, interrupted, time.Now())
-		revision, err := p.putNote(ctx, key, next, known.revision)
+		revision, err := p.putRecord(ctx, key, next, known.revision)
 		if err == nil {
-			return savedNote{next, revision, before}, after, nil
+			return savedRecord{next, revision, before}, after, nil
 		}
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)
 		}
-		other, err := p.getNote(ctx, key)
+		other, err := p.getRecord(ctx, key)
 		if err != nil {
 			return known, 0, err
 		}
@@ -356,11 +356,11 @@ func (p *Poller) writeNote(ctx context.Context, key string, known savedNote, t *
 			return known, 0, err
 		}
 		if known.revision != 0 && other.revision == 0 {
-			return known, 0, errorpolicy.FromNATS(errNoteGone)
+			return known, 0, errorpolicy.FromNATS(errRecordGone)
 		}
 		known = other
 	}
 }
 
-// errNoteGone means that a note was removed: by tidegate accept, or with the bucket. The next session reads the bucket again.
-var errNoteGone = fmt.Errorf("the bucket %s was changed: %w", publish.ParkedBucket, errUnknownOutcome)
+// errRecordGone means that a note was removed: by tidegate accept, or with the bucket. The next session reads the bucket again.
+var errRecordGone = fmt.Errorf("the bucket %s was changed: %w", publish.ParkedBucket, errUnknownOutcome)

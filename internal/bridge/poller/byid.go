@@ -14,65 +14,65 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// writeNotesByID is writeNotes for a table whose places do not tell its rows apart. A batch was interrupted if a row that its note
+// writeRecordsByID is writeNotes for a table whose places do not tell its rows apart. A batch was interrupted if a row that its note
 // lists is still due. One query answers that for all partitions, and only if such a row can follow those that were read.
-func (p *Poller) writeNotesByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	parts := slices.Collect(maps.Keys(b.read))
-	notes, err := p.readNotes(ctx, b.table, parts)
+	records, err := p.readRecords(ctx, b.table, parts)
 	if err != nil {
 		return 0, err
 	}
 	due := make(map[int64]int64, len(b.rows))
 	for _, r := range b.rows {
-		due[r.id] = r.place
+		due[r.id] = r.orderValue
 	}
 	var beyond []int64
-	for part, n := range notes {
+	for part, n := range records {
 		switch rows := b.read[part]; {
-		case n.revision == 0 && p.notes[p.noteKey(b.table, part)].revision != 0:
-			return 0, errorpolicy.FromNATS(errNoteGone)
+		case n.revision == 0 && p.batchRecords[p.recordKey(b.table, part)].revision != 0:
+			return 0, errorpolicy.FromNATS(errRecordGone)
 		case n.After > end:
 			return 0, errorpolicy.FromNATS(lostAfter(n.Stream, end, n.After))
-		case rows.full && (len(n.Open) > 0 || !rows.endsAfter(&n.note)):
+		case rows.full && (len(n.Open) > 0 || !rows.endsAfter(&n.batchRecord)):
 			beyond = append(beyond, unpack(slices.Concat(n.Rows, n.Open))...)
 		}
 	}
-	if err := p.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.place; return true }); err != nil {
+	if err := p.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
 		return 0, err
 	}
 	after = noneSent
-	for part, n := range notes {
-		next, from := n.followByID(b.read[part], due, p.notes[p.noteKey(b.table, part)].revision == 0, end)
-		notes[part], after = savedNote{next, n.revision, n.note}, min(after, from)
+	for part, n := range records {
+		next, from := n.followByID(b.read[part], due, p.batchRecords[p.recordKey(b.table, part)].revision == 0, end)
+		records[part], after = savedRecord{next, n.revision, n.batchRecord}, min(after, from)
 	}
-	if err := p.putNotes(ctx, b.table, notes); err != nil {
+	if err := p.putRecords(ctx, b.table, records); err != nil {
 		return 0, err
 	}
-	for part, n := range notes {
-		p.notes[p.noteKey(b.table, part)] = n
+	for part, n := range records {
+		p.batchRecords[p.recordKey(b.table, part)] = n
 	}
 	return after, nil
 }
 
 // followByID is follow for such a table. due holds the places of due rows, by the hash of the id. fresh is set if the session has not
 // had the partition yet: the database may have lost commits since, and with them all rows of the note.
-func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next note, after uint64) {
+func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
-			if place, is := due[id]; is { // the application may have changed the place
-				ids, s.First, s.Last = append(ids, id), min(s.First, place), max(s.Last, place)
+			if orderValue, is := due[id]; is { // the application may have changed the place
+				ids, s.First, s.Last = append(ids, id), min(s.First, orderValue), max(s.Last, orderValue)
 			}
 		}
 		return ids
 	}
-	before := n.note
+	before := n.batchRecord
 	open := stillDue(n.Rows, &before.span)
 	earliest := rows.earliest(n.revision)
-	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && (earliest < n.First || earliest == n.First && rows.ties[0] < n.TopTie)
+	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && (earliest < n.First || earliest == n.First && rows.secondOrderValues[0] < n.TopSecondOrderValue)
 	if n.Interrupted != nil {
 		earlier := *n.Interrupted
 		open, before.Interrupted = append(open, stillDue(n.Open, &earlier)...), &earlier
-		if !interrupted && len(open) == 0 && rows.places[0] >= earlier.Last {
+		if !interrupted && len(open) == 0 && rows.orderValues[0] >= earlier.Last {
 			before.Interrupted, before.Seen = nil, nil
 		}
 	}
@@ -82,8 +82,8 @@ func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh boo
 	next, after = before.follow(rows, end, interrupted, time.Now())
 	slices.Sort(open)
 	next.Rows, next.Open = pack(rows.ids), pack(slices.Compact(open))
-	if next.TopTie = max(n.TopTie, slices.Max(rows.ties)); interrupted {
-		next.InterruptedTie = n.TopTie
+	if next.TopSecondOrderValue = max(n.TopSecondOrderValue, slices.Max(rows.secondOrderValues)); interrupted {
+		next.InterruptedSecondOrderValue = n.TopSecondOrderValue
 	}
 	if after != noneSent && next.areNew(rows) {
 		after = noneSent
@@ -92,11 +92,11 @@ func (n *savedNote) followByID(rows *unpublished, due map[int64]int64, fresh boo
 }
 
 // areNew reports whether the ties show that no batch up to the interrupted ones has had any of the rows.
-func (n *note) areNew(rows *unpublished) bool {
+func (n *batchRecord) areNew(rows *unpublished) bool {
 	open := unpack(n.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
 	listed := n.Interrupted.Last != math.MaxInt64 // see putNote
-	return listed && slices.Min(rows.ties) > n.InterruptedTie && !slices.ContainsFunc(rows.ids, isOpen)
+	return listed && slices.Min(rows.secondOrderValues) > n.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
 func pack(ids []int64) (list []byte) {
@@ -113,47 +113,47 @@ func unpack(list []byte) (ids []int64) {
 	return ids
 }
 
-// readNotes returns the notes of locked partitions. That of a partition without one, or with one about another stream, is empty.
-func (p *Poller) readNotes(ctx context.Context, t *table, parts []int32) (map[int32]savedNote, error) {
-	notes, err := eachNote(parts, func(part int32) (savedNote, error) {
-		n, err := p.getNote(ctx, p.noteKey(t, part))
+// readRecords returns the notes of locked partitions. That of a partition without one, or with one about another stream, is empty.
+func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
+	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
+		n, err := p.getRecord(ctx, p.recordKey(t, part))
 		if n.Stream != t.Stream.Name {
-			n.note = note{Stream: t.Stream.Name}
+			n.batchRecord = batchRecord{Stream: t.Stream.Name}
 		}
 		return n, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return notes, p.confirmLocks(ctx, time.Now().Add(maxLease)) // else these may be the notes of a later batch
+	return records, p.confirmLocks(ctx, time.Now().Add(maxLease)) // else these may be the notes of a later batch
 }
 
-// putNotes writes notes that readNotes has returned, and updates their revisions.
-func (p *Poller) putNotes(ctx context.Context, t *table, notes map[int32]savedNote) error {
-	written, err := eachNote(slices.Collect(maps.Keys(notes)), func(part int32) (n savedNote, err error) {
-		n = notes[part]
-		n.revision, err = p.putNote(ctx, p.noteKey(t, part), n.note, n.revision)
+// putRecords writes notes that readNotes has returned, and updates their revisions.
+func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
+	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
+		n = records[part]
+		n.revision, err = p.putRecord(ctx, p.recordKey(t, part), n.batchRecord, n.revision)
 		return n, retryIfChanged(err)
 	})
-	maps.Copy(notes, written)
+	maps.Copy(records, written)
 	return err
 }
 
-// eachNote calls do for all partitions at once.
-func eachNote(parts []int32, do func(part int32) (savedNote, error)) (map[int32]savedNote, error) {
+// eachRecord calls do for all partitions at once.
+func eachRecord(parts []int32, do func(part int32) (savedRecord, error)) (map[int32]savedRecord, error) {
 	var (
 		all errgroup.Group
 		mu  sync.Mutex
 	)
-	notes := make(map[int32]savedNote, len(parts))
+	records := make(map[int32]savedRecord, len(parts))
 	for _, part := range parts {
 		all.Go(func() error {
 			n, err := do(part)
 			mu.Lock()
 			defer mu.Unlock()
-			notes[part] = n
+			records[part] = n
 			return err
 		})
 	}
-	return notes, all.Wait()
+	return records, all.Wait()
 }

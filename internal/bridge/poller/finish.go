@@ -57,7 +57,7 @@ func (p *Poller) finishUpdated(ctx context.Context, b *batch) error {
 	var ids, versions []int64
 	parts, changed := slices.Collect(maps.Keys(b.read)), false
 	err := p.query(ctx, b.table, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
-		if was := published[r.id]; was != nil && was.stamp == r.stamp && was.digest == b.digestOf(r) {
+		if was := published[r.id]; was != nil && was.rowIdentity == r.rowIdentity && was.digest == b.digestOf(r) {
 			ids, versions = append(ids, r.id), append(versions, r.version)
 		} else if was != nil {
 			changed = true

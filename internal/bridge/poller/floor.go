@@ -13,8 +13,8 @@ import (
 // is always read from its beginning, and the search ignores the floor as often as it can afford to, which is nearly always unless there
 // are many dead entries.
 type floor struct {
-	place int64     // the head of the oldest partition that was locked last
-	until time.Time // when the next search ignores it
+	orderValue int64     // the head of the oldest partition that was locked last
+	until      time.Time // when the next search ignores it
 }
 
 const (

@@ -16,9 +16,9 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	write := p.writeNotes
+	write := p.writeRecords
 	if b.sql.ByID {
-		write = p.writeNotesByID
+		write = p.writeRecordsByID
 	}
 	after, err := write(ctx, b, state.Last)
 	if err != nil {

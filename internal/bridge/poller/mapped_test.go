@@ -144,9 +144,9 @@ func TestRowsWithoutAnAggregateThatAreUpdatedMeanwhileAreMarkedByTheirBatch(t *t
 	e.wantPending(1)
 	e.wantSeries("all", 5)
 	m, err := e.conn.Get(t.Context(), parking.PollKey("app", "public.outbox", 0))
-	var note struct{ Interrupted any }
-	if err != nil || m == nil || json.Unmarshal(m.Data, &note) != nil || note.Interrupted != nil {
-		t.Errorf("the rows were read again: %v, %v", note, err)
+	var record struct{ Interrupted any }
+	if err != nil || m == nil || json.Unmarshal(m.Data, &record) != nil || record.Interrupted != nil {
+		t.Errorf("the rows were read again: %v, %v", record, err)
 	}
 }
 

@@ -126,7 +126,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) 
 	if err := p.remapParked(ctx, t); err != nil {
 		return fmt.Errorf("adapt parked rows: %w", err)
 	}
-	if err := p.remapNotes(ctx, t); err != nil {
+	if err := p.remapRecords(ctx, t); err != nil {
 		return fmt.Errorf("adapt notes: %w", err)
 	}
 	if r.Mapping = t.mapping; revision != 0 {
@@ -149,12 +149,12 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	}
 	for _, entry := range entries {
 		r := found[entry.Name]
-		if r == nil || r.aggregate == entry.Hash && r.stamp == entry.Place {
+		if r == nil || r.aggregate == entry.Hash && r.rowIdentity == entry.RowIdentity {
 			continue
 		}
 		p.res.Health.Beat()
 		since := cmp.Or(entry.Remapped, entry.Revision)
-		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.Place, e.Remapped = r.aggregate, r.stamp, since }); err != nil {
+		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.RowIdentity, e.Remapped = r.aggregate, r.rowIdentity, since }); err != nil {
 			return err
 		}
 	}
@@ -162,14 +162,14 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	return err
 }
 
-// remapNotes moves the rows of interrupted batches to the notes of the partitions that they have now.
-func (p *Poller) remapNotes(ctx context.Context, t *table) error {
-	notes, err := p.readNotes(ctx, t, everyPartition())
+// remapRecords moves the rows of interrupted batches to the notes of the partitions that they have now.
+func (p *Poller) remapRecords(ctx context.Context, t *table) error {
+	records, err := p.readRecords(ctx, t, everyPartition())
 	if err != nil {
 		return err
 	}
 	sentAfter := map[int64]uint64{}
-	for _, n := range notes {
+	for _, n := range records {
 		after := n.After
 		if n.Interrupted != nil {
 			after = min(after, n.Interrupted.After)
@@ -188,17 +188,17 @@ func (p *Poller) remapNotes(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	var moved [partitions]note
+	var moved [partitions]batchRecord
 	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see markOvertaken
 		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
 		if n.Interrupted == nil {
-			n.Interrupted = &span{After: after, Last: r.place}
+			n.Interrupted = &span{After: after, Last: r.orderValue}
 		}
-		n.Interrupted.After, n.Interrupted.First = min(n.Interrupted.After, after), r.place
+		n.Interrupted.After, n.Interrupted.First = min(n.Interrupted.After, after), r.orderValue
 		n.Seen, n.Open = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id)), append(n.Open, pack([]int64{r.id})...)
 	}
 	// The new notes list the rows before the old ones forget them.
-	for part, n := range notes {
+	for part, n := range records {
 		if m := moved[part]; m.Interrupted != nil {
 			all := *m.Interrupted
 			if n.Interrupted != nil {
@@ -208,18 +208,18 @@ func (p *Poller) remapNotes(ctx context.Context, t *table) error {
 				n.After = all.After
 			}
 			n.Interrupted, n.Seen = &all, slices.Concat(n.Seen, m.Seen)
-			notes[part] = n
+			records[part] = n
 		} else if n.revision == 0 {
-			delete(notes, part)
+			delete(records, part)
 		}
 	}
-	if err := p.putNotes(ctx, t, notes); err != nil {
+	if err := p.putRecords(ctx, t, records); err != nil {
 		return err
 	}
-	for part, n := range notes {
+	for part, n := range records {
 		m := moved[part]
 		m.Stream, m.span, m.Former, m.Recent, m.At = n.Stream, span{n.After, lowest, lowest}, n.Former, n.Recent, n.At
-		notes[part] = savedNote{note: m, revision: n.revision}
+		records[part] = savedRecord{batchRecord: m, revision: n.revision}
 	}
-	return p.putNotes(ctx, t, notes)
+	return p.putRecords(ctx, t, records)
 }

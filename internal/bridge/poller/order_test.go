@@ -15,16 +15,16 @@ import (
 
 const (
 	// tie gives every new row the place 1, and allows NULL.
-	tie = "ALTER TABLE outbox DROP CONSTRAINT outbox_seq_key, ALTER seq DROP IDENTITY; ALTER TABLE outbox ALTER seq DROP NOT NULL, ALTER seq SET DEFAULT 1;"
+	equalOrder = "ALTER TABLE outbox DROP CONSTRAINT outbox_seq_key, ALTER seq DROP IDENTITY; ALTER TABLE outbox ALTER seq DROP NOT NULL, ALTER seq SET DEFAULT 1;"
 	// partitioned replaces the outbox by one with a partition for aggregate a, and one for the others.
 	partitioned = `ALTER TABLE outbox RENAME TO plain; CREATE TABLE outbox (LIKE plain INCLUDING DEFAULTS INCLUDING IDENTITY) PARTITION BY LIST (aggregate_id);
 		CREATE TABLE a PARTITION OF outbox FOR VALUES IN ('a'); CREATE TABLE rest PARTITION OF outbox DEFAULT; DROP TABLE plain;`
 )
 
-func TestLowNullAndEqualPlacesArePublishedInOrder(t *testing.T) {
+func TestLowNullAndEqualOrderValuesArePublishedInOrder(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, tie+partitioned) // rows of a and b have the same place and ctid
+	testkit.Exec(t, e.url, equalOrder+partitioned) // rows of a and b have the same place and ctid
 	e.grant(pollConfig)
 	for n := 1; n <= 5; n++ {
 		e.insert("a", n, 10)
@@ -40,10 +40,10 @@ func TestLowNullAndEqualPlacesArePublishedInOrder(t *testing.T) {
 }
 
 // A batch that seems interrupted makes the next one read the stream, and ever more of it.
-func TestEqualPlacesDoNotLookLikeAnInterruptedBatch(t *testing.T) {
+func TestEqualOrderValuesDoNotLookLikeAnInterruptedBatch(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, tie)
+	testkit.Exec(t, e.url, equalOrder)
 	e.start(pollConfig + "poll: {max_delay: 50ms}\n")
 	key := parking.PollKey("app", "public.outbox", testkit.Value[int](t, e.url, "SELECT (hashtextextended('a', 0) & 63)::int"))
 	for n := range 8 { // each of the three pollers suspects it once
@@ -53,21 +53,21 @@ func TestEqualPlacesDoNotLookLikeAnInterruptedBatch(t *testing.T) {
 		if err != nil || m == nil {
 			t.Fatalf("key %s of %s: %v", key, publish.ParkedBucket, err)
 		}
-		var note struct{ Interrupted any }
-		if err := json.Unmarshal(m.Data, &note); err != nil {
+		var record struct{ Interrupted any }
+		if err := json.Unmarshal(m.Data, &record); err != nil {
 			t.Fatal(err)
 		}
-		if n >= 3 && note.Interrupted == nil {
+		if n >= 3 && record.Interrupted == nil {
 			return
 		}
 	}
 	t.Error("every batch counts as interrupted")
 }
 
-func TestParkedRowIsToldFromOthersAtItsPlace(t *testing.T) {
+func TestParkedRowIsToldFromOthersWithItsOrderValue(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, tie)
+	testkit.Exec(t, e.url, equalOrder)
 	e.insert("a", 1, 10)
 	e.insert("a", 2, 2000)
 	e.insert("a", 3, 10)

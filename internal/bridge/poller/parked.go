@@ -112,22 +112,22 @@ func (k *parkedRows) add(r *parking.Row) (released bool) {
 // blockedRows holds the aggregates of a table that cannot be published from a place on, and these places. Each aggregate occurs
 // once. Where rows are identified by id, the whole aggregate is blocked.
 type blockedRows struct {
-	from               map[int64]int64
-	aggregates, places []int64  // the same, for SQL
-	retried            []string // the ids of the rows that are being retried
+	from                    map[int64]int64
+	aggregates, orderValues []int64  // the same, for SQL
+	retried                 []string // the ids of the rows that are being retried
 }
 
 func (b blockedRows) has(r *row) bool {
-	place, blocked := b.from[r.aggregate]
-	return blocked && r.place >= place
+	orderValue, blocked := b.from[r.aggregate]
+	return blocked && r.orderValue >= orderValue
 }
 
 // blocked returns the rows of a table that are parked or have no consumer, with those that wait behind them.
 func (k *parkedRows) blocked(t *table) blockedRows {
 	first := map[int64]int64{}
-	b := blockedRows{from: first, aggregates: []int64{}, places: []int64{}} // nil would be NULL
+	b := blockedRows{from: first, aggregates: []int64{}, orderValues: []int64{}} // nil would be NULL
 	for aggregate, r := range t.unkept {
-		first[aggregate] = r.place
+		first[aggregate] = r.orderValue
 	}
 	for _, r := range k.rows {
 		if r.State == parking.Waiting && r.Table == t.Table.Name {
@@ -136,23 +136,23 @@ func (k *parkedRows) blocked(t *table) blockedRows {
 		if r.State != parking.Parked || r.Table != t.Table.Name {
 			continue
 		}
-		if place, known := first[r.Hash]; !known || r.Place < place {
-			first[r.Hash] = r.Place
+		if orderValue, known := first[r.Hash]; !known || r.RowIdentity < orderValue {
+			first[r.Hash] = r.RowIdentity
 		}
 	}
 	for aggregate := range first {
 		if t.sql.ByID {
 			first[aggregate] = lowest
 		}
-		b.aggregates, b.places = append(b.aggregates, aggregate), append(b.places, first[aggregate])
+		b.aggregates, b.orderValues = append(b.aggregates, aggregate), append(b.orderValues, first[aggregate])
 	}
 	return b
 }
 
 // isParked reports whether the row at a place of a table is parked.
-func (k *parkedRows) isParked(t *table, place int64) bool {
+func (k *parkedRows) isParked(t *table, orderValue int64) bool {
 	for _, r := range k.rows {
-		if r.State == parking.Parked && r.Place == place && r.Table == t.Table.Name {
+		if r.State == parking.Parked && r.RowIdentity == orderValue && r.Table == t.Table.Name {
 			return true
 		}
 	}
@@ -174,13 +174,15 @@ func (k *parkedRows) find(r *row) *parking.Row {
 
 // isDiscardOfAnother reports whether an entry with the name of r belongs to an earlier row, which was discarded.
 func isDiscardOfAnother(entry *parking.Row, r *row) bool {
-	return entry.State == parking.Discarded && entry.Hash != 0 && entry.Place != r.stamp
+	return entry.State == parking.Discarded && entry.Hash != 0 && entry.RowIdentity != r.rowIdentity
 }
 
 // park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place, or at any
 // (see blockedRows). So if one of them is ahead of it, the row is left to the next batch, when that one is marked.
 func (p *Poller) park(r *row, now time.Time) {
-	first := slices.IndexFunc(p.batch.rows, func(o *row) bool { return o.aggregate == r.aggregate && (o.place == r.place || p.batch.sql.ByID) })
+	first := slices.IndexFunc(p.batch.rows, func(o *row) bool {
+		return o.aggregate == r.aggregate && (o.orderValue == r.orderValue || p.batch.sql.ByID)
+	})
 	if first >= 0 && p.batch.rows[first] != r {
 		return
 	}
@@ -190,7 +192,7 @@ func (p *Poller) park(r *row, now time.Time) {
 	log := p.res.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
 	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
-	entry.Aggregate, entry.Hash, entry.Place = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.stamp
+	entry.Aggregate, entry.Hash, entry.RowIdentity = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.rowIdentity
 	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
 		entry.Late = event.LateRepair
 	}

@@ -33,15 +33,15 @@ import (
 
 // Poller publishes the outboxes of a source, one batch after the other. Only one goroutine may call its methods.
 type Poller struct {
-	res    *instance.Resources
-	first  bool        // the first poller of an instance also carries out requests, and reports health, parked rows and the backlog
-	counts *sync.Mutex // held while an event type is counted, which only one goroutine may do
-	sql    *pgx.Conn
-	tables []*table
-	asking chan struct{}        // see ask
-	notes  map[string]savedNote // by key: the last note that this poller has written about a partition
-	shared *sync.Map            // the same, of all pollers of the session
-	parked parkedRows
+	res          *instance.Resources
+	first        bool        // the first poller of an instance also carries out requests, and reports health, parked rows and the backlog
+	counts       *sync.Mutex // held while an event type is counted, which only one goroutine may do
+	sql          *pgx.Conn
+	tables       []*table
+	asking       chan struct{}          // see ask
+	batchRecords map[string]savedRecord // by key: the last note that this poller has written about a partition
+	shared       *sync.Map              // the same, of all pollers of the session
+	parked       parkedRows
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
 	waiting map[int64]bool
 	batch   *batch // the one that is being published, nil if there is none
@@ -93,7 +93,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
 	for i := range pollers {
-		p := &Poller{res: r, first: i == 0, counts: &counts, notes: map[string]savedNote{}, waiting: map[int64]bool{}}
+		p := &Poller{res: r, first: i == 0, counts: &counts, batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
 		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
 		p.shared, p.presence, p.asking = &shared, &present, make(chan struct{}, 1)
 		if err := p.open(ctx); err != nil {

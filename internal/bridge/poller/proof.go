@@ -128,7 +128,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if parts := slices.Collect(maps.Keys(b.read)); b.sql.ByID {
 		var open []int64
 		for _, part := range parts {
-			open = append(open, unpack(p.notes[p.noteKey(b.table, part)].Open)...)
+			open = append(open, unpack(p.batchRecords[p.recordKey(b.table, part)].Open)...)
 		}
 		err = p.readListed(ctx, b.table, parts, open, keep)
 	} else {
@@ -146,7 +146,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
-		ranks[part] = ranksOf(p.notes[p.noteKey(b.table, part)].Seen)
+		ranks[part] = ranksOf(p.batchRecords[p.recordKey(b.table, part)].Seen)
 		most = max(most, len(ranks[part])+len(read.ids))
 	}
 	later, err := p.readLater(ctx, b, most)

@@ -24,9 +24,9 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 		return p.lockAll(ctx, t)
 	}
 	began := time.Now()
-	query, args := t.sql.Claim(false), []any{blocked.aggregates, blocked.places, t.Table.Name, limit}
+	query, args := t.sql.Claim(false), []any{blocked.aggregates, blocked.orderValues, t.Table.Name, limit}
 	if !t.sql.ByID && t.floor.applies(began) {
-		query, args = t.sql.Claim(true), append(args, t.floor.place)
+		query, args = t.sql.Claim(true), append(args, t.floor.orderValue)
 	} else {
 		defer t.floor.searchedAll(began)
 	}
@@ -41,7 +41,7 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 	)
 	_, err = pgx.ForEachRow(rows, []any{&part, &head}, func() error {
 		if parts = append(parts, part); len(parts) == 1 {
-			t.floor.place = head
+			t.floor.orderValue = head
 		}
 		return nil
 	})
@@ -72,13 +72,13 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		values := all[outboxsql.ColValues:end]
 		r := &row{
 			Row:  p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
-			ctid: string(all[outboxsql.ColCtid].Data), part: int32(number(outboxsql.ColPart)), place: number(outboxsql.ColPlace),
-			stamp: number(outboxsql.ColStamp), aggregate: number(outboxsql.ColAggregate), id: number(outboxsql.ColID),
+			ctid: string(all[outboxsql.ColCtid].Data), part: int32(number(outboxsql.ColPart)), orderValue: number(outboxsql.ColOrderValue),
+			rowIdentity: number(outboxsql.ColRowIdentity), aggregate: number(outboxsql.ColAggregate), id: number(outboxsql.ColID),
 			relation: number(outboxsql.ColRelation), version: number(outboxsql.ColVersion), rank: int(number(end)), sum: number(end + 1),
-			xmin: number(outboxsql.ColXmin), tie: number(outboxsql.ColTie),
+			xmin: number(outboxsql.ColXmin), secondOrderValue: number(outboxsql.ColSecondOrderValue),
 		}
 		if r.Owner = r; r.Event.ID == nil {
-			r.Unnamed = ";" + string(all[outboxsql.ColStamp].Data) // no key begins like this
+			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // no key begins like this
 		}
 		if t.sql.Paged && r.hasAggregate() {
 			sum := sha256.Sum256([]byte(string(r.Event.AggregateType) + "\x00" + string(r.Event.AggregateID)))
@@ -149,7 +149,7 @@ func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found
 		rows, err = p.locate(ctx, t, []*parking.Row{entry})
 		found = rows[entry.Name] != nil
 	} else {
-		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.Place}, func(r *row) bool {
+		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
 			found = r.Event.Key == nil && entry.Key == "" || bucket.NameOf(r.Row) == entry.Name
 			return !found
 		})

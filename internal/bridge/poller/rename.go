@@ -14,7 +14,7 @@ func rename(r *ordered.Row) bool {
 	if !ok || owner.requested || event.OwnMsgID(r.Msg.ID) != r.Msg.ID {
 		return false
 	}
-	r.Msg.SetID(event.MsgIDAt(r.Msg.ID, event.Position{Commit: decoder.LSN(owner.stamp)}))
+	r.Msg.SetID(event.MsgIDAt(r.Msg.ID, event.Position{Commit: decoder.LSN(owner.rowIdentity)}))
 	if r.First != nil {
 		r.First.SetID(r.Msg.ID + event.LeftMark)
 	}

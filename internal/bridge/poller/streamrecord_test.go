@@ -7,13 +7,13 @@ import (
 )
 
 // Without the newer receipt, a start after the limit was lifted would take the removal for a purge.
-func TestReceiptIsSavedOnceMoreAfterItsMessageWasRemoved(t *testing.T) {
-	at := func(first, seq uint64) *receipt {
-		return &receipt{Mark: publish.Mark{Seq: 10, MsgID: "a"}, Fingerprint: publish.Fingerprint{First: first, Seq: seq}}
+func TestStreamRecordIsSavedOnceMoreAfterItsMessageWasRemoved(t *testing.T) {
+	at := func(first, seq uint64) *streamRecord {
+		return &streamRecord{Mark: publish.Mark{Seq: 10, MsgID: "a"}, Fingerprint: publish.Fingerprint{First: first, Seq: seq}}
 	}
 	for _, tc := range []struct {
 		name        string
-		own, stored *receipt
+		own, stored *streamRecord
 		want        bool
 	}{
 		{"older messages removed", at(10, 10), at(1, 10), false},

@@ -16,9 +16,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// receipt records what a stream has acknowledged, as the checkpoint does for a slot. Each stream has one in the bucket of parked
+// streamRecord records what a stream has acknowledged, as the checkpoint does for a slot. Each stream has one in the bucket of parked
 // rows, which all instances write.
-type receipt struct {
+type streamRecord struct {
 	Mark        publish.Mark        `json:"mark"`
 	Fingerprint publish.Fingerprint `json:"fingerprint"`
 	// Disputed is set by an instance that has found a loss. Others must check the receipt before they replace it.
@@ -28,8 +28,8 @@ type receipt struct {
 	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
 }
 
-// readReceipt returns the receipt under a key, the zero receipt if there is none.
-func readReceipt(ctx context.Context, conn *publish.Conn, key string) (r receipt, revision uint64, err error) {
+// readStreamRecord returns the receipt under a key, the zero receipt if there is none.
+func readStreamRecord(ctx context.Context, conn *publish.Conn, key string) (r streamRecord, revision uint64, err error) {
 	m, err := conn.Get(ctx, key)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
@@ -45,7 +45,7 @@ func readReceipt(ctx context.Context, conn *publish.Conn, key string) (r receipt
 	return r, m.Seq, nil
 }
 
-func (r *receipt) write(ctx context.Context, conn *publish.Conn, key string, revision uint64) (uint64, error) {
+func (r *streamRecord) write(ctx context.Context, conn *publish.Conn, key string, revision uint64) (uint64, error) {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return 0, err
@@ -55,7 +55,7 @@ func (r *receipt) write(ctx context.Context, conn *publish.Conn, key string, rev
 
 // isAheadOf reports whether r has a newer mark or fingerprint than other, or has seen that the stream removed the message at the
 // mark. The limit that removed it may be lifted before the next start.
-func (r *receipt) isAheadOf(other *receipt) bool {
+func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.Mark != other.Mark {
 		return r.Mark.Seq > other.Mark.Seq
 	}
@@ -66,7 +66,7 @@ func (r *receipt) isAheadOf(other *receipt) bool {
 }
 
 // isRemoved reports whether the stream began after the mark at the last check.
-func (r *receipt) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
+func (r *streamRecord) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
 
 // verification selects Verifier.Check or Verifier.QuickCheck.
 type verification bool
@@ -74,7 +74,7 @@ type verification bool
 const fully, quickly verification = true, false
 
 // verify returns a *publish.LostError if the stream has lost what the receipt records. Otherwise it updates the fingerprint.
-func (r *receipt) verify(ctx context.Context, s *publish.Stream, how verification) error {
+func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verification) error {
 	v := s.NewVerifier(r.Fingerprint)
 	check := v.QuickCheck
 	if how == fully {
@@ -97,8 +97,8 @@ type watched struct {
 	key  string
 
 	mu        sync.Mutex
-	own       receipt
-	stored    receipt // as last read or written
+	own       streamRecord
+	stored    streamRecord // as last read or written
 	revision  uint64
 	checkedAt time.Time // of the last full check; zero at the start of a session
 }
@@ -114,7 +114,7 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 	if s.byName == nil {
 		s.byName = map[string]*watched{}
 		for _, o := range r.Source.Outboxes {
-			s.byName[o.StreamName] = &watched{conn: r.Conn, key: parking.ReceiptKey(r.Config.Source.Name, o.StreamName)}
+			s.byName[o.StreamName] = &watched{conn: r.Conn, key: parking.StreamRecordKey(r.Config.Source.Name, o.StreamName)}
 		}
 	}
 	cp := &publish.Checkpoint{Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{}}
@@ -158,7 +158,7 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 
 // read reads the stored receipt. If a loss was accepted since, it replaces what this process knows.
 func (w *watched) read(ctx context.Context) error {
-	stored, revision, err := readReceipt(ctx, w.conn, w.key)
+	stored, revision, err := readStreamRecord(ctx, w.conn, w.key)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 	sql := described.Polling(access.Indexed)
 	return &table{
 		Outbox: o, described: described, sql: sql, indexAt: time.Now(), mapping: sql.Mapping(),
-		limit: p.res.Config.Poll.Batch, floor: floor{place: lowest}, seed: maphash.MakeSeed(),
+		limit: p.res.Config.Poll.Batch, floor: floor{orderValue: lowest}, seed: maphash.MakeSeed(),
 	}, nil
 }
 
@@ -81,7 +81,7 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 	if !t.sql.Whole {
 		limit /= len(parts)
 	}
-	args, retried := []any{blocked.aggregates, blocked.places, parts, limit}, len(blocked.retried) > 0
+	args, retried := []any{blocked.aggregates, blocked.orderValues, parts, limit}, len(blocked.retried) > 0
 	if retried {
 		args = append(args, blocked.retried)
 	}

@@ -7,9 +7,9 @@ import (
 
 // unkeptRow is a row that its stream would drop, because it has no consumer for the subject. Batches leave its aggregate out.
 type unkeptRow struct {
-	place   int64
-	subject string
-	since   time.Time
+	orderValue int64
+	subject    string
+	since      time.Time
 }
 
 const (
@@ -29,7 +29,7 @@ func (b *batch) holdUnkept(r *row, now time.Time) bool {
 			b.unkept = map[int64]unkeptRow{}
 		}
 		if len(b.unkept) < maxUnkept {
-			b.unkept[r.aggregate] = unkeptRow{r.place, strings.Clone(subject), now}
+			b.unkept[r.aggregate] = unkeptRow{r.orderValue, strings.Clone(subject), now}
 		}
 		return true
 	}

@@ -88,8 +88,8 @@ func (s *bridgeEnv) accept(t *testing.T, wantText string) []string {
 	return acceptAll(t, s.cfg, wantText)
 }
 
-// surveyDivergence compares PostgreSQL and NATS, and returns the findings to accept.
-func surveyDivergence(t *testing.T, cfg *config.Config) (*accept.Acceptance, error) {
+// readDivergence compares PostgreSQL and NATS, and returns the findings to accept.
+func readDivergence(t *testing.T, cfg *config.Config) (*accept.Acceptance, error) {
 	t.Helper()
 	a, err := accept.Check(t.Context(), cfg, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err == nil {
@@ -101,7 +101,7 @@ func surveyDivergence(t *testing.T, cfg *config.Config) (*accept.Acceptance, err
 // acceptAll accepts all findings, which must contain the text, and returns the ids of events that the database does not have.
 func acceptAll(t *testing.T, cfg *config.Config, wantText string) []string {
 	t.Helper()
-	a, err := surveyDivergence(t, cfg)
+	a, err := readDivergence(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,7 +377,7 @@ func TestCloneOfTheDatabaseIsRefused(t *testing.T) {
 		t.Fatalf("ended with %v (code %d, hint %q)", err, exitcode.Code(err), exitcode.Hint(err))
 	}
 	testkit.Exec(t, clone, "SELECT pg_create_logical_replication_slot('clone', 'pgoutput')")
-	if _, err := surveyDivergence(t, cfg); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "source.name") {
+	if _, err := readDivergence(t, cfg); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "source.name") {
 		t.Fatalf("accept takes over the source of a running bridge: %v", err)
 	}
 	if err := s.b.end(t); err != nil {
@@ -430,23 +430,23 @@ func TestDatabaseWithoutPublishedEventsIsRefusedUntilAccepted(t *testing.T) {
 func TestAcceptIsRefusedWhileABridgeRunsOrWithoutASlot(t *testing.T) {
 	t.Parallel()
 	s := newBridgeEnv(t, testkit.SharedPostgres(t), nil)
-	survey := func() (*accept.Acceptance, error) { return surveyDivergence(t, s.cfg) }
-	if _, err := survey(); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "stop all instances") {
+	read := func() (*accept.Acceptance, error) { return readDivergence(t, s.cfg) }
+	if _, err := read(); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "stop all instances") {
 		t.Fatalf("got %v", err)
 	}
 	if err := s.b.end(t); err != nil {
 		t.Fatal(err)
 	}
-	a, err := survey()
+	a, err := read()
 	if err != nil || len(a.Findings) > 0 || len(a.Events) > 0 {
 		t.Fatalf("got %+v, %v", a, err)
 	}
 	testkit.DropSlots(t, s.url)
-	if _, err = survey(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
+	if _, err = read(); exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
 		t.Fatalf("got %v", err)
 	}
 	testkit.Exec(t, s.url, slot.CreateSlotSQL(s.cfg.Slot.Name))
-	if _, err := survey(); err != nil {
+	if _, err := read(); err != nil {
 		t.Fatalf("with the advised slot: %v", err)
 	}
 }

@@ -176,8 +176,8 @@ func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 	d := newDriftEnv(t, outboxTable)
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	err := d.wantDrift(t, before, "does not publish inserts")
-	survey := func() error { _, err := surveyDivergence(t, d.cfg); return err }
-	if err := survey(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert, update'); then run the command again") {
+	read := func() error { _, err := readDivergence(t, d.cfg); return err }
+	if err := read(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert, update'); then run the command again") {
 		t.Fatalf("got %v: %s", err, exitcode.Hint(err))
 	}
 	testkit.Exec(t, d.url, "ALTER PUBLICATION tidegate SET (publish = 'insert')")
@@ -185,7 +185,7 @@ func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "BEGIN; ALTER PUBLICATION tidegate SET (publish = 'update')"); err != nil {
 		t.Fatal(err)
 	}
-	if err := survey(); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(err.Error(), "has not ended") {
+	if err := read(); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(err.Error(), "has not ended") {
 		t.Fatalf("while it is being altered again: %v", err)
 	}
 	if _, err := conn.Exec(context.Background(), "ROLLBACK"); err != nil {

@@ -50,7 +50,7 @@ func testRenamed(t *testing.T, prepare string) {
 	if err := start(t, renamed).wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
 		t.Fatalf("ended with %v, hint %q", err, exitcode.Hint(err))
 	}
-	if _, err := surveyDivergence(t, renamed); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
+	if _, err := readDivergence(t, renamed); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
 		t.Errorf("accept ended with %v, hint %q", err, exitcode.Hint(err))
 	}
 	if n := messages(t, js, "OUTBOX"); n != 1 {

@@ -150,7 +150,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
 	}
-	survey, err := b.TableWatcher.Read(ctx, sql, isFirst(next))
+	reading, err := b.TableWatcher.Read(ctx, sql, isFirst(next))
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err := b.recordBoundaries(ctx, sql, &o, cp); err != nil {
 		return err
 	}
-	if err := b.planTables(ctx, sql, &o, cp, survey); err != nil {
+	if err := b.planTables(ctx, sql, &o, cp, reading); err != nil {
 		return err
 	}
 	s := pipeline.NewSession(b.Resources, o)

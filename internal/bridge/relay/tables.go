@@ -72,9 +72,9 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 }
 
 // planTables sets o.Tables once the slot exists. The survey must be older than a slot that this start has created.
-func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, survey changes.Reading) (err error) {
+func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, reading changes.Reading) (err error) {
 	p := &o.Tables
-	if p.Survey = survey; o.Created == nil {
+	if p.Reading = reading; o.Created == nil {
 		p.Confirmed, p.Dropped, p.Skip = o.Found.Confirmed, b.tablesAbsent, b.allAbsent
 	}
 	switch o.Mode {
@@ -87,7 +87,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 			p.Ledger.RepeatDamagedCopies()
 		}
 	case pipeline.ModeReplay:
-		p.Ledger = changes.NewLedger(survey, func(table string) string {
+		p.Ledger = changes.NewLedger(reading, func(table string) string {
 			b.Resources.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
 			return "the slot was lost"
 		})
@@ -96,7 +96,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		if err != nil {
 			return err
 		}
-		p.Ledger = changes.NewLedger(survey, func(table string) string {
+		p.Ledger = changes.NewLedger(reading, func(table string) string {
 			if b.Resources.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"
 			}

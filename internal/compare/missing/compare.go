@@ -195,7 +195,7 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 			err, f = errors.Join(err, r.found.Close()), nil
 		}
 	}()
-	for _, to := range []**spool{&r.rows, &r.messages, &r.places, &r.found.missing} {
+	for _, to := range []**spool{&r.rows, &r.messages, &r.positions, &r.found.missing} {
 		if *to, err = newSpool(c.Dir, seed); err != nil {
 			return nil, err
 		}
@@ -227,17 +227,17 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 // run is a comparison in progress.
 type run struct {
 	*Comparison
-	found    *Found
-	firsts   []firsts
-	rows     *spool // side, ordinal, place, aggregate, its id, address, its doubt, how it has bypassed the slot; the row's key. The bucket is that of the row's id
-	messages *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
-	places   *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
-	key      []byte
+	found     *Found
+	firsts    []firsts
+	rows      *spool // side, ordinal, place, aggregate, its id, address, its doubt, how it has bypassed the slot; the row's key. The bucket is that of the row's id
+	messages  *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
+	positions *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
+	key       []byte
 }
 
 func (r *run) close() error {
 	var errs []error
-	for _, s := range []*spool{r.rows, r.messages, r.places} {
+	for _, s := range []*spool{r.rows, r.messages, r.positions} {
 		if s != nil {
 			errs = append(errs, s.close())
 		}

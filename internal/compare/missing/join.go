@@ -15,7 +15,7 @@ import (
 type pair struct {
 	side        int
 	ordinal     int64 // position among the selected rows, from 1; 0: not selected
-	place       int64 // position among all rows
+	rowNumber   int64 // position among all rows
 	aggregate   uint64
 	aggregateID uint64 // see storedKey
 	seq         uint64 // stream sequence of its first message; 0: none
@@ -60,8 +60,8 @@ func (r *run) join(ctx context.Context) error {
 				return err
 			}
 			for _, p := range b.pairs {
-				if p.seq != 0 && p.place != 0 && r.found.sides[p.side].limited {
-					newest[p.aggregate] = max(newest[p.aggregate], p.place)
+				if p.seq != 0 && p.rowNumber != 0 && r.found.sides[p.side].limited {
+					newest[p.aggregate] = max(newest[p.aggregate], p.rowNumber)
 				}
 			}
 		}
@@ -92,7 +92,7 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 		}
 		p := b.pair(index, key)
 		p.at, p.doubt, p.origin = outboxsql.Address{Table: n[5], Row: n[6]}, n[7], n[8]
-		p.side, p.ordinal, p.place, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
+		p.side, p.ordinal, p.rowNumber, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
 	if err != nil {
@@ -138,7 +138,7 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 			continue
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
-		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.place <= newest[p.aggregate]
+		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.rowNumber <= newest[p.aggregate]
 		switch {
 		case parked || superseded:
 		case p.origin == unsent:

@@ -10,7 +10,7 @@ import (
 // checkOrder finds messages that are stored after a later row of their aggregate. Messages marked as late are not checked. The
 // second message of a row is a duplicate, and not also out of order.
 func (r *run) checkOrder(context.Context) error {
-	type place struct {
+	type rowKey struct {
 		aggregate uint64
 		position  event.Position
 	}
@@ -20,14 +20,14 @@ func (r *run) checkOrder(context.Context) error {
 	}
 	for bucket := range buckets {
 		r.showProgress("checking the order", int64(bucket), buckets)
-		highest, seen := map[uint64]last{}, map[place]bool{}
-		err := r.places.read(bucket, 6, func(n []uint64, key []byte) error {
+		highest, seen := map[uint64]last{}, map[rowKey]bool{}
+		err := r.positions.read(bucket, 6, func(n []uint64, key []byte) error {
 			i, seq, aggregate := int(n[0]), n[1], n[5]
 			p := event.Position{Timeline: uint32(n[2]), Commit: decoder.LSN(n[3]), Index: uint32(n[4])}
-			if seen[place{aggregate, p}] {
+			if seen[rowKey{aggregate, p}] {
 				return nil
 			}
-			seen[place{aggregate, p}] = true
+			seen[rowKey{aggregate, p}] = true
 			if before := highest[aggregate]; p.Compare(before.position) < 0 {
 				s := r.found.sides[i]
 				r.found.Tables[i].OutOfOrder++

@@ -129,7 +129,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		return nil
 	}
 	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))
-	return r.places.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.places.seed, key))
+	return r.positions.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.positions.seed, key))
 }
 
 // mayBeDeleted reports whether the row of a message may be old enough to have been deleted, although the message is not. A late message
@@ -179,7 +179,7 @@ func (r *run) beginning(ctx context.Context, i int, state publish.State) (condit
 	}
 	if s.ordered {
 		for _, m := range r.firsts[i].keys {
-			place, err := s.lookUpPlace(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
+			orderValues, err := s.readOrderValues(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
 				return m.isOf(string(key), hashID(aggregateID))
 			})
 			if errors.Is(err, pgx.ErrNoRows) {
@@ -188,7 +188,7 @@ func (r *run) beginning(ctx context.Context, i int, state publish.State) (condit
 			if err != nil {
 				return "", false, err
 			}
-			return "(" + s.order.Compare(">=", place) + ")", true, nil
+			return "(" + s.order.Compare(">=", orderValues) + ")", true, nil
 		}
 	}
 	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins

@@ -25,12 +25,12 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	older := !r.Window.Bounded() && r.Window.IsOpenEnded() // only the beginning of the stream leaves rows out
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
-	var place, ordinal int64
+	var rowNumber, ordinal int64
 	var ev event.Event
 	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
 	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
-		place++
-		r.showProgress(doing, place, 0)
+		rowNumber++
+		r.showProgress(doing, rowNumber, 0)
 		state, at := string(row[0].Data), outboxsql.AddressOf(row[1], row[2])
 		meant := s.identify(&ev, row[4:]) && state == selected
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
@@ -67,7 +67,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		if state == doubtful {
 			doubt = inGap
 		}
-		rank := place
+		rank := rowNumber
 		if !s.ordered {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}

@@ -137,11 +137,11 @@ func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 		if end.id == "" {
 			continue
 		}
-		place, err := s.placeOf(ctx, tx, end.id)
+		orderValues, err := s.orderValuesOf(ctx, tx, end.id)
 		if err != nil {
 			return err
 		}
-		s.terms = append(s.terms, s.order.Compare(end.operator, place))
+		s.terms = append(s.terms, s.order.Compare(end.operator, orderValues))
 	}
 	return s.chooseAggregate(w.Aggregate)
 }
@@ -170,35 +170,35 @@ func (s *side) identify(ev *event.Event, row decoder.Tuple) bool {
 	return s.aggregate == "" || s.aggregate == string(ev.AggregateType)+"/"+string(ev.AggregateID)
 }
 
-// placeOf returns the values of the order columns in the row that has an id.
-func (s *side) placeOf(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
+// orderValuesOf returns the values of the order columns in the row that has an id.
+func (s *side) orderValuesOf(ctx context.Context, tx pgx.Tx, id string) ([]string, error) {
 	if !s.ordered {
 		return nil, &WindowError{s.Table.Name, "no column defines their order", "select them by time"}
 	}
-	place, err := s.lookUpPlace(ctx, tx, id, nil)
+	orderValues, err := s.readOrderValues(ctx, tx, id, nil)
 	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
 		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
 	}
-	return place, err
+	return orderValues, err
 }
 
-// lookUpPlace does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
+// readOrderValues does the same for the row that has an id and, unless that is nil, matches. The error is pgx.ErrNoRows if there is
 // none.
-func (s *side) lookUpPlace(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (place []string, err error) {
-	keys := s.order.Places()
+func (s *side) readOrderValues(ctx context.Context, tx pgx.Tx, id string, matches func(key, aggregateID []byte) bool) (orderValues []string, err error) {
+	keys := s.order.PublishingKeys()
 	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
 	var ev event.Event
 	err = outboxsql.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
 		if s.identify(&ev, row[len(keys):]); matches != nil && !matches(ev.Key, ev.AggregateID) {
 			return nil
 		}
-		for place = nil; len(place) < len(keys) && row[len(place)].Kind != decoder.ValueNull; {
-			place = append(place, string(row[len(place)].Data))
+		for orderValues = nil; len(orderValues) < len(keys) && row[len(orderValues)].Kind != decoder.ValueNull; {
+			orderValues = append(orderValues, string(row[len(orderValues)].Data))
 		}
 		return nil
 	})
-	if err == nil && place == nil {
+	if err == nil && orderValues == nil {
 		err = pgx.ErrNoRows
 	}
-	return place, err
+	return orderValues, err
 }

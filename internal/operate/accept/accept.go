@@ -35,17 +35,17 @@ type Acceptance struct {
 	// NoSlot is why the slot cannot be used; nil if it can. A replay must then follow.
 	NoSlot error
 
-	source  *source.Source
-	drift   *drift.Monitor
-	conn    *publish.Conn
-	server  owner.Server
-	found   *publish.Checkpoint // nil if there is none
-	refusal error               // why tidegate accept cannot apply the plan by itself
-	discard []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
-	gap     *missing.Gap        // the rows that the slot has not delivered; nil if there are none
-	whole   *missing.Gap        // the same with the rows that the streams have lost, and those after a lost slot
-	doubted []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
-	notes   *poller.LostNotes   // of a polling source; otherwise nil
+	source      *source.Source
+	drift       *drift.Monitor
+	conn        *publish.Conn
+	server      owner.Server
+	found       *publish.Checkpoint // nil if there is none
+	refusal     error               // why tidegate accept cannot apply the plan by itself
+	discard     []parking.Ref       // parked rows of transactions that the database does not have, and of abandoned copies
+	gap         *missing.Gap        // the rows that the slot has not delivered; nil if there are none
+	whole       *missing.Gap        // the same with the rows that the streams have lost, and those after a lost slot
+	doubted     []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
+	lostRecords *poller.LostRecords // of a polling source; otherwise nil
 }
 
 // Close closes the connection to NATS.
@@ -252,11 +252,11 @@ func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
 }
 
 func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
-	if a.notes != nil {
+	if a.lostRecords != nil {
 		if err := a.recordGap(ctx, gap); err != nil {
 			return err
 		}
-		return errorpolicy.FromNATS(a.notes.Remove(ctx, a.conn))
+		return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
 	}
 	if len(a.Findings) == 0 {
 		return nil

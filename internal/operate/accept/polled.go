@@ -23,11 +23,11 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	if err := a.source.Records(a.conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	if a.notes, err = poller.FindLostNotes(ctx, a.source, a.conn); err != nil {
+	if a.lostRecords, err = poller.FindLostRecords(ctx, a.source, a.conn); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	a.Plan = &history.Plan{Source: a.source.Config.Source.Name, Findings: []history.Finding{}, Events: []history.Event{}}
-	for _, lost := range a.notes.Streams {
+	for _, lost := range a.lostRecords.Streams {
 		a.Findings = append(a.Findings, history.Finding{
 			What: lost.Error(), Lost: "these messages, except rows that are still in their tables: tidegate verify --repair publishes them again",
 		})
@@ -53,8 +53,8 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 			return err
 		}
 		used = used || state.Last > 0
-		if i := slices.IndexFunc(a.notes.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
-			a.addLoss(sc.Name, a.lossOf(a.notes.Streams[i], state.First <= 1))
+		if i := slices.IndexFunc(a.lostRecords.Streams, func(lost *publish.LostError) bool { return lost.Stream == sc.Name }); i >= 0 {
+			a.addLoss(sc.Name, a.lossOf(a.lostRecords.Streams[i], state.First <= 1))
 		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
 			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))

@@ -72,8 +72,8 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 	}
 	if errors.As(err, &f.Lost) {
 		watch, err = st.NewVerifier(publish.Fingerprint{}), nil
-		if look := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(look) {
-			err = look
+		if checkErr := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(checkErr) {
+			err = checkErr
 		}
 	}
 	if err != nil {

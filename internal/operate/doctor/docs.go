@@ -12,7 +12,7 @@ func Markdown() string {
 	var b strings.Builder
 	b.WriteString(docsHead)
 	for _, c := range checks() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", c.name, cell(c.looks), cell(c.fix))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", c.name, cell(c.checks), cell(c.fix))
 	}
 	return b.String()
 }

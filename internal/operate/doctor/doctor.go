@@ -59,10 +59,10 @@ type Finding struct {
 // check is one check of the doctor, with its documentation.
 type check struct {
 	name string
-	// looks and fix are for the documentation. why is used for findings that have none of their own.
-	looks, why, fix string
-	needs           []need
-	run             func(context.Context, *Facts) []Finding
+	// checks and fix are for the documentation. why is used for findings that have none of their own.
+	checks, why, fix string
+	needs            []need
+	run              func(context.Context, *Facts) []Finding
 }
 
 // need is a precondition of a check.

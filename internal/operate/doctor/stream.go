@@ -17,7 +17,7 @@ import (
 )
 
 // eachStream runs a check on every stream, as it is or as run would create it.
-func (f *Facts) eachStream(look func(*stream) Finding) (all []Finding) {
+func (f *Facts) eachStream(judge func(*stream) Finding) (all []Finding) {
 	for _, s := range f.streams {
 		switch {
 		case s.err != nil:
@@ -25,7 +25,7 @@ func (f *Facts) eachStream(look func(*stream) Finding) (all []Finding) {
 		case s.info == nil:
 			all = append(all, found(Unknown, "not checked: the stream does not exist (stream)").of(s.name))
 		default:
-			all = append(all, look(s).of(s.name))
+			all = append(all, judge(s).of(s.name))
 		}
 	}
 	return all

@@ -22,9 +22,9 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	var err error
 	if early := part.Early && part.Mark == a.Mark || !listed && t.boundary.Unknown.All; early && !a.Released {
 		a.Updated, publish = false, "tidegate verify --repair --all" // another relay may have updated its rows, before the first start
-		part.Unsent, err = t.sql.Examine(ctx, m.look, a, false)
+		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
 	} else {
-		part, err = unsent.Judge(ctx, m.look, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.look))
+		part, err = unsent.Judge(ctx, m.read, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.read))
 	}
 	if err != nil || !part.Unsent && part.StaleUntil == 0 {
 		return err

@@ -85,7 +85,7 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	if t.boundary, err = m.readBoundary(ctx, conn, cp, t); err != nil {
 		return err
 	}
-	if t.attached, err = t.sql.Attachments(ctx, m.look); err != nil {
+	if t.attached, err = t.sql.Attachments(ctx, m.read); err != nil {
 		return err
 	}
 	b, publishes := t.boundary, unsent.Publish+" publishes them"
@@ -119,9 +119,9 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 		return stored, err
 	}
 	if stored.Of == (outboxsql.Identity{}) {
-		return (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.look, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
+		return (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.read, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
 	}
-	return t.sql.Applicable(ctx, m.look, stored)
+	return t.sql.Applicable(ctx, m.read, stored)
 }
 
 // notStored looks in the stream for the old rows that meet a condition. It returns a condition that is true for those of them that it has
@@ -132,7 +132,7 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	}
 	var keys missing.Keys
 	var before outboxsql.RowSet
-	err := outboxsql.Reading(ctx, m.look, func(tx pgx.Tx) (err error) {
+	err := outboxsql.Reading(ctx, m.read, func(tx pgx.Tx) (err error) {
 		if before, err = outboxsql.OldRows(ctx, tx); err != nil {
 			return err
 		}

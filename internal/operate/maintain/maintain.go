@@ -27,7 +27,7 @@ type Maintainer struct {
 	Progress func(doing, far string) // receives the progress; may be nil
 
 	change *pgx.Conn // deletes rows, creates and drops partitions
-	look   *pgx.Conn // proves what is published, also while change has an open transaction
+	read   *pgx.Conn // proves what is published, also while change has an open transaction
 	now    time.Time // the server's time at the beginning of the run
 }
 
@@ -56,11 +56,11 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.change)
-	if m.look, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain_look"); err != nil {
+	if m.read, err = slot.ConnectSQL(ctx, m.Source.Slot, "maintain_look"); err != nil {
 		return nil, err
 	}
-	defer source.CloseSQL(ctx, m.look)
-	if err := m.look.QueryRow(ctx, "SELECT now()").Scan(&m.now); err != nil {
+	defer source.CloseSQL(ctx, m.read)
+	if err := m.read.QueryRow(ctx, "SELECT now()").Scan(&m.now); err != nil {
 		return nil, fmt.Errorf("read the server's time: %w", err)
 	}
 	var tables []*outbox
@@ -167,7 +167,7 @@ type partition struct {
 
 // open reads the columns and partitions of an outbox.
 func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error) {
-	sql, err := outboxsql.Open(ctx, m.look, o.Spec())
+	sql, err := outboxsql.Open(ctx, m.read, o.Spec())
 	if errors.Is(err, outboxsql.ErrMissing) {
 		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, or correct outboxes[].table"}
 	}
@@ -197,7 +197,7 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 func (m *Maintainer) measure(ctx context.Context, t *outbox) error {
 	const query = `SELECT sum(pg_table_size(relid)), sum(pg_indexes_size(relid)), sum(pg_stat_get_dead_tuples(relid))::bigint
 		FROM (SELECT relid FROM pg_partition_tree($1::text::regclass) UNION SELECT $1::text::regclass) AS tables`
-	if err := m.look.QueryRow(ctx, query, t.name).Scan(&t.Bytes, &t.IndexBytes, &t.DeadRows); err != nil {
+	if err := m.read.QueryRow(ctx, query, t.name).Scan(&t.Bytes, &t.IndexBytes, &t.DeadRows); err != nil {
 		return fmt.Errorf("read size of %s: %w", t.Table, err)
 	}
 	return nil

@@ -38,7 +38,7 @@ func (m *Maintainer) partitionsOf(ctx context.Context, t *outbox) ([]partition, 
 	if t.sql.CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
 		by = ""
 	}
-	rows, err := m.look.Query(ctx, query, t.name, by)
+	rows, err := m.read.Query(ctx, query, t.name, by)
 	if err != nil {
 		return nil, fmt.Errorf("read partitions of %s: %w", t.Table, err)
 	}
@@ -145,7 +145,7 @@ const lockedFor = 2 * time.Second
 func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
 	m.showProgress("dropping partitions of "+t.Table, len(t.Dropped))
 	if m.DryRun {
-		published, err := m.allPublished(ctx, m.look, t, names, p)
+		published, err := m.allPublished(ctx, m.read, t, names, p)
 		t.Dropped = append(t.Dropped, published...)
 		return err
 	}

@@ -17,12 +17,12 @@ func (m *Maintainer) managedByPartman(ctx context.Context, t *outbox) (managed b
 		 WHERE c.relname = 'part_config' AND c.relkind = 'r' AND c.relpersistence = 'p' ORDER BY c.oid LIMIT 1`
 	var config string
 	var readable bool
-	err = m.look.QueryRow(ctx, query, t.Table, t.name).Scan(&config, &readable, &managed)
+	err = m.read.QueryRow(ctx, query, t.Table, t.name).Scan(&config, &readable, &managed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return false, nil
 	}
 	if err == nil && readable {
-		err = m.look.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+config+" WHERE parent_table = $1)", t.Table).Scan(&managed)
+		err = m.read.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+config+" WHERE parent_table = $1)", t.Table).Scan(&managed)
 	}
 	return managed, err
 }

@@ -61,7 +61,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		lsn, server string
 	)
 	const query = `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_wal_insert_lsn()::text, pg_postmaster_start_time()::text`
-	if err := m.look.QueryRow(ctx, query).Scan(&horizon, &lsn, &server); err != nil {
+	if err := m.read.QueryRow(ctx, query).Scan(&horizon, &lsn, &server); err != nil {
 		return nil, fmt.Errorf("read current snapshot and LSN: %w", err)
 	}
 	upto, err := decoder.ParseLSN(lsn)
@@ -90,7 +90,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 
 // inspectSlot reads the state of the slot. It returns an error if there is none, or if it cannot be used.
 func (m *Maintainer) inspectSlot(ctx context.Context) (*slot.Server, error) {
-	srv, err := slot.Inspect(ctx, m.look, m.Source.Slot)
+	srv, err := slot.Inspect(ctx, m.read, m.Source.Slot)
 	if err == nil {
 		err = srv.Check(m.Source.Slot)
 	}
@@ -124,7 +124,7 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 		}
 		if !asked && srv.Slot.ActivePID != 0 { // an idle bridge confirms at once when there is a new transaction
 			asked = true
-			if _, err := m.look.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.maintain', '')"); err != nil {
+			if _, err := m.read.Exec(ctx, "SELECT pg_logical_emit_message(true, 'tidegate.maintain', '')"); err != nil {
 				m.Source.Log.Debug("cannot write a message into the WAL", "error", err)
 			}
 		}

@@ -68,11 +68,11 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 // orderOf returns a column with an index in whose order old rows come first, and its type: the column that orders the outbox, else
 // created_at.
 func (m *Maintainer) orderOf(ctx context.Context, t *outbox, from string) (column, typ string, err error) {
-	column, typ, err = t.sql.IndexedColumn(ctx, m.look, from)
+	column, typ, err = t.sql.IndexedColumn(ctx, m.read, from)
 	if err == nil && column == "" {
 		const how = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'CONCURRENTLY ' END FROM pg_class WHERE oid = $1::text::regclass"
 		var concurrently string // a partitioned table refuses it
-		if err := m.look.QueryRow(ctx, how, from).Scan(&concurrently); err != nil {
+		if err := m.read.QueryRow(ctx, how, from).Scan(&concurrently); err != nil {
 			return "", "", err
 		}
 		return "", "", &exitcode.Error{

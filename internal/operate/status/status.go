@@ -30,8 +30,8 @@ type Status struct {
 	TablesUnknown string           `json:"tables_unknown,omitempty"`
 }
 
-// BetweenLooks is the time between the two measurements that a single report needs to compute growth.
-const BetweenLooks = time.Second
+// BetweenReads is the time between the two measurements that a single report needs to compute growth.
+const BetweenReads = time.Second
 
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
@@ -59,7 +59,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	}
 	o := relay.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
 	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
-	reports, err := slotmonitor.Once(ctx, o, BetweenLooks)
+	reports, err := slotmonitor.Once(ctx, o, BetweenReads)
 	if err != nil {
 		st.SlotUnknown, st.Err = err.Error(), err
 		return st

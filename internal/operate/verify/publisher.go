@@ -24,12 +24,12 @@ import (
 // the slot is free. With a polling source, any instance does so. Only one command per source can do this at a time. What it has
 // requested is published even if the command is killed.
 type publisher struct {
-	verifier *Verifier
-	conn     *pgx.Conn
-	last     *parking.Asked
-	own      *ownBridge
-	looked   time.Time // when the holder of the slot was last read
-	free     time.Time // since when the slot has been free; zero if it is held
+	verifier     *Verifier
+	conn         *pgx.Conn
+	last         *parking.Asked
+	own          *ownBridge
+	holderReadAt time.Time // when the holder of the slot was last read
+	free         time.Time // since when the slot has been free; zero if it is held
 }
 
 // Published is the progress of publishing.
@@ -112,10 +112,10 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 		return err
 	}
 	now := time.Now()
-	if p.own != nil || now.Sub(p.looked) < attendEvery {
+	if p.own != nil || now.Sub(p.holderReadAt) < attendEvery {
 		return nil
 	}
-	p.looked = now
+	p.holderReadAt = now
 	if p.verifier.Source.Polls() { // whether an instance runs shows only when it answers, and one more does no harm
 		if p.free.IsZero() {
 			p.free = now

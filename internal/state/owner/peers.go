@@ -48,7 +48,7 @@ const (
 	appPrefix = "tidegate:"
 	// answerFor is how long an answer stays visible, and lookEvery how often an asking instance looks for one.
 	answerFor = 200 * time.Millisecond
-	lookEvery = 40 * time.Millisecond
+	readEvery = 40 * time.Millisecond
 	markBits  = 0xffff
 )
 
@@ -105,7 +105,7 @@ func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts tim
 		_, err = tx.Exec(ctx, `SELECT set_config('application_name', left($1, 63), true), set_config('idle_in_transaction_session_timeout', '10s', true),
 			pg_advisory_xact_lock_shared(key, rows), CASE WHEN $4 THEN pg_advisory_xact_lock_shared($5, key) END
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
-		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, lookEvery) {
+		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, readEvery) {
 			var decided bool
 			if peers, decided, err = p.readPeers(ctx, tx, peers); err != nil || asks && decided || time.Now().After(end) {
 				break

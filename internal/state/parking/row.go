@@ -46,9 +46,9 @@ type Row struct {
 	Marker        bool   // it concerns a whole published table, and waits for all earlier rows of that
 	// Hash and Place are set by a polling source: a hash of the aggregate as its SQL statements compute it, and the place of the row in
 	// the order of its table.
-	Hash, Place int64
-	Remapped    uint64 // the revision since which only Hash and Place have changed; 0: none
-	HasLeft     bool   // set by a polling source: the message for the previous place is stored
+	Hash, RowIdentity int64
+	Remapped          uint64 // the revision since which only Hash and Place have changed; 0: none
+	HasLeft           bool   // set by a polling source: the message for the previous place is stored
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
 	Name, ID, AggregateType, AggregateID, EventType string
@@ -110,8 +110,10 @@ func PollKey(source, table string, part int) string {
 	return fmt.Sprintf("%s%s.%s.%d", pollKey, source, hash(table), part)
 }
 
-// ReceiptKey returns the key under which a polling source records what a stream has acknowledged.
-func ReceiptKey(source, stream string) string { return pollKey + source + ".stream." + hash(stream) }
+// StreamRecordKey returns the key under which a polling source records what a stream has acknowledged.
+func StreamRecordKey(source, stream string) string {
+	return pollKey + source + ".stream." + hash(stream)
+}
 
 // MappingKey returns the key under which pollers record how they read a table.
 func MappingKey(source, table string) string { return pollKey + source + ".mapping." + hash(table) }
@@ -159,20 +161,20 @@ func PartOf(source, key string) string {
 
 // The headers of a row in the bucket, in addition to those of every message.
 const (
-	headerState     = "Tidegate-Parked"
-	headerReason    = "Tidegate-Reason"
-	headerTable     = "Tidegate-Table"
-	headerKey       = "Tidegate-Key"
-	headerRun       = "Tidegate-Run"
-	headerAggregate = "Tidegate-Aggregate"
-	headerHash      = "Tidegate-Hash"
-	headerPlace     = "Tidegate-Place"
-	headerRemapped  = "Tidegate-Remapped"
-	headerHasLeft   = "Tidegate-Has-Left"
-	headerQueue     = "Tidegate-Queue"
-	headerParts     = "Tidegate-Parts"
-	headerParkedAt  = "Tidegate-Parked-At"
-	headerCommitted = "Tidegate-Row-Committed-At" // repeats Content.CommittedAt for lists; older entries lack it
+	headerState       = "Tidegate-Parked"
+	headerReason      = "Tidegate-Reason"
+	headerTable       = "Tidegate-Table"
+	headerKey         = "Tidegate-Key"
+	headerRun         = "Tidegate-Run"
+	headerAggregate   = "Tidegate-Aggregate"
+	headerHash        = "Tidegate-Hash"
+	headerRowIdentity = "Tidegate-Place"
+	headerRemapped    = "Tidegate-Remapped"
+	headerHasLeft     = "Tidegate-Has-Left"
+	headerQueue       = "Tidegate-Queue"
+	headerParts       = "Tidegate-Parts"
+	headerParkedAt    = "Tidegate-Parked-At"
+	headerCommitted   = "Tidegate-Row-Committed-At" // repeats Content.CommittedAt for lists; older entries lack it
 )
 
 const (
@@ -233,7 +235,7 @@ func (r *Row) fillHeaders(m *event.Message) {
 	}
 	if r.Hash != 0 {
 		add(headerHash, strconv.FormatInt(r.Hash, 10))
-		add(headerPlace, strconv.FormatInt(r.Place, 10))
+		add(headerRowIdentity, strconv.FormatInt(r.RowIdentity, 10))
 	}
 	if r.Remapped != 0 {
 		add(headerRemapped, strconv.FormatUint(r.Remapped, 10))
@@ -307,7 +309,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	r.Content.CommittedAt, _ = time.Parse(time.RFC3339Nano, get(headerCommitted))
 	r.Parts, _ = strconv.Atoi(get(headerParts))
 	r.Hash, _ = strconv.ParseInt(get(headerHash), 10, 64)
-	r.Place, _ = strconv.ParseInt(get(headerPlace), 10, 64)
+	r.RowIdentity, _ = strconv.ParseInt(get(headerRowIdentity), 10, 64)
 	r.Remapped, _ = strconv.ParseUint(get(headerRemapped), 10, 64)
 	r.HasLeft = get(headerHasLeft) != ""
 	return r, true

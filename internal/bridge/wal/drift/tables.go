@@ -80,11 +80,11 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		name := o.Changes.Table
 		m := cmp.Or(w.members[name], &member{})
 		w.members[name] = m
-		if look := m.unchanged(versions.Tables[i], known.Tables[name]); look != nil && known.Tables != nil {
-			if look.seen.Parts != nil {
-				look.seen.Checked, room = versions.Checked, room-look.parts
+		if cached := m.unchanged(versions.Tables[i], known.Tables[name]); cached != nil && known.Tables != nil {
+			if cached.seen.Parts != nil {
+				cached.seen.Checked, room = versions.Checked, room-cached.parts
 			}
-			s.Tables[name] = look.seen
+			s.Tables[name] = cached.seen
 			continue
 		}
 		var seen changes.Seen

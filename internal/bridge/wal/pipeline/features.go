@@ -17,11 +17,11 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	s.slot = b.Source.Slot
 	planned := s.o.Tables.ledger(math.MaxUint64)
 	s.slot.Changes, s.slot.From = planned.Publication, planned.Since
-	if s.o.Tables.Survey.Cached {
+	if s.o.Tables.Reading.Cached {
 		s.receiver.doubts = make(chan doubt, 1)
 	}
 	if s.o.Tables.Skip {
-		s.slot.From = s.o.Tables.Survey.Began
+		s.slot.From = s.o.Tables.Reading.Began
 	}
 	if s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
 		s.slot.Features = ""

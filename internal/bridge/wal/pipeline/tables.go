@@ -27,7 +27,7 @@ var ErrTablesChanged = errors.New("published tables changed")
 type TablePlan struct {
 	Saved     []byte // the checkpoint's Tables, on which it was decided
 	Ledger    changes.Ledger
-	Survey    changes.Reading
+	Reading   changes.Reading
 	Confirmed decoder.LSN // the slot's position
 	Dropped   bool        // the slot cannot decode with the ledger's publication
 	Skip      bool        // nor without it: the session leaves out the commits before the survey. There are no outboxes.
@@ -39,7 +39,7 @@ func (p *TablePlan) ledger(end decoder.LSN) changes.Ledger {
 	if p.Dropped {
 		l.Ranges, l.Renumbered = nil, end
 	}
-	return l.Next(p.Survey, p.Confirmed, end)
+	return l.Next(p.Reading, p.Confirmed, end)
 }
 
 // checkDatabaseHasLedger rebases a ledger that was written in a history that the server lacks, and then ends the session. Otherwise
@@ -93,8 +93,8 @@ func (s *Session) openTables(ctx context.Context) error {
 		}
 		t, state := inputs[o.Shape.OID], s.ledger.Tables[o.Changes.Table]
 		t.outbox, t.listed, t.described, t.partial = o, state.Signature.Shape != "", map[uint32]bool{}, map[uint32]bool{}
-		if t.labels = changes.NewLabelFinder(o.Shape, s.o.Tables.Survey.Tables[o.Changes.Table].Enums); state.Wanted != "" {
-			t.covered = s.o.Tables.Survey.Began
+		if t.labels = changes.NewLabelFinder(o.Shape, s.o.Tables.Reading.Tables[o.Changes.Table].Enums); state.Wanted != "" {
+			t.covered = s.o.Tables.Reading.Began
 		}
 	}
 	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
@@ -148,19 +148,19 @@ func (s *Session) watchTables(ctx context.Context) error {
 	var passed decoder.LSN    // 0 unless a new session is due
 	var known *changes.Ledger // as the loop last had it
 	var edits uint64          // of the ledger by then
-	survey, surveyAt := s.o.Tables.Survey, time.Now().Add(time.Second)
-	earlier := survey.Began // of the survey before
+	reading, nextReadAt := s.o.Tables.Reading, time.Now().Add(time.Second)
+	earlier := reading.Began // of the survey before
 	for {
 		var (
 			err    error
 			before *changes.Ledger // nil unless the survey is new
 		)
-		if began := time.Now(); began.After(surveyAt) && known != nil {
+		if began := time.Now(); began.After(nextReadAt) && known != nil {
 			var now changes.Reading
 			if now, err = watcher.Again(ctx, known); err == nil {
-				earlier, survey, before = survey.Began, now, known
+				earlier, reading, before = reading.Began, now, known
 			}
-			surveyAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
+			nextReadAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
 		}
 		due := make(chan bool, 1)
@@ -170,10 +170,10 @@ func (s *Session) watchTables(ctx context.Context) error {
 				due <- false
 				return nil
 			}
-			s.endRenamed(survey, earlier)
-			restart := s.compareTables(survey)
+			s.endRenamed(reading, earlier)
+			restart := s.compareTables(reading)
 			if before != nil {
-				s.followTables(survey, before)
+				s.followTables(reading, before)
 			}
 			known = &changes.Ledger{Publication: s.ledger.Publication, Tables: maps.Clone(s.ledger.Tables)}
 			edits = s.ledgerEdits
@@ -205,8 +205,8 @@ func (s *Session) watchTables(ctx context.Context) error {
 }
 
 // compareTables suspends the tables that have drifted, and reports whether a new session would change anything once the slot has caught up.
-func (s *Session) compareTables(survey changes.Reading) (restart bool) {
-	next := s.ledger.Next(survey, math.MaxUint64, math.MaxUint64)
+func (s *Session) compareTables(reading changes.Reading) (restart bool) {
+	next := s.ledger.Next(reading, math.MaxUint64, math.MaxUint64)
 	for name, planned := range next.Tables {
 		state := s.ledger.Tables[name]
 		problem := cmp.Or(planned.Problem, state.Problem, state.Signature.Drift(planned.Signature))
@@ -216,7 +216,7 @@ func (s *Session) compareTables(survey changes.Reading) (restart bool) {
 		}
 		restart = restart || problem != "" && planned.Problem == ""
 		if planned.Problem != "" && planned.Problem != state.Problem {
-			s.suspendInput(name, survey.Ended)
+			s.suspendInput(name, reading.Ended)
 		}
 		if problem != state.Problem {
 			state.Problem = problem
@@ -240,9 +240,9 @@ func (s *Session) suspendInput(name string, from decoder.LSN) {
 
 // endRenamed ends the changes of each partitioned table that has lost its name since an LSN. The stream goes on naming it as before, because
 // it describes the table only together with a partition. The survey suspends such a table, or finds another one under its name.
-func (s *Session) endRenamed(survey changes.Reading, since decoder.LSN) {
+func (s *Session) endRenamed(reading changes.Reading, since decoder.LSN) {
 	for oid, t := range s.receiver.tables {
-		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && survey.Tables[t.outbox.Changes.Table].OID != oid {
+		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && reading.Tables[t.outbox.Changes.Table].OID != oid {
 			t.endAt(since)
 		}
 	}
@@ -250,13 +250,13 @@ func (s *Session) endRenamed(survey changes.Reading, since decoder.LSN) {
 
 // followTables compares partitions and labels with a survey. It leaves out the tables of which the stream has shown more since before,
 // because the survey may be older than that.
-func (s *Session) followTables(survey changes.Reading, before *changes.Ledger) {
+func (s *Session) followTables(reading changes.Reading, before *changes.Ledger) {
 	for name, was := range s.ledger.Tables {
 		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {
 			continue
 		}
 		state := was
-		if state.Follow(survey.Tables[name]); state.SameNotes(was) {
+		if state.Follow(reading.Tables[name]); state.SameNotes(was) {
 			s.ledger.Tables[name] = state // Checked can wait for the next checkpoint
 		} else {
 			s.updateTable(name, state)

@@ -261,7 +261,9 @@ func (catalog) Explain(err error, _ decoder.LSN, _ drift.Point) error { return e
 func (catalog) Position(context.Context) (decoder.LSN, error)         { return 0, nil }
 func (catalog) Disconnect(context.Context)                            {}
 
-func (catalog) Again(context.Context, *changes.Ledger) (changes.Reading, error) { return survey(), nil }
+func (catalog) Again(context.Context, *changes.Ledger) (changes.Reading, error) {
+	return tableReading(), nil
+}
 
 func (catalog) Part(context.Context, *changes.Shape, uint32) (changes.SeenPart, error) {
 	return changes.SeenPart{}, nil
@@ -269,7 +271,7 @@ func (catalog) Part(context.Context, *changes.Shape, uint32) (changes.SeenPart, 
 
 func (catalog) Watch(context.Context, func() (bool, error), func(error)) error { return nil }
 
-func survey() changes.Reading {
+func tableReading() changes.Reading {
 	s := changes.Reading{Publication: "tables", Tables: map[string]changes.Seen{}}
 	for _, table := range []*decoder.Relation{piers, buoys} {
 		s.Tables["public."+table.Name] = changes.Seen{OID: table.OID, Signature: changes.Signature{Member: table.Name}, Settled: 1}

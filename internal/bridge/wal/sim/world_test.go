@@ -248,7 +248,7 @@ func (w *world) session(ctx context.Context, r *instance.Resources) error {
 	}
 	o := pipeline.Options{
 		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: []*publish.Stream{stream, r.Bucket}, Parker: parker.New,
-		Tables: pipeline.TablePlan{Survey: survey(), Ledger: changes.NewLedger(survey(), func(string) string { return "" })},
+		Tables: pipeline.TablePlan{Reading: tableReading(), Ledger: changes.NewLedger(tableReading(), func(string) string { return "" })},
 		Postgres: pipeline.Postgres{
 			Connect: w.wal.connect, Drift: catalog{}, Tables: catalog{},
 			WatchShutdown: func(context.Context, slot.Config, func()) error { return nil },
