@@ -200,9 +200,9 @@ func (p *orderedPublisher) Progress() orderedProgress {
 type orderedackTracker struct {
 	ring                []orderedtrackedRow // its length is a power of two
 	base, finished, end uint64
-	sentEnd             uint64 // no row with this number or a higher one was sent
-	uncovered           int    // how many rows from base on were sent
-	limitOthers, limit  int
+	sentEnd             uint64         // no row with this number or a higher one was sent
+	uncovered           int            // how many rows from base on were sent
+	limitOthers, limit  int            // bounds on uncovered: limit is MaxUncovered and applies to the oldest row, limitOthers to the rest
 	position            event.Position // of the newest finished row
 	reached             event.Position // the highest that was added or skipped
 	streams             []*orderedstreamAcks
@@ -226,8 +226,8 @@ type orderedstreamAcks struct {
 	ordereddestination
 
 	stream *Stream
-	from   *orderedresumeMark // after which the session read the stream when it began
-	until  event.Position     // up to which the slot may send rows again that are stored after from
+	from   *orderedresumeMark // the checkpoint's mark, after which the stream was read when the session began
+	until  event.Position     // the highest position found in that read, if beyond the checkpoint; the slot may send rows up to it again
 	latest *orderedresumeMark // at most markStep sequences behind high
 	high   uint64             // the highest acknowledged stream sequence
 	highID string
@@ -428,7 +428,9 @@ func (t *orderedackTracker) marks() map[string]Mark {
 func (a *orderedstreamAcks) mark() Mark { return Mark{Seq: a.high, MsgID: a.highID} }
 
 // The rows of an aggregate normally wait for each other: one message, one acknowledgement. If an aggregate has many waiting rows, the
-// first of them are sent together, as an atomic batch of JetStream. So are the rows of all aggregates while the stream's pace gathers them.
+// first of them are sent together, as an atomic batch of JetStream. Such an aggregate is called busy. If single
+// messages are slow, the rows of all aggregates are batched, which is called gathering (see pace).
+//
 // The stream stores the messages of a batch in their order. If it refuses a batch, it may still have stored a part, so the tail is read as
 // after a lost connection, and the other rows are sent one by one.
 const (
@@ -441,20 +443,20 @@ const (
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
 	orderedworthAlone, orderedworthReplicated = 32, 4
-	// An aggregate must also have this share of all waiting rows, as in 1/16. With more aggregates, enough single messages are in flight, and
-	// those cost the server less.
+	// To be busy, an aggregate must also have at least 1/share of all waiting rows. If the rows are spread over more aggregates, enough
+	// single messages are in flight, and those cost the server less.
 	orderedshareAlone, orderedshareReplicated = 16, 256
 )
 
-// worth returns from how many rows on a batch is faster than single messages, and the share that makes an aggregate busy.
-func orderedworth(s *Stream) (rows, share int) {
+// batchThresholds returns how many rows, and which share of the waiting rows, make an aggregate of a stream busy.
+func orderedbatchThresholds(s *Stream) (rows, share int) {
 	if s.Replicas > 1 {
 		return orderedworthReplicated, orderedshareReplicated
 	}
 	return orderedworthAlone, orderedshareAlone
 }
 
-// mayBatch reports whether a stream gets batches at present.
+// mayBatch reports whether atomic batches may be sent to a stream now. They may not until its window has recovered from a failure.
 func (p *orderedPublisher) mayBatch(d *orderedstreamAcks) bool {
 	return !p.opts.Single && d.stream.AtomicBatches && d.window.size >= p.opts.MaxInFlight
 }
@@ -463,18 +465,19 @@ func (p *orderedPublisher) mayBatch(d *orderedstreamAcks) bool {
 func (p *orderedPublisher) gathers(d *orderedstreamAcks) bool { return d.pace.gathers && p.mayBatch(d) }
 
 // isBusy reports whether the first rows of a ready queue are worth a batch.
-func (p *orderedPublisher) isBusy(la *orderedaggregateQueue) bool {
-	d := la.head.acks
-	if !p.mayBatch(d) || !p.canBatch(la.head, d.stream) {
+func (p *orderedPublisher) isBusy(q *orderedaggregateQueue) bool {
+	d := q.head.acks
+	if !p.mayBatch(d) || !p.canBatch(q.head, d.stream) {
 		return false
 	}
-	rows, share := orderedworth(d.stream)
-	return la.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	rows, share := orderedbatchThresholds(d.stream)
+	return q.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
 }
 
-// waits reports whether the ready rows of a stream wait for an acknowledgement. While it gathers, those that arrive during one batch make
-// the next, as in a group commit. Nothing waits unless many rows are in flight.
-func (p *orderedPublisher) waits(first *orderedaggregateQueue) bool {
+// mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
+// the pace's limit on single messages. With gathering, the rows that arrive during one batch form the next, as in a group commit.
+// Rows are delayed only while many are in flight.
+func (p *orderedPublisher) mustWait(first *orderedaggregateQueue) bool {
 	d := first.head.acks
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
@@ -494,25 +497,25 @@ func (p *orderedPublisher) backlogOf(d *orderedstreamAcks) int {
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
 func (p *orderedPublisher) fullBatch() int { return min(orderedmaxBatch, p.opts.MaxInFlight/2) }
 
-// collect takes a busy queue out of those that are ready, and returns the rows of the next batch: at least its first. If there is room
-// behind those of la, the next ready queues fill it, as long as they are busy too or the stream gathers.
-func (p *orderedPublisher) collect(la *orderedaggregateQueue) []*orderedRow {
-	first := la.head
+// collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
+// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
+func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
+	first := q.head
 	d, gathers := first.acks, first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
-	d.ready.remove(la)
+	d.ready.remove(q)
 	var passed []*orderedaggregateQueue // their first rows have to be sent alone
 	next := func() *orderedRow {
-		for la := d.ready.first(); la != nil && la.head.Size <= room && len(passed) < orderedmaxBatch; la = d.ready.first() {
-			fits := p.canBatch(la.head, d.stream)
-			if !gathers && !p.isBusy(la) {
+		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < orderedmaxBatch; q = d.ready.first() {
+			fits := p.canBatch(q.head, d.stream)
+			if !gathers && !p.isBusy(q) {
 				break
 			}
-			if d.ready.remove(la); fits {
-				return la.head
+			if d.ready.remove(q); fits {
+				return q.head
 			}
-			passed = append(passed, la)
+			passed = append(passed, q)
 		}
 		return nil
 	}
@@ -531,8 +534,8 @@ func (p *orderedPublisher) collect(la *orderedaggregateQueue) []*orderedRow {
 	if len(rows) < orderedworthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
 		d.alone = len(passed)
 	}
-	for _, la := range passed {
-		d.ready.push(la)
+	for _, q := range passed {
+		d.ready.push(q)
 	}
 	return rows
 }
@@ -598,7 +601,7 @@ type ordereddestination struct {
 	inFlight int
 	batched  int // of those, the rows in batches
 	pace     orderedpace
-	alone    int // this many more rows are sent alone, although the stream gathers
+	alone    int // how many more rows are sent as single messages although pace.gathers is set: see collect
 }
 
 func (d *ordereddestination) hasWork() bool {
@@ -608,31 +611,32 @@ func (d *ordereddestination) hasWork() bool {
 // refuses reports whether rows wait for the stream, and none was stored since the last failure.
 func (d *ordereddestination) refuses() bool { return d.window.reason != "" && d.hasWork() }
 
-// releaseEvery is the interval at which held queues are examined.
+// releaseEvery is the interval at which the queues in Publisher.noConsumer are examined.
 const orderedreleaseEvery = 250 * time.Millisecond
 
-// releaseHeld continues with the queues whose first row has a consumer now.
-func (p *orderedPublisher) releaseHeld(now time.Time) {
-	if p.held.first == nil || now.Before(p.releaseAt) {
+// resumeWithConsumer continues with the queues whose first row has a consumer now.
+func (p *orderedPublisher) resumeWithConsumer(now time.Time) {
+	if p.noConsumer.first == nil || now.Before(p.releaseAt) {
 		return
 	}
 	p.releaseAt = now.Add(orderedreleaseEvery)
-	for la := p.held.first; la != nil; {
-		behind := la.next
-		if la.head.Stream.Keeps(la.head.Outgoing().Subject) {
-			p.held.remove(la)
-			p.next(la)
+	for q := p.noConsumer.first; q != nil; {
+		behind := q.next
+		if q.head.Stream.Keeps(q.head.Outgoing().Subject) {
+			p.noConsumer.remove(q)
+			p.next(q)
 		}
-		la = behind
+		q = behind
 	}
 }
 
-// mayPass reports whether r may be sent beyond MaxUncovered. It may while the oldest row waits for a consumer or for another stream,
-// because no checkpoint can make room then. Rows that were passed may too, or each of them would need a checkpoint of its own.
+// mayPass reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
+// a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
+// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
 func (p *orderedPublisher) mayPass(r *orderedRow) bool {
 	t := &p.tracker
 	oldest := t.oldest()
-	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.held)
+	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.noConsumer)
 	if stalled && t.uncovered < p.opts.MaxAhead {
 		p.passed = max(p.passed, r.ord+1)
 	}
@@ -805,15 +809,18 @@ func (o *orderedoutgoing) buildHeader(headers []event.Header) {
 	}
 }
 
-// A stream that syncs each write spends far longer on a single message than on a row of a batch. Any other stream spends less. Nothing tells
-// a client which kind it has, so the publisher measures the wait for acknowledgements, once in each round trip.
+// A server that syncs each write to disk stores an atomic batch much faster than the same rows as single messages. On other servers
+// single messages are faster. A client cannot ask which kind it has, so the publisher measures how long acknowledgements take. It
+// takes one measurement, called a round, in each round trip.
 const (
 	// slowRow is the time for each single message above which batches are tried. A server that does not sync needs far less, even on a busy
 	// machine.
 	orderedslowRow = 90 * time.Microsecond
-	// A round counts if it has this many rows, and if with those that wait there is a backlog. Otherwise it shows only the distance.
+	// A round counts only if it has roundRows rows, and at least backlog together with the waiting rows. With fewer it measures the
+	// network's latency, and not the server.
 	orderedroundRows, orderedbacklog = 24, 256
-	// rounds that agree must follow each other, so that a pause of either process decides nothing.
+	// rounds is how many consecutive rounds must agree before the mode changes, so that one pause of client or server does not change
+	// it.
 	orderedrounds = 3
 
 	// firstSingles bounds the single messages in flight at first, and after a slow round. A server answers only when it has stored all that
@@ -826,27 +833,27 @@ const (
 	orderedfirstPeriod, orderedlongestPeriod = 8 * time.Second, time.Minute
 )
 
-// pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.
+// pace chooses between two modes for a stream: single messages, or gathering the rows of all aggregates into atomic batches.
 type orderedpace struct {
 	gathers bool
-	until   time.Time // when gathering ends, or before which it does not begin again
-	period  time.Duration
-	single  time.Duration // the time for each single message that has led to gathering
+	until   time.Time     // when gathering ends, or before which it does not begin again
+	period  time.Duration // how long gathering lasts
+	single  time.Duration // the time per message in the last slow round of single messages
 
-	against  int           // rounds in a row that speak against the present way
+	against  int           // consecutive rounds that favour the other mode
 	doubled  int           // how often firstSingles is doubled
-	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
+	shortest time.Duration // the shortest wait for an acknowledgement, about the network's round trip; it slowly rises, as that may change
 
-	stored, storedThen int       // rows so far, and at the end of the last round
-	then               time.Time // that end
-	idled              bool      // the stream has had no work at some time since
-	gathered           int       // what stored will be after the last batch of a period
+	stored, storedThen int       // rows acknowledged so far, and by the end of the last round
+	then               time.Time // when the last round ended
+	idled              bool      // the stream has been without work at some time since then
+	gathered           int       // the value of stored once the last batch of a period is acknowledged
 }
 
-// limits reports whether single messages wait until fewer are in flight.
+// limits reports whether so many single messages are in flight that further ones must wait.
 func (m *orderedpace) limits(inFlight int) bool { return inFlight>>m.doubled >= orderedfirstSingles }
 
-// isNear reports whether three batches in flight keep the server busy.
+// isNear reports whether the round trip is so short that three batches in flight keep the server busy.
 func (m *orderedpace) isNear() bool { return m.shortest < orderedqueueTime/2 }
 
 // measure records that n rows were acknowledged; r is the last. inFlight rows were sent after them, and waiting rows are not sent yet.
@@ -862,7 +869,7 @@ func (m *orderedpace) measure(r *orderedRow, n, inFlight, waiting int, now time.
 	if wait > 0 && (m.shortest == 0 || wait < m.shortest) {
 		m.shortest = wait
 	}
-	// The server may have stored those in flight too, and answer all at once. So the wait for each is at least that for this many.
+	// The server may have stored those in flight too, and answer all at once. Counting them avoids overestimating the time per row.
 	rows := m.stored - r.storedBefore + inFlight
 	m.idled = m.idled || inFlight+waiting == 0 || m.then.IsZero()
 	if wait == 0 || r.sentAt.Before(m.then) || m.gathers != (n > 1) || rows < orderedroundRows || rows+waiting < orderedbacklog {
@@ -896,7 +903,8 @@ func (m *orderedpace) measure(r *orderedRow, n, inFlight, waiting int, now time.
 	m.then, m.storedThen, m.idled = now, m.stored, false
 }
 
-// adapt changes the bound of single messages, after they have queued for a time in a round of some rows.
+// adapt doubles or halves the limit on single messages in flight. queued is about how long the rows of the last round waited at the
+// server, and rows is their number.
 func (m *orderedpace) adapt(queued time.Duration, rows int) {
 	switch {
 	case queued < orderedqueueTime/2 && m.limits(rows):
@@ -952,7 +960,7 @@ func (p *orderedPublisher) ReadyBulk() (n int) {
 
 // Stalled reports whether some of the Waiting rows wait for a stream that refuses messages, or for a consumer.
 func (p *orderedPublisher) Stalled() bool {
-	return p.held.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *orderedstreamAcks) bool { return d.refuses() })
+	return p.noConsumer.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *orderedstreamAcks) bool { return d.refuses() })
 }
 
 // Idle reports whether every row that was added is done.
@@ -980,8 +988,8 @@ func (p *orderedPublisher) Refusing() (streams []string) {
 
 // Hottest returns the number of rows of the aggregate that has the most. It iterates over all queues.
 func (p *orderedPublisher) Hottest() (rows int) {
-	for _, la := range p.queues {
-		rows = max(rows, la.rows)
+	for _, q := range p.queues {
+		rows = max(rows, q.rows)
 	}
 	return rows
 }
@@ -1015,9 +1023,9 @@ type orderedOptions struct {
 	MaxInFlight      int           // messages sent and not yet acknowledged
 	MaxInFlightBytes int64         // the sum of their sizes; a larger row is sent alone
 	AckTimeout       time.Duration // after which an outcome is unknown
-	MaxUncovered     int           // sent rows that no checkpoint covers, whose messages a restart has to read; rows with OutOfOrder may exceed it
-	Single           bool          // send no batches
-	MaxAhead         int           // replaces MaxUncovered for other rows while the oldest waits for its stream; by default it does not
+	MaxUncovered     int           // limits the sent rows that no checkpoint covers, which a restart has to read back; OutOfOrder rows may exceed it
+	Single           bool          // send no atomic batches
+	MaxAhead         int           // a higher MaxUncovered, used while the oldest row waits for a consumer or for another stream; 0: none
 }
 
 func (o *orderedOptions) setDefaults() {
@@ -1049,17 +1057,17 @@ type orderedPublisher struct {
 	queues map[uint64]*orderedaggregateQueue
 	spare  *orderedaggregateQueue // empty queues for reuse, linked by next
 
-	held      orderedqueueList // queues whose first row the stream would drop, because it has no consumer for it
-	releaseAt time.Time        // when they are examined next
-	passed    uint64           // MaxUncovered does not apply to rows with a lower number: see mayPass
+	noConsumer orderedqueueList // queues whose first row the stream would drop, because it has no consumer for it
+	releaseAt  time.Time        // when they are examined next
+	passed     uint64           // MaxUncovered does not apply to rows with a lower number: see mayPass
 
 	inFlight orderedinFlightTable
 	tracker  orderedackTracker
-	waiting  int
+	waiting  int // rows in the queues that are not in flight
 
-	halted    bool
-	uncertain string // why outcomes are unknown; while it is set, nothing is sent
-	broken    *orderedSendError
+	halted    bool              // Halt was called
+	uncertain string            // why outcomes are unknown; while it is set, nothing is sent
+	broken    *orderedSendError // the client has refused a message; nothing is sent until its row is removed
 
 	headers  []event.Header // of the message of a batch that is being sent
 	answered []*orderedRow  // what Ack returns
@@ -1103,18 +1111,18 @@ func (p *orderedPublisher) Add(r *orderedRow, now time.Time) {
 func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 	p.waiting++
 	key := maphash.Bytes(p.seed, r.Aggregate)
-	la := p.queues[key]
-	if la == nil {
-		la = p.newQueue(key)
+	q := p.queues[key]
+	if q == nil {
+		q = p.newQueue(key)
 	}
-	r.queue = la
-	if la.push(r); la.ready {
-		la.head.acks.ready.rows++
+	r.queue = q
+	if q.push(r); q.ready {
+		q.head.acks.ready.rows++
 	}
-	if la.head != r {
+	if q.head != r {
 		return
 	}
-	p.next(la)
+	p.next(q)
 	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
@@ -1243,7 +1251,7 @@ func (p *orderedPublisher) Tick(now time.Time) error {
 		p.stats.Timeouts++
 		p.markUnknown(ReasonTimeout)
 	}
-	p.releaseHeld(now)
+	p.resumeWithConsumer(now)
 	p.pump(now)
 	if p.broken != nil {
 		return p.broken
@@ -1270,7 +1278,7 @@ func (p *orderedPublisher) Next() time.Time {
 			consider(d.window.notBefore)
 		}
 	}
-	if p.held.first != nil {
+	if p.noConsumer.first != nil {
 		consider(p.releaseAt)
 	}
 	return next
@@ -1314,42 +1322,42 @@ func (p *orderedPublisher) complete(r *orderedRow, seq uint64) {
 	p.advance(r.queue)
 }
 
-// advance removes the completed row at the head of a queue. It is the next row's turn then, unless that is in flight in the same batch.
-func (p *orderedPublisher) advance(la *orderedaggregateQueue) {
-	r := la.pop()
+// advance removes the completed row at the head of a queue. The next row becomes ready, unless it is in flight in the same batch.
+func (p *orderedPublisher) advance(q *orderedaggregateQueue) {
+	r := q.pop()
 	r.queue, r.acks = nil, nil
-	if la.head == nil {
-		p.removeQueue(la)
-	} else if !la.head.inFlight {
-		p.next(la)
+	if q.head == nil {
+		p.removeQueue(q)
+	} else if !q.head.inFlight {
+		p.next(q)
 	}
 }
 
 // next makes the first row of a queue ready to be sent.
-func (p *orderedPublisher) next(la *orderedaggregateQueue) {
-	if la.head.outcomeUnknown { // it was in a batch that was refused or interrupted
-		la.head.acks.retry.pushBack(la)
+func (p *orderedPublisher) next(q *orderedaggregateQueue) {
+	if q.head.outcomeUnknown { // it was in a batch that was refused or interrupted
+		q.head.acks.retry.pushBack(q)
 	} else {
-		la.head.acks.ready.push(la)
+		q.head.acks.ready.push(q)
 	}
 }
 
 // removeQueue removes an empty queue and keeps its memory for reuse.
-func (p *orderedPublisher) removeQueue(la *orderedaggregateQueue) {
-	delete(p.queues, la.key)
-	la.next, p.spare = p.spare, la
+func (p *orderedPublisher) removeQueue(q *orderedaggregateQueue) {
+	delete(p.queues, q.key)
+	q.next, p.spare = p.spare, q
 }
 
 func (p *orderedPublisher) newQueue(key uint64) *orderedaggregateQueue {
-	la := p.spare
-	if la == nil {
-		la = new(orderedaggregateQueue)
+	q := p.spare
+	if q == nil {
+		q = new(orderedaggregateQueue)
 	} else {
-		p.spare = la.next
+		p.spare = q.next
 	}
-	*la = orderedaggregateQueue{key: key}
-	p.queues[key] = la
-	return la
+	*q = orderedaggregateQueue{key: key}
+	p.queues[key] = q
+	return q
 }
 
 // aggregateQueue holds the rows of one aggregate. Its head is in flight, ready to be sent, due for a retry, or stopped.
@@ -1387,28 +1395,28 @@ func (q *orderedaggregateQueue) pop() *orderedRow {
 // queueList is a linked list of queues, from which any can be removed.
 type orderedqueueList struct{ first, last *orderedaggregateQueue }
 
-func (q *orderedqueueList) pushBack(la *orderedaggregateQueue) {
-	la.in, la.prev, la.next = q, q.last, nil
-	if q.last == nil {
-		q.first = la
+func (l *orderedqueueList) pushBack(q *orderedaggregateQueue) {
+	q.in, q.prev, q.next = l, l.last, nil
+	if l.last == nil {
+		l.first = q
 	} else {
-		q.last.next = la
+		l.last.next = q
 	}
-	q.last = la
+	l.last = q
 }
 
-func (q *orderedqueueList) remove(la *orderedaggregateQueue) {
-	if la.prev == nil {
-		q.first = la.next
+func (l *orderedqueueList) remove(q *orderedaggregateQueue) {
+	if q.prev == nil {
+		l.first = q.next
 	} else {
-		la.prev.next = la.next
+		q.prev.next = q.next
 	}
-	if la.next == nil {
-		q.last = la.prev
+	if q.next == nil {
+		l.last = q.prev
 	} else {
-		la.next.prev = la.prev
+		q.next.prev = q.prev
 	}
-	la.in, la.prev, la.next = nil, nil, nil
+	q.in, q.prev, q.next = nil, nil, nil
 }
 
 // queueHeap orders queues by their first row, the oldest first. So the rows in flight are close to each other in the order of
@@ -1438,70 +1446,70 @@ func (r *orderedRow) rank() uint64 {
 }
 
 // first returns the queue to send from, nil if there is none.
-func (q *orderedqueueHeap) first() *orderedaggregateQueue {
-	if len(q.queues) == 0 {
+func (h *orderedqueueHeap) first() *orderedaggregateQueue {
+	if len(h.queues) == 0 {
 		return nil
 	}
-	return q.queues[0].orderedaggregateQueue
+	return h.queues[0].orderedaggregateQueue
 }
 
-func (q *orderedqueueHeap) push(la *orderedaggregateQueue) {
-	la.ready, la.index = true, len(q.queues)
-	if la.head.Bulk {
-		q.bulk++
+func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
+	q.ready, q.index = true, len(h.queues)
+	if q.head.Bulk {
+		h.bulk++
 	}
-	q.queues = append(q.queues, orderedreadyQueue{la.head.rank(), la})
-	q.rows += la.rows
-	q.up(la.index)
+	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q})
+	h.rows += q.rows
+	h.up(q.index)
 }
 
-func (q *orderedqueueHeap) remove(la *orderedaggregateQueue) {
-	i, last := la.index, len(q.queues)-1
+func (h *orderedqueueHeap) remove(q *orderedaggregateQueue) {
+	i, last := q.index, len(h.queues)-1
 	if i != last {
-		q.swap(i, last)
+		h.swap(i, last)
 	}
-	q.queues[last] = orderedreadyQueue{}
-	q.queues = q.queues[:last]
+	h.queues[last] = orderedreadyQueue{}
+	h.queues = h.queues[:last]
 	if i != last {
-		q.down(i)
-		q.up(i)
+		h.down(i)
+		h.up(i)
 	}
-	if q.rows -= la.rows; la.head.Bulk {
-		q.bulk--
+	if h.rows -= q.rows; q.head.Bulk {
+		h.bulk--
 	}
-	la.ready, la.index = false, 0
+	q.ready, q.index = false, 0
 }
 
-func (q *orderedqueueHeap) less(i, j int) bool { return q.queues[i].ord < q.queues[j].ord }
+func (h *orderedqueueHeap) less(i, j int) bool { return h.queues[i].ord < h.queues[j].ord }
 
-func (q *orderedqueueHeap) swap(i, j int) {
-	q.queues[i], q.queues[j] = q.queues[j], q.queues[i]
-	q.queues[i].index, q.queues[j].index = i, j
+func (h *orderedqueueHeap) swap(i, j int) {
+	h.queues[i], h.queues[j] = h.queues[j], h.queues[i]
+	h.queues[i].index, h.queues[j].index = i, j
 }
 
-func (q *orderedqueueHeap) up(i int) {
+func (h *orderedqueueHeap) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
-		if !q.less(i, parent) {
+		if !h.less(i, parent) {
 			return
 		}
-		q.swap(i, parent)
+		h.swap(i, parent)
 		i = parent
 	}
 }
 
-func (q *orderedqueueHeap) down(i int) {
+func (h *orderedqueueHeap) down(i int) {
 	for {
 		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(q.queues); child++ {
-			if q.less(child, least) {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(h.queues); child++ {
+			if h.less(child, least) {
 				least = child
 			}
 		}
 		if least == i {
 			return
 		}
-		q.swap(i, least)
+		h.swap(i, least)
 		i = least
 	}
 }
@@ -1600,8 +1608,8 @@ func (p *orderedPublisher) stale(r *orderedRow, now time.Time) bool {
 
 // unknown yields the rows whose outcome is unknown.
 func (p *orderedPublisher) unknown(yield func(*orderedRow) bool) {
-	for _, la := range p.queues {
-		for r := la.head; r != nil; r = r.behind {
+	for _, q := range p.queues {
+		for r := q.head; r != nil; r = r.behind {
 			if (r.inFlight || r.outcomeUnknown) && !yield(r) {
 				return
 			}
@@ -1633,15 +1641,15 @@ func (p *orderedPublisher) Remove(r *orderedRow) []*orderedRow {
 	if p.broken != nil && p.broken.Row == r {
 		p.broken = nil
 	}
-	la := r.queue
-	rows := make([]*orderedRow, 0, la.rows)
-	for la.head != nil {
-		first := la.pop()
+	q := r.queue
+	rows := make([]*orderedRow, 0, q.rows)
+	for q.head != nil {
+		first := q.pop()
 		first.queue = nil
 		rows = append(rows, first)
 	}
 	p.waiting -= len(rows)
-	p.removeQueue(la)
+	p.removeQueue(q)
 	return rows
 }
 
@@ -1651,10 +1659,11 @@ func (t *orderedackTracker) finish(r *orderedRow) {
 	t.advance()
 }
 
-// Row is a publish.Row with its place in the publisher.
+// Row is a publish.Row together with the publisher's state for it.
 type orderedRow struct {
 	Row
-	// Bulk lets newer rows of other aggregates go first, and keeps the row from counting as Ready. The owner must bound such rows itself.
+	// Bulk gives the row a low priority: newer rows of other aggregates may be sent first, and Ready does not count it. The caller must
+	// limit the number of such rows itself.
 	Bulk bool
 
 	ord               uint64 // its number in the ackTracker
@@ -1666,9 +1675,9 @@ type orderedRow struct {
 	inFlight, batched bool
 	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
 	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch             uint32
+	epoch             uint32    // window.epoch when it was last sent
 	sentAt            time.Time
-	storedBefore      int           // pace.stored at that time
+	storedBefore      int           // pace.stored when it was last sent
 	batch             []*orderedRow // on the last row of a batch in flight: all of its rows
 }
 
@@ -1678,8 +1687,9 @@ func (r *orderedRow) Reset() {
 	*r = orderedRow{Row: r.Row}
 }
 
-// SetLookedUp records when the stream was last seen without r, which an earlier process may have sent. If r is sent so much later that the
-// stream may have forgotten its id, it has to be looked up again first: outcomes are then unknown, and Uncertain returns publish.ReasonStale.
+// SetLookedUp records that an earlier process may have sent r, and that the stream did not have it at this time. If r's turn comes
+// more than half a duplicate window later, the stream might no longer reject it as a duplicate. The publisher then stops sending,
+// and Uncertain returns publish.ReasonStale, so that the caller reads the stream again and calls Resolve.
 func (r *orderedRow) SetLookedUp(at time.Time) { r.outcomeUnknown, r.lookedUp = true, at }
 
 // DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with Conn.VerifyDuplicate
@@ -1713,7 +1723,7 @@ const (
 // round trip up to its full size.
 type orderedwindow struct {
 	size      int
-	epoch     uint32 // incremented by each failure that counts
+	epoch     uint32 // counts the failures that have reset the window; a row remembers the epoch in which it was sent
 	backoff   time.Duration
 	notBefore time.Time
 
@@ -1751,39 +1761,39 @@ func (w *orderedwindow) succeeded(r *orderedRow, limit int) {
 // pump sends rows until nothing more may be sent.
 func (p *orderedPublisher) pump(now time.Time) {
 	for !p.halted && p.uncertain == "" && p.broken == nil {
-		la := p.pick(now)
-		if la == nil {
+		q := p.pick(now)
+		if q == nil {
 			return
 		}
-		busy := la.ready && p.isBusy(la)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(la), p.fullBatch()) {
+		busy := q.ready && p.isBusy(q)
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), p.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
-		keeps, d := la.head.Stream.Keeps(la.head.Outgoing().Subject), la.head.acks
+		keeps, d := q.head.Stream.Keeps(q.head.Outgoing().Subject), q.head.acks
 		if busy && keeps {
-			p.sendBatch(p.collect(la), now)
+			p.sendBatch(p.collect(q), now)
 			continue
 		}
-		if la.ready {
-			d.ready.remove(la)
+		if q.ready {
+			d.ready.remove(q)
 		} else {
-			la.in.remove(la)
+			q.in.remove(q)
 		}
 		d.alone = max(0, d.alone-1)
 		if keeps {
-			p.send(la.head, now)
+			p.send(q.head, now)
 		} else {
-			p.held.pushBack(la)
+			p.noConsumer.pushBack(q)
 		}
 	}
 }
 
 // batchable returns how many rows a batch that begins with a busy queue could have.
-func (p *orderedPublisher) batchable(la *orderedaggregateQueue) int {
-	if d := la.head.acks; d.pace.gathers {
+func (p *orderedPublisher) batchable(q *orderedaggregateQueue) int {
+	if d := q.head.acks; d.pace.gathers {
 		return d.ready.rows
 	}
-	return la.rows
+	return q.rows
 }
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
@@ -1791,7 +1801,7 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
-	var la *orderedaggregateQueue
+	var q *orderedaggregateQueue
 	for _, d := range p.tracker.streams {
 		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
 			continue
@@ -1803,17 +1813,17 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 				}
 				return nil
 			}
-			la = again
+			q = again
 			break
 		}
-		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.rank() < la.head.rank()) {
-			la = first
+		if first := p.admitted(d); first != nil && !p.mustWait(first) && (q == nil || first.head.rank() < q.head.rank()) {
+			q = first
 		}
 	}
-	if la == nil || p.inFlight.rows > 0 && p.inFlight.bytes+la.head.Size > p.opts.MaxInFlightBytes {
+	if q == nil || p.inFlight.rows > 0 && p.inFlight.bytes+q.head.Size > p.opts.MaxInFlightBytes {
 		return nil
 	}
-	return la
+	return q
 }
 
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
@@ -1826,19 +1836,19 @@ func (p *orderedPublisher) admitted(d *orderedstreamAcks) *orderedaggregateQueue
 	r := p.tracker.oldest()
 	switch {
 	case r != nil && r.queue == nil:
-		return d.lateOne()
+		return d.anyOutOfOrder()
 	case r != nil && r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
 		return r.queue
 	}
 	return nil
 }
 
-// lateOne returns a queue whose first row is OutOfOrder, nil if there is none. It is used while the oldest row is reserved. That row
-// may wait for any number of late rows, and no checkpoint could make room for them.
-func (d *ordereddestination) lateOne() *orderedaggregateQueue {
-	for _, la := range d.ready.queues {
-		if la.head.OutOfOrder {
-			return la.orderedaggregateQueue
+// anyOutOfOrder returns a ready queue whose first row is OutOfOrder, nil if there is none. Such rows may exceed MaxUncovered while
+// the oldest row is only reserved. That row may be waiting for any number of them, and until it is done no checkpoint can make room.
+func (d *ordereddestination) anyOutOfOrder() *orderedaggregateQueue {
+	for _, q := range d.ready.queues {
+		if q.head.OutOfOrder {
+			return q.orderedaggregateQueue
 		}
 	}
 	return nil

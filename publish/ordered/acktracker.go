@@ -25,9 +25,9 @@ func (p *Publisher) Progress() Progress {
 type ackTracker struct {
 	ring                []trackedRow // its length is a power of two
 	base, finished, end uint64
-	sentEnd             uint64 // no row with this number or a higher one was sent
-	uncovered           int    // how many rows from base on were sent
-	limitOthers, limit  int
+	sentEnd             uint64         // no row with this number or a higher one was sent
+	uncovered           int            // how many rows from base on were sent
+	limitOthers, limit  int            // bounds on uncovered: limit is MaxUncovered and applies to the oldest row, limitOthers to the rest
 	position            event.Position // of the newest finished row
 	reached             event.Position // the highest that was added or skipped
 	streams             []*streamAcks
@@ -51,8 +51,8 @@ type streamAcks struct {
 	destination
 
 	stream *publish.Stream
-	from   *resumeMark    // after which the session read the stream when it began
-	until  event.Position // up to which the slot may send rows again that are stored after from
+	from   *resumeMark    // the checkpoint's mark, after which the stream was read when the session began
+	until  event.Position // the highest position found in that read, if beyond the checkpoint; the slot may send rows up to it again
 	latest *resumeMark    // at most markStep sequences behind high
 	high   uint64         // the highest acknowledged stream sequence
 	highID string

@@ -9,7 +9,9 @@ import (
 )
 
 // The rows of an aggregate normally wait for each other: one message, one acknowledgement. If an aggregate has many waiting rows, the
-// first of them are sent together, as an atomic batch of JetStream. So are the rows of all aggregates while the stream's pace gathers them.
+// first of them are sent together, as an atomic batch of JetStream. Such an aggregate is called busy. If single
+// messages are slow, the rows of all aggregates are batched, which is called gathering (see pace).
+//
 // The stream stores the messages of a batch in their order. If it refuses a batch, it may still have stored a part, so the tail is read as
 // after a lost connection, and the other rows are sent one by one.
 const (
@@ -22,20 +24,20 @@ const (
 	// A batch is faster than single messages from this many rows on. A server that stores the stream alone writes a batch to disk first,
 	// which takes milliseconds. Servers with replicas keep it in memory, and single messages take longer there.
 	worthAlone, worthReplicated = 32, 4
-	// An aggregate must also have this share of all waiting rows, as in 1/16. With more aggregates, enough single messages are in flight, and
-	// those cost the server less.
+	// To be busy, an aggregate must also have at least 1/share of all waiting rows. If the rows are spread over more aggregates, enough
+	// single messages are in flight, and those cost the server less.
 	shareAlone, shareReplicated = 16, 256
 )
 
-// worth returns from how many rows on a batch is faster than single messages, and the share that makes an aggregate busy.
-func worth(s *publish.Stream) (rows, share int) {
+// batchThresholds returns how many rows, and which share of the waiting rows, make an aggregate of a stream busy.
+func batchThresholds(s *publish.Stream) (rows, share int) {
 	if s.Replicas > 1 {
 		return worthReplicated, shareReplicated
 	}
 	return worthAlone, shareAlone
 }
 
-// mayBatch reports whether a stream gets batches at present.
+// mayBatch reports whether atomic batches may be sent to a stream now. They may not until its window has recovered from a failure.
 func (p *Publisher) mayBatch(d *streamAcks) bool {
 	return !p.opts.Single && d.stream.AtomicBatches && d.window.size >= p.opts.MaxInFlight
 }
@@ -44,18 +46,19 @@ func (p *Publisher) mayBatch(d *streamAcks) bool {
 func (p *Publisher) gathers(d *streamAcks) bool { return d.pace.gathers && p.mayBatch(d) }
 
 // isBusy reports whether the first rows of a ready queue are worth a batch.
-func (p *Publisher) isBusy(la *aggregateQueue) bool {
-	d := la.head.acks
-	if !p.mayBatch(d) || !p.canBatch(la.head, d.stream) {
+func (p *Publisher) isBusy(q *aggregateQueue) bool {
+	d := q.head.acks
+	if !p.mayBatch(d) || !p.canBatch(q.head, d.stream) {
 		return false
 	}
-	rows, share := worth(d.stream)
-	return la.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	rows, share := batchThresholds(d.stream)
+	return q.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
 }
 
-// waits reports whether the ready rows of a stream wait for an acknowledgement. While it gathers, those that arrive during one batch make
-// the next, as in a group commit. Nothing waits unless many rows are in flight.
-func (p *Publisher) waits(first *aggregateQueue) bool {
+// mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
+// the pace's limit on single messages. With gathering, the rows that arrive during one batch form the next, as in a group commit.
+// Rows are delayed only while many are in flight.
+func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	d := first.head.acks
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
@@ -75,25 +78,25 @@ func (p *Publisher) backlogOf(d *streamAcks) int {
 // fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
 func (p *Publisher) fullBatch() int { return min(maxBatch, p.opts.MaxInFlight/2) }
 
-// collect takes a busy queue out of those that are ready, and returns the rows of the next batch: at least its first. If there is room
-// behind those of la, the next ready queues fill it, as long as they are busy too or the stream gathers.
-func (p *Publisher) collect(la *aggregateQueue) []*Row {
-	first := la.head
+// collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
+// batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
+func (p *Publisher) collect(q *aggregateQueue) []*Row {
+	first := q.head
 	d, gathers := first.acks, first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
-	d.ready.remove(la)
+	d.ready.remove(q)
 	var passed []*aggregateQueue // their first rows have to be sent alone
 	next := func() *Row {
-		for la := d.ready.first(); la != nil && la.head.Size <= room && len(passed) < maxBatch; la = d.ready.first() {
-			fits := p.canBatch(la.head, d.stream)
-			if !gathers && !p.isBusy(la) {
+		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < maxBatch; q = d.ready.first() {
+			fits := p.canBatch(q.head, d.stream)
+			if !gathers && !p.isBusy(q) {
 				break
 			}
-			if d.ready.remove(la); fits {
-				return la.head
+			if d.ready.remove(q); fits {
+				return q.head
 			}
-			passed = append(passed, la)
+			passed = append(passed, q)
 		}
 		return nil
 	}
@@ -112,8 +115,8 @@ func (p *Publisher) collect(la *aggregateQueue) []*Row {
 	if len(rows) < worthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
 		d.alone = len(passed)
 	}
-	for _, la := range passed {
-		d.ready.push(la)
+	for _, q := range passed {
+		d.ready.push(q)
 	}
 	return rows
 }

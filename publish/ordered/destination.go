@@ -10,7 +10,7 @@ type destination struct {
 	inFlight int
 	batched  int // of those, the rows in batches
 	pace     pace
-	alone    int // this many more rows are sent alone, although the stream gathers
+	alone    int // how many more rows are sent as single messages although pace.gathers is set: see collect
 }
 
 func (d *destination) hasWork() bool {
@@ -20,31 +20,32 @@ func (d *destination) hasWork() bool {
 // refuses reports whether rows wait for the stream, and none was stored since the last failure.
 func (d *destination) refuses() bool { return d.window.reason != "" && d.hasWork() }
 
-// releaseEvery is the interval at which held queues are examined.
+// releaseEvery is the interval at which the queues in Publisher.noConsumer are examined.
 const releaseEvery = 250 * time.Millisecond
 
-// releaseHeld continues with the queues whose first row has a consumer now.
-func (p *Publisher) releaseHeld(now time.Time) {
-	if p.held.first == nil || now.Before(p.releaseAt) {
+// resumeWithConsumer continues with the queues whose first row has a consumer now.
+func (p *Publisher) resumeWithConsumer(now time.Time) {
+	if p.noConsumer.first == nil || now.Before(p.releaseAt) {
 		return
 	}
 	p.releaseAt = now.Add(releaseEvery)
-	for la := p.held.first; la != nil; {
-		behind := la.next
-		if la.head.Stream.Keeps(la.head.Outgoing().Subject) {
-			p.held.remove(la)
-			p.next(la)
+	for q := p.noConsumer.first; q != nil; {
+		behind := q.next
+		if q.head.Stream.Keeps(q.head.Outgoing().Subject) {
+			p.noConsumer.remove(q)
+			p.next(q)
 		}
-		la = behind
+		q = behind
 	}
 }
 
-// mayPass reports whether r may be sent beyond MaxUncovered. It may while the oldest row waits for a consumer or for another stream,
-// because no checkpoint can make room then. Rows that were passed may too, or each of them would need a checkpoint of its own.
+// mayPass reports whether r may be sent although MaxUncovered is reached. No checkpoint can make room while the oldest row waits for
+// a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
+// overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
 func (p *Publisher) mayPass(r *Row) bool {
 	t := &p.tracker
 	oldest := t.oldest()
-	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.held)
+	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.noConsumer)
 	if stalled && t.uncovered < p.opts.MaxAhead {
 		p.passed = max(p.passed, r.ord+1)
 	}

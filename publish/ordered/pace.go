@@ -4,15 +4,18 @@ import (
 	"time"
 )
 
-// A stream that syncs each write spends far longer on a single message than on a row of a batch. Any other stream spends less. Nothing tells
-// a client which kind it has, so the publisher measures the wait for acknowledgements, once in each round trip.
+// A server that syncs each write to disk stores an atomic batch much faster than the same rows as single messages. On other servers
+// single messages are faster. A client cannot ask which kind it has, so the publisher measures how long acknowledgements take. It
+// takes one measurement, called a round, in each round trip.
 const (
 	// slowRow is the time for each single message above which batches are tried. A server that does not sync needs far less, even on a busy
 	// machine.
 	slowRow = 90 * time.Microsecond
-	// A round counts if it has this many rows, and if with those that wait there is a backlog. Otherwise it shows only the distance.
+	// A round counts only if it has roundRows rows, and at least backlog together with the waiting rows. With fewer it measures the
+	// network's latency, and not the server.
 	roundRows, backlog = 24, 256
-	// rounds that agree must follow each other, so that a pause of either process decides nothing.
+	// rounds is how many consecutive rounds must agree before the mode changes, so that one pause of client or server does not change
+	// it.
 	rounds = 3
 
 	// firstSingles bounds the single messages in flight at first, and after a slow round. A server answers only when it has stored all that
@@ -25,27 +28,27 @@ const (
 	firstPeriod, longestPeriod = 8 * time.Second, time.Minute
 )
 
-// pace decides whether the rows of a stream are gathered into batches, whatever their aggregates.
+// pace chooses between two modes for a stream: single messages, or gathering the rows of all aggregates into atomic batches.
 type pace struct {
 	gathers bool
-	until   time.Time // when gathering ends, or before which it does not begin again
-	period  time.Duration
-	single  time.Duration // the time for each single message that has led to gathering
+	until   time.Time     // when gathering ends, or before which it does not begin again
+	period  time.Duration // how long gathering lasts
+	single  time.Duration // the time per message in the last slow round of single messages
 
-	against  int           // rounds in a row that speak against the present way
+	against  int           // consecutive rounds that favour the other mode
 	doubled  int           // how often firstSingles is doubled
-	shortest time.Duration // wait, which is about the distance; it grows slowly, because that may change
+	shortest time.Duration // the shortest wait for an acknowledgement, about the network's round trip; it slowly rises, as that may change
 
-	stored, storedThen int       // rows so far, and at the end of the last round
-	then               time.Time // that end
-	idled              bool      // the stream has had no work at some time since
-	gathered           int       // what stored will be after the last batch of a period
+	stored, storedThen int       // rows acknowledged so far, and by the end of the last round
+	then               time.Time // when the last round ended
+	idled              bool      // the stream has been without work at some time since then
+	gathered           int       // the value of stored once the last batch of a period is acknowledged
 }
 
-// limits reports whether single messages wait until fewer are in flight.
+// limits reports whether so many single messages are in flight that further ones must wait.
 func (m *pace) limits(inFlight int) bool { return inFlight>>m.doubled >= firstSingles }
 
-// isNear reports whether three batches in flight keep the server busy.
+// isNear reports whether the round trip is so short that three batches in flight keep the server busy.
 func (m *pace) isNear() bool { return m.shortest < queueTime/2 }
 
 // measure records that n rows were acknowledged; r is the last. inFlight rows were sent after them, and waiting rows are not sent yet.
@@ -61,7 +64,7 @@ func (m *pace) measure(r *Row, n, inFlight, waiting int, now time.Time) {
 	if wait > 0 && (m.shortest == 0 || wait < m.shortest) {
 		m.shortest = wait
 	}
-	// The server may have stored those in flight too, and answer all at once. So the wait for each is at least that for this many.
+	// The server may have stored those in flight too, and answer all at once. Counting them avoids overestimating the time per row.
 	rows := m.stored - r.storedBefore + inFlight
 	m.idled = m.idled || inFlight+waiting == 0 || m.then.IsZero()
 	if wait == 0 || r.sentAt.Before(m.then) || m.gathers != (n > 1) || rows < roundRows || rows+waiting < backlog {
@@ -95,7 +98,8 @@ func (m *pace) measure(r *Row, n, inFlight, waiting int, now time.Time) {
 	m.then, m.storedThen, m.idled = now, m.stored, false
 }
 
-// adapt changes the bound of single messages, after they have queued for a time in a round of some rows.
+// adapt doubles or halves the limit on single messages in flight. queued is about how long the rows of the last round waited at the
+// server, and rows is their number.
 func (m *pace) adapt(queued time.Duration, rows int) {
 	switch {
 	case queued < queueTime/2 && m.limits(rows):

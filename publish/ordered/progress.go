@@ -53,7 +53,7 @@ func (p *Publisher) ReadyBulk() (n int) {
 
 // Stalled reports whether some of the Waiting rows wait for a stream that refuses messages, or for a consumer.
 func (p *Publisher) Stalled() bool {
-	return p.held.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *streamAcks) bool { return d.refuses() })
+	return p.noConsumer.first != nil || slices.ContainsFunc(p.tracker.streams, func(d *streamAcks) bool { return d.refuses() })
 }
 
 // Idle reports whether every row that was added is done.
@@ -81,8 +81,8 @@ func (p *Publisher) Refusing() (streams []string) {
 
 // Hottest returns the number of rows of the aggregate that has the most. It iterates over all queues.
 func (p *Publisher) Hottest() (rows int) {
-	for _, la := range p.queues {
-		rows = max(rows, la.rows)
+	for _, q := range p.queues {
+		rows = max(rows, q.rows)
 	}
 	return rows
 }

@@ -24,9 +24,9 @@ type Options struct {
 	MaxInFlight      int           // messages sent and not yet acknowledged
 	MaxInFlightBytes int64         // the sum of their sizes; a larger row is sent alone
 	AckTimeout       time.Duration // after which an outcome is unknown
-	MaxUncovered     int           // sent rows that no checkpoint covers, whose messages a restart has to read; rows with OutOfOrder may exceed it
-	Single           bool          // send no batches
-	MaxAhead         int           // replaces MaxUncovered for other rows while the oldest waits for its stream; by default it does not
+	MaxUncovered     int           // limits the sent rows that no checkpoint covers, which a restart has to read back; OutOfOrder rows may exceed it
+	Single           bool          // send no atomic batches
+	MaxAhead         int           // a higher MaxUncovered, used while the oldest row waits for a consumer or for another stream; 0: none
 }
 
 func (o *Options) setDefaults() {
@@ -58,17 +58,17 @@ type Publisher struct {
 	queues map[uint64]*aggregateQueue
 	spare  *aggregateQueue // empty queues for reuse, linked by next
 
-	held      queueList // queues whose first row the stream would drop, because it has no consumer for it
-	releaseAt time.Time // when they are examined next
-	passed    uint64    // MaxUncovered does not apply to rows with a lower number: see mayPass
+	noConsumer queueList // queues whose first row the stream would drop, because it has no consumer for it
+	releaseAt  time.Time // when they are examined next
+	passed     uint64    // MaxUncovered does not apply to rows with a lower number: see mayPass
 
 	inFlight inFlightTable
 	tracker  ackTracker
-	waiting  int
+	waiting  int // rows in the queues that are not in flight
 
-	halted    bool
-	uncertain string // why outcomes are unknown; while it is set, nothing is sent
-	broken    *SendError
+	halted    bool       // Halt was called
+	uncertain string     // why outcomes are unknown; while it is set, nothing is sent
+	broken    *SendError // the client has refused a message; nothing is sent until its row is removed
 
 	headers  []event.Header // of the message of a batch that is being sent
 	answered []*Row         // what Ack returns
@@ -112,18 +112,18 @@ func (p *Publisher) Add(r *Row, now time.Time) {
 func (p *Publisher) enqueue(r *Row, now time.Time) {
 	p.waiting++
 	key := maphash.Bytes(p.seed, r.Aggregate)
-	la := p.queues[key]
-	if la == nil {
-		la = p.newQueue(key)
+	q := p.queues[key]
+	if q == nil {
+		q = p.newQueue(key)
 	}
-	r.queue = la
-	if la.push(r); la.ready {
-		la.head.acks.ready.rows++
+	r.queue = q
+	if q.push(r); q.ready {
+		q.head.acks.ready.rows++
 	}
-	if la.head != r {
+	if q.head != r {
 		return
 	}
-	p.next(la)
+	p.next(q)
 	if !p.gathers(r.acks) || r.acks.inFlight == 0 { // otherwise the rows that are added with it are sent together, by Tick or Ack
 		p.pump(now)
 	}
@@ -252,7 +252,7 @@ func (p *Publisher) Tick(now time.Time) error {
 		p.stats.Timeouts++
 		p.markUnknown(publish.ReasonTimeout)
 	}
-	p.releaseHeld(now)
+	p.resumeWithConsumer(now)
 	p.pump(now)
 	if p.broken != nil {
 		return p.broken
@@ -279,7 +279,7 @@ func (p *Publisher) Next() time.Time {
 			consider(d.window.notBefore)
 		}
 	}
-	if p.held.first != nil {
+	if p.noConsumer.first != nil {
 		consider(p.releaseAt)
 	}
 	return next
@@ -323,40 +323,40 @@ func (p *Publisher) complete(r *Row, seq uint64) {
 	p.advance(r.queue)
 }
 
-// advance removes the completed row at the head of a queue. It is the next row's turn then, unless that is in flight in the same batch.
-func (p *Publisher) advance(la *aggregateQueue) {
-	r := la.pop()
+// advance removes the completed row at the head of a queue. The next row becomes ready, unless it is in flight in the same batch.
+func (p *Publisher) advance(q *aggregateQueue) {
+	r := q.pop()
 	r.queue, r.acks = nil, nil
-	if la.head == nil {
-		p.removeQueue(la)
-	} else if !la.head.inFlight {
-		p.next(la)
+	if q.head == nil {
+		p.removeQueue(q)
+	} else if !q.head.inFlight {
+		p.next(q)
 	}
 }
 
 // next makes the first row of a queue ready to be sent.
-func (p *Publisher) next(la *aggregateQueue) {
-	if la.head.outcomeUnknown { // it was in a batch that was refused or interrupted
-		la.head.acks.retry.pushBack(la)
+func (p *Publisher) next(q *aggregateQueue) {
+	if q.head.outcomeUnknown { // it was in a batch that was refused or interrupted
+		q.head.acks.retry.pushBack(q)
 	} else {
-		la.head.acks.ready.push(la)
+		q.head.acks.ready.push(q)
 	}
 }
 
 // removeQueue removes an empty queue and keeps its memory for reuse.
-func (p *Publisher) removeQueue(la *aggregateQueue) {
-	delete(p.queues, la.key)
-	la.next, p.spare = p.spare, la
+func (p *Publisher) removeQueue(q *aggregateQueue) {
+	delete(p.queues, q.key)
+	q.next, p.spare = p.spare, q
 }
 
 func (p *Publisher) newQueue(key uint64) *aggregateQueue {
-	la := p.spare
-	if la == nil {
-		la = new(aggregateQueue)
+	q := p.spare
+	if q == nil {
+		q = new(aggregateQueue)
 	} else {
-		p.spare = la.next
+		p.spare = q.next
 	}
-	*la = aggregateQueue{key: key}
-	p.queues[key] = la
-	return la
+	*q = aggregateQueue{key: key}
+	p.queues[key] = q
+	return q
 }

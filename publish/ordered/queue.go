@@ -35,26 +35,26 @@ func (q *aggregateQueue) pop() *Row {
 // queueList is a linked list of queues, from which any can be removed.
 type queueList struct{ first, last *aggregateQueue }
 
-func (q *queueList) pushBack(la *aggregateQueue) {
-	la.in, la.prev, la.next = q, q.last, nil
-	if q.last == nil {
-		q.first = la
+func (l *queueList) pushBack(q *aggregateQueue) {
+	q.in, q.prev, q.next = l, l.last, nil
+	if l.last == nil {
+		l.first = q
 	} else {
-		q.last.next = la
+		l.last.next = q
 	}
-	q.last = la
+	l.last = q
 }
 
-func (q *queueList) remove(la *aggregateQueue) {
-	if la.prev == nil {
-		q.first = la.next
+func (l *queueList) remove(q *aggregateQueue) {
+	if q.prev == nil {
+		l.first = q.next
 	} else {
-		la.prev.next = la.next
+		q.prev.next = q.next
 	}
-	if la.next == nil {
-		q.last = la.prev
+	if q.next == nil {
+		l.last = q.prev
 	} else {
-		la.next.prev = la.prev
+		q.next.prev = q.prev
 	}
-	la.in, la.prev, la.next = nil, nil, nil
+	q.in, q.prev, q.next = nil, nil, nil
 }

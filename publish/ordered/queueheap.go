@@ -27,70 +27,70 @@ func (r *Row) rank() uint64 {
 }
 
 // first returns the queue to send from, nil if there is none.
-func (q *queueHeap) first() *aggregateQueue {
-	if len(q.queues) == 0 {
+func (h *queueHeap) first() *aggregateQueue {
+	if len(h.queues) == 0 {
 		return nil
 	}
-	return q.queues[0].aggregateQueue
+	return h.queues[0].aggregateQueue
 }
 
-func (q *queueHeap) push(la *aggregateQueue) {
-	la.ready, la.index = true, len(q.queues)
-	if la.head.Bulk {
-		q.bulk++
+func (h *queueHeap) push(q *aggregateQueue) {
+	q.ready, q.index = true, len(h.queues)
+	if q.head.Bulk {
+		h.bulk++
 	}
-	q.queues = append(q.queues, readyQueue{la.head.rank(), la})
-	q.rows += la.rows
-	q.up(la.index)
+	h.queues = append(h.queues, readyQueue{q.head.rank(), q})
+	h.rows += q.rows
+	h.up(q.index)
 }
 
-func (q *queueHeap) remove(la *aggregateQueue) {
-	i, last := la.index, len(q.queues)-1
+func (h *queueHeap) remove(q *aggregateQueue) {
+	i, last := q.index, len(h.queues)-1
 	if i != last {
-		q.swap(i, last)
+		h.swap(i, last)
 	}
-	q.queues[last] = readyQueue{}
-	q.queues = q.queues[:last]
+	h.queues[last] = readyQueue{}
+	h.queues = h.queues[:last]
 	if i != last {
-		q.down(i)
-		q.up(i)
+		h.down(i)
+		h.up(i)
 	}
-	if q.rows -= la.rows; la.head.Bulk {
-		q.bulk--
+	if h.rows -= q.rows; q.head.Bulk {
+		h.bulk--
 	}
-	la.ready, la.index = false, 0
+	q.ready, q.index = false, 0
 }
 
-func (q *queueHeap) less(i, j int) bool { return q.queues[i].ord < q.queues[j].ord }
+func (h *queueHeap) less(i, j int) bool { return h.queues[i].ord < h.queues[j].ord }
 
-func (q *queueHeap) swap(i, j int) {
-	q.queues[i], q.queues[j] = q.queues[j], q.queues[i]
-	q.queues[i].index, q.queues[j].index = i, j
+func (h *queueHeap) swap(i, j int) {
+	h.queues[i], h.queues[j] = h.queues[j], h.queues[i]
+	h.queues[i].index, h.queues[j].index = i, j
 }
 
-func (q *queueHeap) up(i int) {
+func (h *queueHeap) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
-		if !q.less(i, parent) {
+		if !h.less(i, parent) {
 			return
 		}
-		q.swap(i, parent)
+		h.swap(i, parent)
 		i = parent
 	}
 }
 
-func (q *queueHeap) down(i int) {
+func (h *queueHeap) down(i int) {
 	for {
 		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(q.queues); child++ {
-			if q.less(child, least) {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(h.queues); child++ {
+			if h.less(child, least) {
 				least = child
 			}
 		}
 		if least == i {
 			return
 		}
-		q.swap(i, least)
+		h.swap(i, least)
 		i = least
 	}
 }

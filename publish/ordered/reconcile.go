@@ -102,8 +102,8 @@ func (p *Publisher) stale(r *Row, now time.Time) bool {
 
 // unknown yields the rows whose outcome is unknown.
 func (p *Publisher) unknown(yield func(*Row) bool) {
-	for _, la := range p.queues {
-		for r := la.head; r != nil; r = r.behind {
+	for _, q := range p.queues {
+		for r := q.head; r != nil; r = r.behind {
 			if (r.inFlight || r.outcomeUnknown) && !yield(r) {
 				return
 			}

@@ -26,15 +26,15 @@ func (p *Publisher) Remove(r *Row) []*Row {
 	if p.broken != nil && p.broken.Row == r {
 		p.broken = nil
 	}
-	la := r.queue
-	rows := make([]*Row, 0, la.rows)
-	for la.head != nil {
-		first := la.pop()
+	q := r.queue
+	rows := make([]*Row, 0, q.rows)
+	for q.head != nil {
+		first := q.pop()
 		first.queue = nil
 		rows = append(rows, first)
 	}
 	p.waiting -= len(rows)
-	p.removeQueue(la)
+	p.removeQueue(q)
 	return rows
 }
 

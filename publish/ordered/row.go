@@ -7,10 +7,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Row is a publish.Row with its place in the publisher.
+// Row is a publish.Row together with the publisher's state for it.
 type Row struct {
 	publish.Row
-	// Bulk lets newer rows of other aggregates go first, and keeps the row from counting as Ready. The owner must bound such rows itself.
+	// Bulk gives the row a low priority: newer rows of other aggregates may be sent first, and Ready does not count it. The caller must
+	// limit the number of such rows itself.
 	Bulk bool
 
 	ord               uint64 // its number in the ackTracker
@@ -22,9 +23,9 @@ type Row struct {
 	inFlight, batched bool
 	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
 	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch             uint32
+	epoch             uint32    // window.epoch when it was last sent
 	sentAt            time.Time
-	storedBefore      int    // pace.stored at that time
+	storedBefore      int    // pace.stored when it was last sent
 	batch             []*Row // on the last row of a batch in flight: all of its rows
 }
 
@@ -34,8 +35,9 @@ func (r *Row) Reset() {
 	*r = Row{Row: r.Row}
 }
 
-// SetLookedUp records when the stream was last seen without r, which an earlier process may have sent. If r is sent so much later that the
-// stream may have forgotten its id, it has to be looked up again first: outcomes are then unknown, and Uncertain returns publish.ReasonStale.
+// SetLookedUp records that an earlier process may have sent r, and that the stream did not have it at this time. If r's turn comes
+// more than half a duplicate window later, the stream might no longer reject it as a duplicate. The publisher then stops sending,
+// and Uncertain returns publish.ReasonStale, so that the caller reads the stream again and calls Resolve.
 func (r *Row) SetLookedUp(at time.Time) { r.outcomeUnknown, r.lookedUp = true, at }
 
 // DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with Conn.VerifyDuplicate

@@ -17,7 +17,7 @@ const (
 // round trip up to its full size.
 type window struct {
 	size      int
-	epoch     uint32 // incremented by each failure that counts
+	epoch     uint32 // counts the failures that have reset the window; a row remembers the epoch in which it was sent
 	backoff   time.Duration
 	notBefore time.Time
 
@@ -55,39 +55,39 @@ func (w *window) succeeded(r *Row, limit int) {
 // pump sends rows until nothing more may be sent.
 func (p *Publisher) pump(now time.Time) {
 	for !p.halted && p.uncertain == "" && p.broken == nil {
-		la := p.pick(now)
-		if la == nil {
+		q := p.pick(now)
+		if q == nil {
 			return
 		}
-		busy := la.ready && p.isBusy(la)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(la), p.fullBatch()) {
+		busy := q.ready && p.isBusy(q)
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), p.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
-		keeps, d := la.head.Stream.Keeps(la.head.Outgoing().Subject), la.head.acks
+		keeps, d := q.head.Stream.Keeps(q.head.Outgoing().Subject), q.head.acks
 		if busy && keeps {
-			p.sendBatch(p.collect(la), now)
+			p.sendBatch(p.collect(q), now)
 			continue
 		}
-		if la.ready {
-			d.ready.remove(la)
+		if q.ready {
+			d.ready.remove(q)
 		} else {
-			la.in.remove(la)
+			q.in.remove(q)
 		}
 		d.alone = max(0, d.alone-1)
 		if keeps {
-			p.send(la.head, now)
+			p.send(q.head, now)
 		} else {
-			p.held.pushBack(la)
+			p.noConsumer.pushBack(q)
 		}
 	}
 }
 
 // batchable returns how many rows a batch that begins with a busy queue could have.
-func (p *Publisher) batchable(la *aggregateQueue) int {
-	if d := la.head.acks; d.pace.gathers {
+func (p *Publisher) batchable(q *aggregateQueue) int {
+	if d := q.head.acks; d.pace.gathers {
 		return d.ready.rows
 	}
-	return la.rows
+	return q.rows
 }
 
 // pick returns the queue whose first row is sent next, nil if none may be. Rows that were sent before go first.
@@ -95,7 +95,7 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 	if p.inFlight.rows >= p.opts.MaxInFlight {
 		return nil
 	}
-	var la *aggregateQueue
+	var q *aggregateQueue
 	for _, d := range p.tracker.streams {
 		if d.inFlight >= d.window.size || now.Before(d.window.notBefore) {
 			continue
@@ -107,17 +107,17 @@ func (p *Publisher) pick(now time.Time) *aggregateQueue {
 				}
 				return nil
 			}
-			la = again
+			q = again
 			break
 		}
-		if first := p.admitted(d); first != nil && !p.waits(first) && (la == nil || first.head.rank() < la.head.rank()) {
-			la = first
+		if first := p.admitted(d); first != nil && !p.mustWait(first) && (q == nil || first.head.rank() < q.head.rank()) {
+			q = first
 		}
 	}
-	if la == nil || p.inFlight.rows > 0 && p.inFlight.bytes+la.head.Size > p.opts.MaxInFlightBytes {
+	if q == nil || p.inFlight.rows > 0 && p.inFlight.bytes+q.head.Size > p.opts.MaxInFlightBytes {
 		return nil
 	}
-	return la
+	return q
 }
 
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
@@ -130,19 +130,19 @@ func (p *Publisher) admitted(d *streamAcks) *aggregateQueue {
 	r := p.tracker.oldest()
 	switch {
 	case r != nil && r.queue == nil:
-		return d.lateOne()
+		return d.anyOutOfOrder()
 	case r != nil && r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
 		return r.queue
 	}
 	return nil
 }
 
-// lateOne returns a queue whose first row is OutOfOrder, nil if there is none. It is used while the oldest row is reserved. That row
-// may wait for any number of late rows, and no checkpoint could make room for them.
-func (d *destination) lateOne() *aggregateQueue {
-	for _, la := range d.ready.queues {
-		if la.head.OutOfOrder {
-			return la.aggregateQueue
+// anyOutOfOrder returns a ready queue whose first row is OutOfOrder, nil if there is none. Such rows may exceed MaxUncovered while
+// the oldest row is only reserved. That row may be waiting for any number of them, and until it is done no checkpoint can make room.
+func (d *destination) anyOutOfOrder() *aggregateQueue {
+	for _, q := range d.ready.queues {
+		if q.head.OutOfOrder {
+			return q.aggregateQueue
 		}
 	}
 	return nil
