@@ -8,13 +8,13 @@ import (
 
 // CopyState is how far the existing rows of a table are copied. It is part of the checkpoint. Its slices are never changed in place.
 type CopyState struct {
-	Run  Run `json:"run,omitzero"`  // the copy of the table or of a box that is under way
+	Run  Run `json:"run,omitzero"`  // the copy under way, of the whole table or of a bounding box
 	Last Run `json:"last,omitzero"` // the last one that has ended
-	// Lacking is the Incomplete of a run before Last, until a full copy has ended.
+	// Lacking keeps the Incomplete of an earlier run after Last has replaced that run. A full copy clears it when it ends.
 	Lacking string `json:"lacking,omitempty"`
 
-	// Queued are the keys of rows that were published without some value (Change.NeedsCopy), and KeyRun is the copy of earlier such
-	// rows. Overflow means that there were too many, so that the whole table is copied next.
+	// Queued holds the keys of rows that were published with a value missing (Change.NeedsCopy), and wait to be copied. KeyRun is the
+	// copy under way of such rows. Overflow means that too many were queued, so the whole table is copied next.
 	Queued   [][]string `json:"queued,omitempty"`
 	KeyRun   Run        `json:"key_run,omitzero"`
 	Overflow bool       `json:"overflow,omitempty"`
@@ -27,14 +27,15 @@ type Run struct {
 	Box  []float64  `json:"bbox,omitempty"` // only the rows in west, south, east, north
 	Keys [][]string `json:"keys,omitempty"` // only the rows with these keys
 
-	// Sending is SnapshotBegin, Existing or SnapshotEnd; empty while nothing was sent. Rows up to the key After are stored or parked.
-	// The marker, or rows up to the key Upto, may be in the stream after sequence From.
+	// Sending is the phase of the copy: SnapshotBegin, Existing or SnapshotEnd; empty while nothing was sent. Rows up to the key After
+	// are stored or parked. The phase's marker, or further rows up to the key Upto, may have been sent: a restart searches for them
+	// after the stream sequence From.
 	Sending Action   `json:"sending,omitempty"`
 	After   []string `json:"after,omitempty"`
 	Upto    []string `json:"upto,omitempty"`
 	From    uint64   `json:"from,omitempty"`
 
-	Rows     int64  `json:"rows"`               // read, up to After
+	Rows     int64  `json:"rows"`               // the number of rows read, up to After
 	Estimate int64  `json:"estimate,omitempty"` // of all rows, from PostgreSQL's statistics; 0: unknown
 	Problem  string `json:"problem,omitempty"`  // why it waits or fails at present
 	// Incomplete is why consumers may not have got every row. Such a copy has no SnapshotEnd.

@@ -12,9 +12,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 )
 
-// A value of an enum that was added and then renamed looks, in the catalog, like one that was only added. The stream shows its first name.
+// In the catalog, an enum label that was added and then renamed cannot be told from one that was only added. But consumers may have
+// rows with its first name. So new labels are collected from streamed rows, and later compared with the catalog.
 
-// Enum is a place in a table's rows that holds values of an enum.
+// Enum is a column, or a field within one, that holds values of an enum.
 type Enum struct {
 	Column string
 	Path   []string // the fields of composite types that lead to it; arrays need no step

@@ -8,17 +8,18 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// Note is something that the stream shows of a table, and that the catalog may have lost by the next survey. The checkpoint that covers
-// the change records it.
+// Note is a fact about a table that only the replication stream shows: a partition has had a change, or a row has had a new enum
+// label. The catalog may show neither by the next Reading, because the partition was dropped or the label renamed. So the fact is
+// saved with the checkpoint that covers the change.
 type Note struct {
-	Part   uint32 // the OID of a partition that has had a change, or 0
-	Label  string // or else the digest of a new label of an enum
-	Commit decoder.LSN
-	// Covered means that the change needs no copy: one follows it anyway, or an earlier session has noted it.
+	Part   uint32      // the OID of a partition that has had a change, or 0
+	Label  string      // if Part is 0: the digest of the new label
+	Commit decoder.LSN // of the transaction with the change
+	// Covered means that the change cannot make a copy necessary: a copy follows it anyway, or an earlier session has taken the note.
 	Covered bool
 }
 
-// Take records a note, and reports whether that has changed what the checkpoint holds.
+// Take adds a note to the state, and reports whether the state has to be saved.
 func (s *State) Take(n Note) bool {
 	if s.notes++; n.Part != 0 {
 		return s.notePart(n)
@@ -32,8 +33,8 @@ func (s *State) SameNotes(o State) bool {
 	return s.notes == o.notes && maps.Equal(s.Parts, o.Parts) && slices.Equal(s.Labels, o.Labels)
 }
 
-// Follow compares partitions and labels with a survey that began after their last change. It asks for a copy if consumers may differ from
-// the table. The table's changes need not stop for that.
+// Follow compares the recorded partitions and enum labels with the catalog, and sets Wanted if consumers may have other rows than
+// the table. The table's changes are still published meanwhile. seen must come from a Reading that began after the last Take.
 func (s *State) Follow(seen Seen) {
 	s.Wanted = cmp.Or(s.followLabels(seen), s.Wanted)
 	if seen.Signature.Shape != "" {

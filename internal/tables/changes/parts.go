@@ -6,41 +6,42 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// PostgreSQL streams nothing when a partition is attached, detached, dropped or truncated. So the ledger lists a table's partitions. A
-// change among them needs a copy only if rows came or went with it.
+// PostgreSQL streams nothing when a partition is attached, detached, dropped or truncated. So the ledger lists a table's partitions,
+// and compares the list with the catalog. A difference makes a copy necessary only if rows have appeared or disappeared with it.
 
-// Part is what the ledger records about a partition. It is zero if only the stream has shown the partition.
+// Part is what the ledger records about a partition. It is zero if a change of the partition was streamed, but no Reading has found
+// the partition yet.
 type Part struct {
-	File uint32 `json:"file,omitempty"`
+	File uint32 `json:"file,omitempty"` // its data file; TRUNCATE and rewrites change it
 	Link string `json:"link,omitempty"` // the versions of the catalog rows that attach it to the table
-	// Empty is an LSN since which it has had no row. It is 0 if consumers may have rows of it.
+	// Empty is an LSN since which the partition has had no row. It is 0 if consumers may have rows of it.
 	Empty decoder.LSN `json:"empty,omitempty"`
 }
 
 // Always as Part.Empty means that a partition has never had a row.
 const Always decoder.LSN = 1
 
-// SeenPart is a partition as a Survey found it.
+// SeenPart is a partition as a Reading found it.
 type SeenPart struct {
 	Part
-	Born bool // it was created as a partition, and has its first file: every row of it was streamed
-	Kept bool // its file is new, and has a row that is older than State.Checked: it was only vacuumed
-	// Locked means that Empty and Kept could not be read. They are read only where the ledger differs.
+	Born bool // it was created as a partition and still has its first data file, so all its rows were streamed
+	Kept bool // its data file is new, but has a row older than State.Checked: VACUUM FULL or the like, and not TRUNCATE
+	// Locked means that a lock prevented reading Empty and Kept. They are read only for partitions that differ from the ledger.
 	Locked bool
 }
 
-// Is reports whether a partition has neither got another file nor been attached again.
+// Is reports whether a partition still has the same data file, and was not detached and attached again.
 func (p Part) Is(now Part) bool { return p.File == now.File && p.Link == now.Link }
 
 // AttachedPart is a reason for a copy.
 const AttachedPart = "a partition with rows was attached"
 
-// Kept reports whether a partition has never been detached, as far as the changes that are still to be streamed go back.
+// Kept reports whether a partition has been attached without interruption since the oldest change that is still to be streamed.
 func (s *State) Kept(oid uint32, now SeenPart) bool {
 	return now.Born || now.Link != "" && s.Problem == "" && (s.Signature.Shape == "" || s.Parts[oid].Link == now.Link)
 }
 
-// attaches reports whether a table that has been written to has become a partition.
+// attaches reports whether a standalone table that had been written to was attached as a partition since Parts was recorded.
 func (s *State) attaches(seen Seen) bool {
 	for oid, now := range seen.Parts {
 		if unused := now.Empty != 0 && now.File == oid; s.Signature.Shape != "" && s.Parts[oid].Link != now.Link && !now.Born && !unused {
@@ -50,7 +51,7 @@ func (s *State) attaches(seen Seen) bool {
 	return false
 }
 
-// adoptParts takes the partitions as they are, which is right if a copy follows.
+// adoptParts replaces Parts by the catalog's list without comparing them. That is safe if the whole table is copied afterwards.
 func (s *State) adoptParts(seen Seen) {
 	s.Parts, s.Checked = nil, seen.Checked
 	if len(seen.Parts) > 0 {

@@ -13,21 +13,21 @@ import (
 type Reading struct {
 	Publication string
 	Tables      map[string]Seen
-	// Conflict is why the slot cannot read the publication beside its others, with the fix; "" if it can.
+	// Conflict is why the slot cannot decode with this publication together with its other ones, and how to fix that; "" if it can.
 	Conflict     string
-	Began, Ended decoder.LSN // the end of the WAL before and after the survey
-	// Cached means that a walsender decides once whether a relation is a partition, as before PostgreSQL 15. If it has read a change of a
-	// table, it sends none of them after that table is attached.
+	Began, Ended decoder.LSN // the end of the WAL before and after the catalog was read
+	// Cached is set for servers before PostgreSQL 15, whose walsender decides only once whether a relation is a partition. If such a
+	// walsender has decoded a change of a standalone table, it sends none of its changes after the table is attached as a partition.
 	Cached bool
 }
 
-// Seen is one table of a Survey.
+// Seen is what a Reading has found out about one table.
 type Seen struct {
-	OID       uint32 // of the relation that has the name, also if it is unfit; 0 if there is none
+	OID       uint32 // of the relation with the configured name, even if it cannot be published; 0 if there is none
 	Signature Signature
-	Problem   string // why it is unfit or unpublished, with the fix
-	// Settled is an LSN by which all transactions had ended that were open when the table was published. PostgreSQL may leave out their
-	// changes. Until then it is 0, and Blocker is one of them.
+	Problem   string // why it cannot be published or is not in the publication, and how to fix that
+	// Settled is an LSN by which all transactions had ended that were open when the table was added to the publication. PostgreSQL may
+	// leave out their changes of the table. While one is still open, Settled is 0 and Blocker describes it.
 	Settled decoder.LSN
 	Blocker string
 
@@ -36,7 +36,7 @@ type Seen struct {
 	Enums   []Enum
 }
 
-// NewLedger returns the ledger of a slot that is newer than the survey. wanted returns State.Wanted of a table.
+// NewLedger returns the ledger for a slot that was created after the reading. wanted returns State.Wanted of a table.
 func NewLedger(s Reading, wanted func(table string) string) Ledger {
 	l := Ledger{Publication: s.Publication, Tables: map[string]State{}}
 	for name, seen := range s.Tables {
@@ -50,7 +50,9 @@ func NewLedger(s Reading, wanted func(table string) string) Ledger {
 	return l
 }
 
-// Next returns the ledger for a new session. confirmed is the slot's position, and end lies beyond all that was ever streamed.
+// Next returns the ledger for a new session. It opens a Range for each table that can be published from now on, closes those of
+// tables that no longer can, and sets Wanted where a table needs a copy. confirmed is the slot's confirmed LSN, and end is an LSN
+// beyond all that was ever streamed.
 func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	next := *l
 	next.Tables = make(map[string]State, len(s.Tables))
@@ -108,7 +110,8 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	return next
 }
 
-// admit returns why a published table cannot be streamed yet. Otherwise it records that the slot reads the publication.
+// admit returns why the changes of a table in the publication cannot be streamed yet. If they can, it returns "", and sets
+// l.Publication.
 func (l *Ledger) admit(s Reading, seen Seen, confirmed decoder.LSN) (problem string) {
 	switch publication := s.Publication; {
 	case seen.Settled == 0:
@@ -137,7 +140,8 @@ func (l *Ledger) RepeatDamagedCopies() {
 	}
 }
 
-// Rebase asks for a copy of every table, after a loss. The server's WAL may end earlier than it did.
+// Rebase prepares the ledger for resuming after a loss. It asks for a copy of every table, and lowers its LSNs to those of the
+// server, whose WAL may end earlier than before.
 func (l *Ledger) Rebase(why string, timeline uint32, confirmed, end decoder.LSN) {
 	l.Planned = event.Position{Timeline: timeline, Commit: end - 1}
 	for name, state := range l.Tables {

@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// A change travels, and is parked, as a row of text columns that needs no Shape. Their names are stored with parked rows. Event.Column
-// returns the exported ones.
+// A change passes through the pipeline, and is parked, as a row of these text columns, which can be read without a Shape. Their names
+// are stored with parked rows. The exported ones are for Event.Column.
 const (
 	idColumn     = "id"
 	actionColumn = "action"
@@ -23,15 +23,15 @@ const (
 	PreviousGeometryColumn = "previous_geometry"   // the same; also NULL if the geometry has not changed
 )
 
-// What replaces a geometry.
+// The values of a geometry column that are not a geometry.
 const (
-	Unknown = "?" // the change does not tell it
+	Unknown = "?" // the change does not include the geometry
 	Absent  = "-" // the table has none
 )
 
 var recordColumns = [...]string{idColumn, actionColumn, keyColumn, bodyColumn, PreviousColumn, GeometryColumn, PreviousGeometryColumn}
 
-// EventTable returns the table as which the changes of a published table are routed.
+// EventTable returns the event.Table with which the changes of a published table are routed like outbox rows.
 func EventTable(name, collection string, kind event.Kind) *event.Table {
 	return &event.Table{
 		Name: name, Kind: kind, Collection: collection, Changes: true,
@@ -56,8 +56,8 @@ type Encoder struct {
 	row                           [len(recordColumns)]decoder.Value
 }
 
-// Encode returns the row of c, which aliases c and is valid until the next call. The position is zero for a copied row and its frame.
-// A marker needs no Shape.
+// Encode returns the row of c, which aliases c and is valid until the next call. The position is zero for a copied row and for the
+// markers of a copy. A marker needs no Shape.
 func (e *Encoder) Encode(s *Shape, c *Change, at event.Position) decoder.Tuple {
 	e.action = append(e.action[:0], c.Action...)
 	switch {

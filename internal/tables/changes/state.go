@@ -10,73 +10,87 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 )
 
-// Ledger is what the checkpoint records about tables.
+// Ledger is the part of the checkpoint that describes the published tables: for which commits their changes are read from the slot,
+// what their definitions were, and how far their existing rows are copied.
 type Ledger struct {
-	// Publication is the tables' publication, once the slot can decode with it.
+	// Publication names the publication of the tables. It is empty until the slot has passed the publication's creation, and so can
+	// decode with it.
 	Publication string           `json:"publication,omitempty"`
-	Since       decoder.LSN      `json:"since,omitempty"`  // the slot's position at that time
-	Tables      map[string]State `json:"tables,omitempty"` // by name
-	// Ranges are saved before they are used, and both ends lie beyond all that was streamed by then. So a transaction that is sent again
-	// has the same positions.
+	Since       decoder.LSN      `json:"since,omitempty"`  // the slot's confirmed LSN when Publication was set
+	Tables      map[string]State `json:"tables,omitempty"` // by "schema.table"
+	// Ranges tell which tables' changes are counted when the events of a transaction are numbered. That number is part of an event's
+	// position, so it must be the same when PostgreSQL sends the transaction again. A range therefore opens and closes at an LSN beyond
+	// all that was streamed so far, and is saved before it is used.
 	Ranges []Range `json:"ranges,omitempty"`
-	// Renumbered is an LSN before which transactions may have been streamed with a publication that was dropped since.
+	// Renumbered is set if the Ranges no longer apply, because the tables' publication was dropped or the ranges were lost. A
+	// transaction that committed before this LSN may be numbered differently when it is sent again, so its stored messages are
+	// recognized by commit LSN and message id. It is 0 once the slot has passed it.
 	Renumbered decoder.LSN `json:"renumbered,omitempty"`
-	// Planned is the end of the WAL when a start last changed the ledger, or a retry read a table. The ledger's LSNs and the published
-	// rows are valid only on a server that has that.
+	// Planned is the end of the WAL when a starting session last changed the ledger, or when the retry of a parked change last read its
+	// table. A server whose WAL history lacks this position, such as one restored from an earlier backup, does not fit the ledger's LSNs
+	// or the published rows.
 	Planned event.Position `json:"planned,omitzero"`
 }
 
-// Range holds the commits in which the changes of a table count in positions.
+// Range is an interval of commit LSNs in which the changes of the table with the OID are numbered. See Ledger.Ranges.
 type Range struct {
 	OID  uint32      `json:"oid"`
 	From decoder.LSN `json:"from"`
 	To   decoder.LSN `json:"to,omitempty"` // exclusive; 0: open
 }
 
-// Has reports whether the range holds a commit.
+// Has reports whether a commit LSN lies in the range.
 func (r Range) Has(commit decoder.LSN) bool { return commit >= r.From && (r.To == 0 || commit < r.To) }
 
 // State is what the checkpoint records about one table.
 type State struct {
-	Signature Signature `json:"signature,omitzero"`
-	Problem   string    `json:"problem,omitempty"` // why its changes are not published; "" if they are
-	// Wanted is why a full copy is due; "" if none is. The copy abandons its run, begins another, and clears it.
+	Signature Signature `json:"signature,omitzero"` // its definition when it was last found publishable
+	Problem   string    `json:"problem,omitempty"`  // why its changes are not published; "" if they are
+	// Wanted is the reason why the whole table must be copied; "" if it need not. The copier then abandons the copy that is under way,
+	// begins a new one, and clears the field.
 	Wanted string    `json:"wanted,omitempty"`
 	Copy   CopyState `json:"copy,omitzero"`
 
-	// Parts are the partitions by OID, if the Signature has a Shape. Checked is a transaction id: the older ones had ended when Parts were
-	// last compared. Labels are digests of values of enums that were streamed, and that no survey has looked for yet. Maps and slices are
-	// never changed in place.
-	Parts   map[uint32]Part `json:"parts,omitempty"`
-	Checked uint64          `json:"checked,omitempty"`
-	Labels  []string        `json:"labels,omitempty"`
-	// Attached is an LSN after a partition was attached. A walsender that has Survey.Cached must not begin before it.
+	// Parts holds the table's partitions by OID, unless Signature.Shape is empty. Copies of a State share Parts and Labels, so they are
+	// replaced and never modified.
+	Parts map[uint32]Part `json:"parts,omitempty"`
+	// Checked is a transaction id. All older transactions had ended when Parts was last compared with the catalog.
+	Checked uint64 `json:"checked,omitempty"`
+	// Labels holds digests of new enum labels that have appeared in streamed rows. If the next Reading lacks one of them, the label was
+	// renamed, and the table is copied again.
+	Labels []string `json:"labels,omitempty"`
+	// Attached is an LSN after the attachment of a partition that had been written to. It is set only on servers with Reading.Cached.
+	// The table is not published until the slot has passed it.
 	Attached decoder.LSN `json:"attached,omitempty"`
 
-	notes int // that Take has got
+	notes int // counts the calls of Take, so that SameNotes can tell whether there was one; not stored
 }
 
-// Signature holds digests of the catalog rows that show changes of a table for which PostgreSQL streams nothing.
+// Signature holds digests of a table's catalog rows. PostgreSQL streams no changes for DDL, although DDL can change what consumers
+// should have. Drift detects that by comparing two signatures.
 type Signature struct {
-	Member  string `json:"member"`  // the table's OID, and what puts it in the publication
-	Content string `json:"content"` // its Shape, its partitions and their files
-	Columns string `json:"columns"` // the versions of the Shape's columns
-	File    uint32 `json:"file"`
-	// Labels has the versions of the values of enums in those columns, oldest value first. So an added value only extends it.
+	Member  string `json:"member"`  // the table's OID, and the catalog rows that put it in the publication
+	Content string `json:"content"` // its Shape, its partitions and their data files
+	Columns string `json:"columns"` // the versions of the catalog rows of the Shape's columns
+	File    uint32 `json:"file"`    // the table's data file; a rewrite of the table changes it
+	// Labels holds the versions of the labels of the enums in those columns, the oldest label first. Adding a label appends to it, and
+	// renaming one changes what is there.
 	Labels string `json:"labels,omitempty"`
 	// Geometry is the column by which rows are routed, or "none". Routing is the configuration that decides stream, subject and body.
 	// Both are empty if an older version has written the checkpoint.
 	Geometry string `json:"geometry,omitempty"`
 	Routing  string `json:"routing,omitempty"`
-	// Shape is Content without the partitions and the replica identity. It replaces Content, unless an older version has written the
-	// checkpoint, or there are too many partitions to list them.
+	// Shape is Content without the partitions and the replica identity. Drift compares it instead of Content, and State.Parts then
+	// tracks the partitions. It is empty if an older version has written the checkpoint, or if there are too many partitions to list.
 	Shape string `json:"shape,omitempty"`
 }
 
 const renamedLabel = "a value of an enum was renamed"
 
-// Drift returns why the published rows may differ from the table's, or "". A new file alone comes from TRUNCATE or VACUUM FULL, and a new
-// version of a column alone from a default or a grant.
+// Drift compares a saved signature with the present one. It returns why the published rows may differ from the table's, or "".
+//
+// A column counts as rewritten only if both File and Columns have changed. TRUNCATE and VACUUM FULL change File alone, and a new
+// default or a grant changes Columns alone.
 func (s Signature) Drift(now Signature) string {
 	listed := s.Shape != "" && now.Shape != ""
 	switch {
