@@ -174,7 +174,7 @@ func (o Order) PublishingKeys() []string {
 	return keys
 }
 
-// Compare returns the condition that compares a row's place with the values that another has in the first of the Places.
+// Compare returns the condition that compares a row with the values that another row has in the leading PublishingKeys.
 func (o Order) Compare(operator string, values []string) string {
 	return "(" + strings.Join(o.PublishingKeys()[:len(values)], ", ") + ") " + operator + " (" + List(values, Literal) + ")"
 }

@@ -12,34 +12,56 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// Lowest is the lowest place. Rows whose first order column is NULL have it.
+// Lowest is the lowest order value (see ColOrderValue). Rows whose first order column is NULL have it.
 const Lowest = math.MinInt64
 
 const lowest = "(-9223372036854775808)::bigint"
 
 // The columns of the rows that the statements of Polling return.
 const (
-	ColPart             = iota
-	ColRelation         // the OID of the table or its partition
-	ColCtid             // unique only within that
-	ColXmin             // tells the row from a later one at its ctid, which vacuum frees after an update or a delete
-	ColOrderValue       // never decreases in the table's order: the first order column as an integer, or 0 if its type has none
-	ColSecondOrderValue // with Due, the same for the next order column, which orders the rows of one place; else 0
-	ColRowIdentity      // tells a row from a later one with its id: the place or, with ByID, a hash of the order columns without Due
-	ColAggregate        // a hash; with Paged, that of a row whose aggregate is unknown
-	ColID               // a hash
-	ColVersion          // a hash: see Read and Listed
-	_                   // the rank in a read
-	ColValues           // the first of the table's own
+	// ColPart is the row's polling partition, below Partitions. It has nothing to do with PostgreSQL's table partitions.
+	ColPart = iota
+	// ColRelation is the OID of the table, or table partition, that stores the row.
+	ColRelation
+	// ColCtid is the row's ctid, which is unique only within ColRelation.
+	ColCtid
+	// ColXmin tells the row from a later one with its ctid, which vacuum frees after an update or a delete.
+	ColXmin
+	// ColOrderValue is the first order column as a bigint: an integer or xid8 as it is, a time in microseconds, and 0 for other types.
+	// It never decreases in the table's order. Several rows may have the same.
+	ColOrderValue
+	// ColSecondOrderValue is the same for the second order column of a table with a due column, where it orders the rows that have one
+	// due time. In other tables it is 0.
+	ColSecondOrderValue
+	// ColRowIdentity tells a row from a later one that reuses its id. It is the order value or, with ByID, a hash of the order columns.
+	// The due column is left out, because postponing a row changes it.
+	ColRowIdentity
+	// ColAggregate is a hash of the aggregate. With Paged, SQL cannot compute that, and each row gets a hash of its own.
+	ColAggregate
+	// ColID is a hash of the row's id.
+	ColID
+	// ColVersion is a hash that shows whether the row has changed. Read and Listed define it.
+	ColVersion
+	_ // the row number by which Read sorts
+	// ColValues is the first of the table's own columns.
+	ColValues
 )
 
-// Polling builds the statements of a poller. A row is due if it is unpublished, its time has come, and it is not blocked. In statements about
-// due rows, $1 holds the hashes of the blocked aggregates, and $2 the places from which they are blocked.
+// Polling builds the SQL statements with which a poller locks, reads and marks the rows of one outbox.
+//
+// A row is due if it is unpublished, its due time (if any) has come, and it is not blocked, for example behind a parked row of its
+// aggregate. Claim and Read take the blocked rows as two parallel arrays: $1 holds ColAggregate of each blocked aggregate, and $2
+// the order value from which its rows are blocked. With ByID, $2 is ignored, and the whole aggregate is blocked.
 type Polling struct {
-	ByID  bool // places do not identify rows
-	Paged bool // SQL cannot tell the aggregate, so the poller has to pass blocked rows itself. Implies ByID and Whole.
-	Whole bool // all partitions are read in one scan, because there is only one, or no index separates them
+	// ByID means that rows are recognized by their ids and not by their order values: the order is not by an integer, or Paged is set.
+	ByID bool
+	// Paged means that SQL cannot compute a row's aggregate. The poller then reads blocked rows too, and skips them itself. It implies
+	// ByID and Whole.
+	Paged bool
+	// Whole means that all partitions are read in one scan, because there is only one, or no index separates them.
+	Whole bool
 
+	// The strings are SQL expressions: by is the first order column, and the others are those of the Col constants.
 	t                                                              *Table
 	by, part, orderValue, secondOrderValue, rowIdentity, aggregate string
 }
@@ -69,7 +91,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 	return p
 }
 
-// orderValueOf returns an order column as an integer, or 0 if its type has none.
+// orderValueOf returns the SQL expression that turns an order column into a bigint, as ColOrderValue describes.
 func (t *Table) orderValueOf(column string) string {
 	by, orderValue := "t."+t.sortKey(column), "0"
 	switch oid := t.typeOf(column); {
@@ -85,7 +107,8 @@ func (t *Table) orderValueOf(column string) string {
 
 func hashOf(values string) string { return "hashtextextended(ROW(" + values + ")::text, 0)" }
 
-// Mapping describes what pollers must agree on: which rows are due, and their keys, aggregates and order. It is stored.
+// Mapping returns, as JSON, the configuration on which all pollers of the table must agree: which rows are due, and their keys,
+// aggregates and order. The text is stored in NATS and compared, so its form must not change.
 func (p *Polling) Mapping() string {
 	t, all := p.t, map[string]any{}
 	add := func(key string, values ...string) {
@@ -125,7 +148,7 @@ func (p *Polling) unpublished(part string) string {
 	return p.t.From() + " WHERE " + p.t.Unpublished() + " AND " + p.part + " = " + part
 }
 
-// due returns the same for the due rows in one of the table's dueRanges.
+// due returns FROM and WHERE for the due rows of the partition part. within is one of the table's dueRanges.
 func (p *Polling) due(part, within string) string {
 	free := p.aggregate + " <> ALL ($1::bigint[])"
 	if p.ByID { // the planner removes the second term
@@ -149,8 +172,9 @@ func tryLock(table, part string) string {
 	return "pg_try_advisory_xact_lock((hashtextextended('tidegate poll ' || " + table + "::text, 0) & -64) | " + part + ")"
 }
 
-// Claim locks up to $4 free partitions of the table named $3 that have due rows, the oldest first, and returns each with its first
-// place. With floor, it looks only at places from $5 on.
+// Claim returns the statement that takes advisory locks on up to $4 partitions of the table named $3. It takes those with the oldest
+// due rows, and skips those that are locked. Each result row is a partition and the order value of its first due row. With floor,
+// only rows with an order value of at least $5 are considered.
 func (p *Polling) Claim(floor bool) string {
 	head := p.t.eachDueRange(func(within string) string {
 		if floor {
@@ -167,17 +191,18 @@ func (p *Polling) Claim(floor bool) string {
 		tryLock("$3", "part") + " LIMIT $4::int"
 }
 
-// ClaimAll locks the free partitions of the table named $1, and returns them as an array. It locks none unless the first is free: two
-// pollers would each scan the table for a part of its rows.
+// ClaimAll returns the statement that locks all free partitions of the table named $1, and yields them as an array. It locks none
+// unless partition 0 is free. Otherwise two pollers would each scan the whole table for a part of its rows.
 func ClaimAll() string {
 	return "SELECT ARRAY(SELECT part FROM " + everyPartition() + " WHERE CASE WHEN (SELECT " + tryLock("$1", "0") + ") THEN " + tryLock("$1", "part") + " END)"
 }
 
-// Read returns the first due rows of the partitions $3: $4 of each or, with Whole, in all. With Paged, ColVersion is a small hash that
-// any update changes.
+// Read returns the statement that reads the first due rows of the partitions $3: up to $4 of each or, with Whole, $4 in all. With
+// Paged, ColVersion is a 32-bit hash that any update changes; otherwise it is NULL.
 //
-// With retried, rows with the ids $5 go before those that are equal in the order columns. They were first when they were parked, and
-// the update that has corrected them has changed the guess.
+// With retried, $5 holds the ids of parked rows that are being retried. They come before other rows with the same values in the
+// order columns, as they did when they were parked. Without that, the UPDATE that corrected such a row could move it back, because
+// equal rows are ordered by system columns (see written).
 func (p *Polling) Read(retried bool) string {
 	o, part, version := p.t.order, "p.part", "NULL::int"
 	if p.Whole {
@@ -212,38 +237,43 @@ func (p *Polling) Read(retried bool) string {
 	return "SELECT r.* FROM unnest($3::int[]) AS p(part), LATERAL (" + rows + ") AS r ORDER BY r.row_place, r.row_rank"
 }
 
-// SkipPages appends two columns to the rows of Read: their number from 1, and the sum of ColVersion so far. Of the first pages it returns
-// only the last rows.
+// SkipPages wraps a statement of Read, so that rows which the poller has already skipped are not transferred again. It appends two
+// columns: the row's number, from 1, and the running sum of ColVersion. Of the first pages of pageRows rows each, only the last row
+// is returned. Its sum shows whether the rows up to it have changed.
 func SkipPages(read string, pages, pageRows int) string {
 	return "SELECT * FROM (SELECT r.*, row_number() OVER w AS tidegate_n, sum(r.tidegate_version) OVER w FROM (" + read +
 		") AS r WINDOW w AS (ROWS UNBOUNDED PRECEDING)) AS r WHERE tidegate_n > " + strconv.Itoa(pages*pageRows) + " OR tidegate_n % " + strconv.Itoa(pageRows) + " = 0"
 }
 
-// At returns the unpublished rows of the partitions $1 at the place $2. Not with ByID.
+// At returns the statement that reads the unpublished rows of the partitions $1 with the order value $2. It must not be used with
+// ByID.
 func (p *Polling) At() string {
 	at := p.selectRows("0", "0") + p.unpublished("ANY ($1::int[])") + " AND " + p.by
 	return at + " = $2::bigint UNION ALL " + at + " IS NULL AND $2::bigint = " + lowest
 }
 
-// Has reports whether At has a row whose id has the hash $3, or any row for 0.
+// Has returns the statement that tells whether one of the rows of At has the ColID $3. If $3 is 0, any row counts.
 func (p *Polling) Has() string {
 	return "SELECT EXISTS (SELECT FROM (" + p.At() + ") AS r WHERE $3::bigint IN (0, r.row_id_hash))"
 }
 
-// among compares a value with a list. IS TRUE makes that a hashed filter, and not a join that may read the whole table.
+// among returns the condition that a value is in a set. IS TRUE makes the planner use a hashed filter, and not a join that may read
+// the whole table.
 func among(value, array string) string {
 	return "((" + value + ") IN (SELECT " + array + ")) IS TRUE"
 }
 
-// Named returns the unpublished rows with the ids $1, as text. An empty one stands for NULL, and for ids too long for a parked entry.
+// Named returns the statement that reads the unpublished rows with the ids $1, given as text. An empty string matches a NULL id, and
+// any id that is too long to be stored with a parked row.
 func (p *Polling) Named() string {
 	id := "concat(" + p.t.ID() + ")"
 	return p.selectRows("0", "0") + p.t.From() + " WHERE " + p.t.Unpublished() + " AND (" + among(id, "unnest($1::text[])") +
 		" OR '' = ANY ($1::text[]) AND octet_length(" + id + ") > 1024) ORDER BY " + p.t.order.SQL()
 }
 
-// Listed returns the unpublished rows of the partitions $1 whose ColID has the four low bytes of one of $2. ColVersion is a hash of the
-// columns that make the event. With postponed, it also reads all rows whose time has not come.
+// Listed returns the statement that reads the unpublished rows of the partitions $1 whose ColID matches one of $2 in its low four
+// bytes. ColVersion is a hash of the columns that make up the event. Rows whose due time has not come are included only with
+// postponed.
 func (p *Polling) Listed(postponed bool) string {
 	from := p.unpublished("ANY ($1::int[])")
 	if !postponed {
@@ -263,19 +293,22 @@ func (p *Polling) event() string {
 	return hashOf(List(slices.Compact(columns), Column))
 }
 
-// Finish marks or deletes the rows with the ColRelation $1, the ColCtid $2 and the ColXmin $3.
+// Finish returns the statement that marks or deletes published rows. The parallel arrays $1, $2 and $3 hold their ColRelation,
+// ColCtid and ColXmin, so it misses a row that was updated since it was read.
 func (p *Polling) Finish() string {
 	return p.t.Finish() + " WHERE t.ctid = ANY ((SELECT $2::tid[])::tid[]) AND " +
 		"((t.tableoid, t.ctid, t.xmin::text::bigint) IN (SELECT unnest($1::oid[]), unnest($2::tid[]), unnest($3::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
 }
 
-// FinishListed marks or deletes the rows of the partitions $1 that have a ColID of $2 and a ColVersion, as in Listed, of $3.
+// FinishListed returns the statement that marks or deletes the rows that Finish has missed: those of the partitions $1 whose ColID
+// is in $2, and whose ColVersion, as Listed computes it, is in $3.
 func (p *Polling) FinishListed() string {
 	return p.t.Finish() + " WHERE " + p.t.Unpublished() + " AND " + p.part + " = ANY ($1::int[]) AND CASE WHEN " +
 		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.event(), "unnest($3::bigint[])") + " END"
 }
 
-// Count returns the number of unpublished rows whose time has come, up to $1, and for how many seconds the oldest has been waiting.
+// Count returns the statement that counts the unpublished rows whose due time has come, up to $1. Its second column is the number of
+// seconds for which the oldest has been waiting.
 func (p *Polling) Count() string {
 	if p.t.Due != "" {
 		return p.countDue()

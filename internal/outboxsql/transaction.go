@@ -19,7 +19,7 @@ func BeginRead(ctx context.Context, conn *pgx.Conn) (pgx.Tx, error) {
 	return tx, err
 }
 
-// BeginReadUpTo is Look, and also returns the end of the WAL after that, an LSN: everything that the transaction sees was committed before it.
+// BeginReadUpTo is BeginRead, and also returns the end of the WAL after that, an LSN: everything that the transaction sees was committed before it.
 // A server without logical replication may refuse it.
 func BeginReadUpTo(ctx context.Context, conn *pgx.Conn) (pgx.Tx, decoder.LSN, error) {
 	return beginRead(ctx, conn, "pg_current_wal_insert_lsn()")

@@ -10,7 +10,7 @@ import (
 )
 
 // errAtomicRefused ends a batch early, because the stream has refused an atomic batch of its messages. It may have stored some of
-// them, so the notes stay as they are: the next batch reads the stream, and sends single messages, whose refusals name their rows.
+// them, so the batch records stay as they are: the next batch reads the stream, and sends single messages, whose refusals name their rows.
 var errAtomicRefused = errors.New("the stream has refused an atomic batch")
 
 // singleFor is how long a poller sends no atomic batches of a table after a refusal.

@@ -24,8 +24,8 @@ const (
 	idleTimeout = 60 * time.Second
 	// grace is how long each step may take that saves the progress of a failed or stopped batch.
 	grace = 2 * time.Second
-	// minQuiet, or the duplicate window if that is longer, is the time without a message after which an interrupted batch has no more
-	// on their way.
+	// minQuiet is how long no further message of an interrupted batch must have arrived before none is expected any more. The duplicate
+	// window applies instead if it is longer.
 	minQuiet = 2 * minLease
 )
 
@@ -37,10 +37,11 @@ type batch struct {
 	read  map[int32]*unpublished
 	more  bool // there may be more rows in these partitions
 
-	// An interrupted batch may have sent the rows. The stream was read up to the sequence readUpTo, its last one at lookedUp.
+	// The following fields describe the search for messages of an interrupted batch. At the time lookedUp the stream ended at the
+	// sequence readUpTo, and it was read up to there.
 	lookedUp   time.Time
 	readUpTo   uint64
-	quietSince time.Time     // no more of its messages were found after this look-up
+	quietSince time.Time     // lookedUp of the first search, or of the last one that found more
 	tail       *publish.Tail // what was found, nil if the stream was not read
 
 	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
@@ -57,27 +58,29 @@ type row struct {
 	relation         int64 // the OID of its table or partition
 	ctid             string
 	xmin             int64
-	part             int32
-	orderValue       int64        // never decreases in the order of the table: the value of an integer order column
-	secondOrderValue int64        // see table.ColTie
-	rowIdentity      int64        // tells it from a later row with its id: the place, or a hash of the order columns without the due column
-	aggregate        int64        // a hash of it, as the table's statements compute it
-	id               int64        // a hash of it too
+	part             int32        // its polling partition
+	orderValue       int64        // see outboxsql.ColOrderValue
+	secondOrderValue int64        // see outboxsql.ColSecondOrderValue
+	rowIdentity      int64        // see outboxsql.ColRowIdentity
+	aggregate        int64        // a hash of its aggregate, computed in SQL
+	id               int64        // a hash of its id, computed in SQL
 	parked           *parking.Row // its entry in the bucket, nil if there is none
 	finished         bool         // its message is stored, or it was discarded
-	begun            bool         // Pub.Begun, once Row is freed
+	begun            bool         // a copy of Pub.Begun, made when Row is freed
 	requested        bool         // a command has requested it, so it is not parked
 
-	message, departure *publish.Message // what an interrupted batch has stored of it, or nil
-	removed            bool             // its message was stored, and the stream has removed it
-	reused             bool             // another event has its id
+	// message and departure are the row's messages that an interrupted batch has stored, or nil. departure is the additional message of
+	// a moved feature, for the place that it has left.
+	message, departure *publish.Message
+	removed            bool // its message was stored, and the stream has removed it
+	reused             bool // another event has its id
 
-	releasedAt uint64 // the revision of the retry or discard that it has waited for, or 0
+	releasedAt uint64 // the bucket revision of the retry or discard that unblocked it, or 0
 
 	digest  uint64 // see digestOf
 	version int64  // a hash that changes with the row, if the statement computes one
-	rank    int    // see table.SkipPages
-	sum     int64
+	rank    int    // its number in a paged read: see outboxsql.SkipPages
+	sum     int64  // the running sum of version in that read
 }
 
 type aggregateName struct{ typ, id string }
@@ -152,7 +155,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if len(b.rows) > 0 {
 		failed = p.publish(ctx, b)
 	}
-	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the receipt knows the range
+	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the stream record knows the range
 		if ranged := p.streams.byName[t.StreamName].check(ctx, t.Stream, false); publish.IsLoss(ranged) {
 			failed = ranged
 		}
@@ -179,7 +182,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	return n, refused || timeIsUp || released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
 }
 
-// outlast returns a context that ends when ctx has been done for grace, counted from now at the earliest.
+// outlast returns a context that ends grace after ctx does, or grace from now if ctx has already ended.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, func() { cancel(context.Cause(ctx)) }) })
@@ -206,7 +209,7 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 
 // fill reads the rows of the locked partitions.
 func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked blockedRows) (err error) {
-	if b.sql.ByID { // a note must have room for all ids
+	if b.sql.ByID { // a batch record must have room for all ids
 		b.limit = min(b.limit, max(len(parts), p.res.Conn.MaxPayload()/100))
 	}
 	b.rows, b.items = make([]*row, 0, b.lastRows), make([]inflight.Item, 0, b.lastRows)

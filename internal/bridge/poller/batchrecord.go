@@ -17,56 +17,70 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// batchRecord records where a partition's batch begins in the stream. It is written to the bucket of parked rows before the batch is
-// published. If the batch is interrupted, the stream may have rows that are still unpublished in the table, and its duplicate
-// window may have passed. The next batch then reads the stream from there. Each partition has one note.
+// batchRecord records which rows a batch is about to publish from one partition, and where the stream ended at that time. It is
+// written to the bucket of parked rows before the first message is sent, and replaces the partition's previous record.
+//
+// A batch is interrupted if it ends between publishing its rows and committing their marks. The stream may then have messages of
+// rows that are still unpublished in the table. JetStream drops a second copy only within its duplicate window, so the next batch
+// must find those messages itself. The record tells it whether to search the stream, and from where.
+//
+// For example, in a table that is ordered by an integer:
+//
+//  1. A batch reads rows 41 to 43 while the stream ends at sequence 900. It writes {After: 900, First: 41, Last: 43}.
+//  2. The stream stores rows 41 and 42. The process is killed, and PostgreSQL rolls the transaction back.
+//  3. The next batch reads rows 41 to 45, and the stream ends at 950. Row 41 is still unpublished, so the recorded batch was
+//     interrupted. It writes {After: 950, First: 41, Last: 45, Interrupted: {After: 900, First: 41, Last: 43}}.
+//  4. It reads the stream after 900, finds rows 41 and 42, publishes rows 43 to 45, and marks all five.
+//  5. A third batch begins with row 46, which lies beyond Interrupted. It clears that field, and does not read the stream.
 type batchRecord struct {
 	Stream string `json:"stream"`
 	span
-	// FirstID is a hash of the first row's id, because other rows may have its place; 0: unknown.
+	// FirstID is a hash of the first row's id, which tells it from other rows with its order value; 0: unknown.
 	FirstID int64 `json:"first_id,omitempty"`
-	// LastSecondOrderValue is the tie of the last row. Very many rows may have one due time, or none.
+	// LastSecondOrderValue is the second order value of the last row. Last alone does not show where the batch ended, because very many
+	// rows may have the same due time, or none.
 	LastSecondOrderValue int64 `json:"last_tie,omitempty"`
-	// TopSecondOrderValue is the highest tie of all batches so far, and InterruptedTie what that was at the last interruption. A row with a higher one was
-	// not sent before, however low its place is: new rows without a due time come before all others.
+	// TopSecondOrderValue is the highest second order value of all batches so far. InterruptedSecondOrderValue is what it was at the
+	// last interruption. A row above that was not sent by an interrupted batch, even if its order value is low, as that of a new row
+	// without a due time is.
 	TopSecondOrderValue         int64 `json:"top_tie,omitempty"`
 	InterruptedSecondOrderValue int64 `json:"interrupted_tie,omitempty"`
-	// Whole is set if the batch had all due rows of the partition. Once it is complete, no interrupted row is left, at any place.
+	// Whole is set if the batch had all due rows of the partition. If it completes, no row of an interrupted batch is left.
 	Whole bool `json:"whole,omitempty"`
-	// IDs holds four bytes of the hash of each row's id, unless they do not fit into a message. A batch that fails marks some of its
-	// rows, so any that is still unpublished shows that it was interrupted.
+	// IDs holds the low four bytes of the hash of each row's id; it is empty if they do not fit into a NATS message. A batch that fails
+	// may still mark its first row, so any of these rows that is still unpublished shows an interruption.
 	IDs []byte `json:"ids,omitempty"`
-	// Interrupted holds the rows of interrupted batches until a later batch has passed them. Those may take several batches.
+	// Interrupted spans the rows of all interrupted batches. It is carried from record to record until a batch has got past those rows.
 	Interrupted *span `json:"interrupted,omitempty"`
-	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read.
+	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See markOvertaken.
 	Seen []byte `json:"seen,omitempty"`
-	// Rows and Open are for tables whose rows are identified by id. They hold the whole hash of the id, eight bytes, for each row of the
-	// batch, and for each row of interrupted batches that was still due.
+	// Rows and Open are used only if rows are recognized by id (outboxsql.Polling.ByID). They hold all eight bytes of the hash of each
+	// id: Rows for the rows of this batch, and Open for the rows of interrupted batches that were still due.
 	Rows []byte `json:"rows,omitempty"`
 	Open []byte `json:"open,omitempty"`
-	// Former is a stream sequence from at least a minute before the batch, or from the first batch. The stream is read from there
-	// if the database has lost its last commits. The first batch a minute after At replaces Former by Recent.
+	// Former is where the stream ended at least lostCommits before this batch, or before the first batch. After a failover the database
+	// may have lost the marks of completed batches too, and the stream is then read from Former. Recent is where the stream ended at the
+	// time At. The first batch that comes lostCommits after At moves Recent to Former, and sets Recent and At anew.
 	Former uint64    `json:"former"`
 	Recent uint64    `json:"recent"`
 	At     time.Time `json:"at"`
 }
 
-// lostCommits is the longest replication lag of a promoted standby that is allowed for: commits of that time may be lost.
+// lostCommits is how many of its last commits, measured in time, the database is assumed to lose at most when a standby is promoted.
 const lostCommits = time.Minute
 
-// span is the range of a batch: places (values of the order column), and where it begins in the stream. If its first row is
-// still unpublished, the batch was interrupted.
+// span describes the rows of one or more batches by their lowest and highest order value, and tells where their messages begin.
 type span struct {
-	After uint64 `json:"after"` // the messages are stored after this stream sequence
+	After uint64 `json:"after"` // their messages, if any, are stored after this stream sequence
 	First int64  `json:"first"`
 	Last  int64  `json:"last"`
 }
 
-// noneSent means that no earlier batch can have sent the rows.
+// noneSent is returned instead of a stream sequence if no earlier batch can have sent the rows, so the stream need not be read.
 const noneSent = math.MaxUint64
 
-// follow returns the note of the next batch, and the stream sequence after which some of its rows may already be stored, or noneSent. end is
-// the stream's last sequence. interrupted reports whether the previous batch was interrupted.
+// follow returns the record that replaces n for a new batch of rows, and the stream sequence after which some of them may already be
+// stored, or noneSent. end is the stream's last sequence. interrupted tells whether n's batch was interrupted.
 func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, now time.Time) (next batchRecord, after uint64) {
 	next = *n
 	next.cover(end, rows)
@@ -107,7 +121,7 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 	}
 }
 
-// cover makes the note describe a batch with these rows, whose messages are stored after a stream sequence.
+// cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence.
 func (n *batchRecord) cover(after uint64, rows *unpublished) {
 	n.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
 	n.FirstID, n.LastSecondOrderValue, n.Whole, n.IDs = rows.ids[0], rows.secondOrderValues[len(rows.secondOrderValues)-1], !rows.full, nil
@@ -116,7 +130,8 @@ func (n *batchRecord) cover(after uint64, rows *unpublished) {
 	}
 }
 
-// overlaps reports whether a row of a note's batch is among the unpublished rows, or follows them.
+// overlaps reports whether any row of n's batch is still unpublished. It searches the rows that were just read, and queries the
+// table if the row could lie beyond them.
 func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
@@ -136,7 +151,7 @@ func (p *Poller) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	return found, err
 }
 
-// ranksOf numbers the hashes in a list like note.IDs, from 1.
+// ranksOf maps each four-byte hash in a list like batchRecord.IDs to its position in the list, counted from 1.
 func ranksOf(ids []byte) map[uint32]int {
 	ranks := map[uint32]int{}
 	for i := range len(ids) / 4 {
@@ -166,7 +181,8 @@ func (p *Poller) getRecord(ctx context.Context, key string) (n savedRecord, err 
 	return n, err
 }
 
-// retryIfChanged classifies the error of a write that no other poller should have come before.
+// retryIfChanged classifies the error of writing a batch record that this poller has just read or written under the partition's
+// lock. A revision conflict becomes errRecordGone.
 func retryIfChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
 		return errorpolicy.FromNATS(errRecordGone)
@@ -174,7 +190,8 @@ func retryIfChanged(err error) error {
 	return errorpolicy.FromNATS(err)
 }
 
-// putRecord writes a note if its key is still at a revision, and returns the new one.
+// putRecord writes a batch record if its key is still at a revision, and returns the new revision. It leaves out lists of ids that
+// would make the record too large for a NATS message.
 func (p *Poller) putRecord(ctx context.Context, key string, n batchRecord, revision uint64) (uint64, error) {
 	if len(n.IDs)+len(n.Seen) > p.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
@@ -192,8 +209,8 @@ func (p *Poller) putRecord(ctx context.Context, key string, n batchRecord, revis
 	return p.res.Conn.Put(ctx, key, body, revision)
 }
 
-// narrowRecords removes from the notes of a batch the rows that are known not to be stored: the stream is full, or they are parked or
-// wait. Otherwise every later batch with one of them would have to read the stream.
+// narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
+// or they are parked or waiting. Otherwise each later batch with such a row would assume an interruption, and read the stream.
 func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
@@ -225,15 +242,15 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// savedRecord is a note with its revision in the bucket.
+// savedRecord is a batch record with its revision in the bucket.
 type savedRecord struct {
 	batchRecord
 	revision uint64
-	replaced batchRecord
+	replaced batchRecord // the previous record, for narrowRecords
 }
 
-// shareRecords exchanges the newest notes of locked partitions with the other pollers of the session, which saves reading them. A
-// statement must confirm the locks before such a note is replaced.
+// shareRecords exchanges the newest batch records of locked partitions with the other pollers of the session, which saves reading
+// them from NATS. Before such a record is replaced, an SQL statement must have shown that the locks are still held.
 func (p *Poller) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
 		key := p.recordKey(t, part)
@@ -246,8 +263,8 @@ func (p *Poller) shareRecords(t *table, parts []int32) {
 	}
 }
 
-// writeRecords writes a note for each partition whose rows are about to be published. If an earlier batch was interrupted, it returns
-// the sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
+// writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
+// it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
 func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	var (
 		all  sync.WaitGroup
@@ -275,8 +292,8 @@ func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 	return after, errors.Join(errs...)
 }
 
-// unpublished holds the places of the unpublished rows that were read from a partition, in order. There may be more after them if
-// full is set.
+// unpublished describes the rows that a batch has read from one partition. Each slice has one element for each row, in the table's
+// order. full means that the read was cut short, so the partition may have more.
 type unpublished struct {
 	orderValues       []int64
 	ids               []int64  // hashes
@@ -290,13 +307,13 @@ func (u *unpublished) add(r *row) {
 	u.secondOrderValues = append(u.secondOrderValues, r.secondOrderValue)
 }
 
-// endsAfter reports whether the last row comes after all rows of a note's batch.
+// endsAfter reports whether the last row comes after all rows of a batch record's batch.
 func (u *unpublished) endsAfter(n *batchRecord) bool {
 	return cmp.Or(cmp.Compare(u.orderValues[len(u.orderValues)-1], n.Last), cmp.Compare(u.secondOrderValues[len(u.secondOrderValues)-1], n.LastSecondOrderValue)) > 0
 }
 
-// earliest returns the lowest place at which a row may have lost its mark with a commit. Rows that were released after the revision
-// of the partition's note have never had one.
+// earliest returns the lowest order value of a row that may have been marked before, by a commit that the database has lost. It
+// skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked.
 func (u *unpublished) earliest(revision uint64) int64 {
 	for i, orderValue := range u.orderValues {
 		if u.released[i] < revision || u.full && i == len(u.orderValues)-1 {
@@ -318,8 +335,8 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 	return is, err
 }
 
-// writeRecord writes the note of one partition. known is the one that this session has written last; if no other has
-// replaced it, it need not be read. after is as for follow.
+// writeRecord writes the batch record of one partition. known is the last one that this session has written. It is assumed to be
+// current, and the bucket is read only if the write shows that it is not. after is as for follow.
 func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream, fresh := t.Stream.Name, known.revision == 0
 	for {
@@ -351,7 +368,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		if err != nil {
 			return known, 0, err
 		}
-		// If the locks are lost, this is the note of a later batch, and must not be replaced.
+		// If the locks are lost, this is the batch record of a later batch, and must not be replaced.
 		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}
@@ -362,5 +379,5 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 	}
 }
 
-// errRecordGone means that a note was removed: by tidegate accept, or with the bucket. The next session reads the bucket again.
+// errRecordGone means that a batch record was removed: by tidegate accept, or with the bucket. The next session reads the bucket again.
 var errRecordGone = fmt.Errorf("the bucket %s was changed: %w", publish.ParkedBucket, errUnknownOutcome)

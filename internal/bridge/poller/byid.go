@@ -14,8 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
-// writeRecordsByID is writeNotes for a table whose places do not tell its rows apart. A batch was interrupted if a row that its note
-// lists is still due. One query answers that for all partitions, and only if such a row can follow those that were read.
+// writeRecordsByID is writeRecords for a table whose rows are recognized by id. A batch was interrupted if a row that its record
+// lists is still due. The rows that were just read usually show that. If a listed row may lie beyond them, one query for all
+// partitions finds it.
 func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	parts := slices.Collect(maps.Keys(b.read))
 	records, err := p.readRecords(ctx, b.table, parts)
@@ -54,12 +55,13 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	return after, nil
 }
 
-// followByID is follow for such a table. due holds the places of due rows, by the hash of the id. fresh is set if the session has not
-// had the partition yet: the database may have lost commits since, and with them all rows of the note.
+// followByID is follow for a table whose rows are recognized by id. due maps the id hashes of due rows to their order values. fresh
+// means that this session has not published the partition yet. The database may then have lost commits, including those that
+// inserted the rows which n lists.
 func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
-			if orderValue, is := due[id]; is { // the application may have changed the place
+			if orderValue, is := due[id]; is { // the application may have changed the order value
 				ids, s.First, s.Last = append(ids, id), min(s.First, orderValue), max(s.Last, orderValue)
 			}
 		}
@@ -91,11 +93,11 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	return next, after
 }
 
-// areNew reports whether the ties show that no batch up to the interrupted ones has had any of the rows.
+// areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it.
 func (n *batchRecord) areNew(rows *unpublished) bool {
 	open := unpack(n.Open)
 	isOpen := func(id int64) bool { _, is := slices.BinarySearch(open, id); return is }
-	listed := n.Interrupted.Last != math.MaxInt64 // see putNote
+	listed := n.Interrupted.Last != math.MaxInt64 // see putRecord
 	return listed && slices.Min(rows.secondOrderValues) > n.InterruptedSecondOrderValue && !slices.ContainsFunc(rows.ids, isOpen)
 }
 
@@ -113,7 +115,8 @@ func unpack(list []byte) (ids []int64) {
 	return ids
 }
 
-// readRecords returns the notes of locked partitions. That of a partition without one, or with one about another stream, is empty.
+// readRecords returns the batch records of locked partitions. A record that is missing, or is about another stream, is returned
+// empty.
 func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
 	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
 		n, err := p.getRecord(ctx, p.recordKey(t, part))
@@ -125,10 +128,10 @@ func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[
 	if err != nil {
 		return nil, err
 	}
-	return records, p.confirmLocks(ctx, time.Now().Add(maxLease)) // else these may be the notes of a later batch
+	return records, p.confirmLocks(ctx, time.Now().Add(maxLease)) // else these may be the batch records of a later batch
 }
 
-// putRecords writes notes that readNotes has returned, and updates their revisions.
+// putRecords writes batch records that readRecords has returned, and updates their revisions.
 func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]

@@ -6,14 +6,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// floor is the place from which a poller looks for partitions that have work. It skips dead index entries: with 400,000 of them, which
-// an old snapshot keeps from being removed, the search took ninety times as long.
+// floor is the order value from which a poller searches for partitions with due rows. Beginning there skips the dead index entries
+// of published rows, which vacuum cannot remove while an old snapshot is open. With 400,000 of them, the search took ninety times as
+// long.
 //
-// Rows can appear below any place: they commit late, a sequence starts again, or the application chooses the values. So a locked partition
-// is always read from its beginning, and the search ignores the floor as often as it can afford to, which is nearly always unless there
-// are many dead entries.
+// New rows can appear below the floor: they commit late, a sequence is restarted, or the application chooses the values. So a locked
+// partition is always read from its beginning, and the search ignores the floor as often as it can afford to. That is nearly always,
+// unless there are many dead entries.
 type floor struct {
-	orderValue int64     // the head of the oldest partition that was locked last
+	orderValue int64     // of the oldest due row in the partitions that were locked last
 	until      time.Time // when the next search ignores it
 }
 

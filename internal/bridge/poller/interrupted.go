@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// findStored writes the notes of a batch, and reads which of its rows an interrupted batch has stored.
+// findStored writes the batch records of a batch, and reads which of its rows an interrupted batch has stored.
 func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
@@ -24,7 +24,7 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	p.preparer.SetTail(b.Stream, nil) // it would believe an id
+	p.preparer.SetTail(b.Stream, nil) // the Preparer would skip a row because of its id alone: see claims
 	p.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil
@@ -54,9 +54,11 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 	return state, errorpolicy.FromNATS(err)
 }
 
-// readTail reads which rows of a batch the stream holds after a sequence. It keeps little of other messages: there may be very
-// many, because other pollers publish at the same time. Reading them can take so long that the stream stores more of the interrupted batch,
-// and forgets its ids. So the end of the stream is read again until that is quick, or until nothing more can arrive.
+// readTail reads the stream after a sequence, and finds the messages of the batch's rows. It keeps little of the other messages,
+// which may be very many, because other pollers publish at the same time.
+//
+// During a long read, delayed messages of the interrupted batch may still be stored, and their ids may leave the duplicate window.
+// So it reads the new end of the stream again, until one pass takes less than a quarter of that window, or no more can arrive.
 func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
 	source, ids := p.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {

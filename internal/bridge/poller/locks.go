@@ -9,16 +9,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// A poller loses its locks with its connection to PostgreSQL, and another one may then publish the same rows at once. What the
-// first one has sent must arrive within the duplicate window, or never. So it may have messages in flight only for a lease after
-// PostgreSQL has last answered: half of the window, within these limits.
+// A poller loses its locks with its connection to PostgreSQL, and another one may then publish the same rows at once. JetStream
+// drops the second copy of a message only within the duplicate window. So a poller may have messages in flight only for a lease after
+// PostgreSQL has last answered. The lease is half of the duplicate window, within these limits.
 const (
 	minLease  = 1500 * time.Millisecond
 	maxLease  = 10 * time.Second
 	pingEvery = 200 * time.Millisecond
 )
 
-// ask calls use when no other goroutine uses p.sql.
+// ask calls use with exclusive access to the connection p.sql.
 func (p *Poller) ask(ctx context.Context, use func() error) error {
 	select {
 	case p.asking <- struct{}{}:

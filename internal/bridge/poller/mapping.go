@@ -18,10 +18,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// mappingRecord names the mapping with which a table is polled. Locks, notes and parked rows mean nothing to a poller with another
-// one, so each batch checks the record while it has its locks, and only a poller that has all locks replaces it.
+// mappingRecord stores in NATS the mapping with which a table is polled (see outboxsql.Polling.Mapping). Partition locks, batch
+// records and parked rows are valid only for one mapping. So each batch checks this record while it holds its locks, and a poller
+// must hold all locks of the table to replace it.
 //
-// A poller with another mapping sets Asked, and those with the recorded one clear it. If it stays set, they have stopped.
+// A poller with another mapping sets Asked, and any poller with the recorded mapping clears it. If Asked stays set, those pollers
+// have stopped, and the mapping may be replaced.
 type mappingRecord struct {
 	Mapping  string `json:"mapping"` // "": none yet, or its replacement is incomplete
 	Asked    bool   `json:"asked,omitempty"`
@@ -32,11 +34,11 @@ type mappingRecord struct {
 type agreement struct {
 	agreed, refused bool
 	checkedAt       time.Time
-	asked           uint64 // the revision of the last question that it has seen
+	asked           uint64 // the last revision at which it has found Asked set, or has set it
 	askedAt         time.Time
 }
 
-// answerWithin, plus twice poll.max_delay, is how long a question has to stay unanswered.
+// answerWithin, plus twice poll.max_delay, is how long Asked must stay set before the mapping is replaced.
 const answerWithin = 3 * time.Second
 
 func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err error) {
@@ -57,8 +59,9 @@ func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) err
 	return errorpolicy.FromNATS(err)
 }
 
-// agree sets t.agreed, and takes the next step to make or keep it true. The instance stays ready while it waits, or a rolling restart
-// would never stop the others.
+// agree sets t.agreed to whether the recorded mapping is this poller's, and takes the next step of the exchange that mappingRecord
+// describes. The instance stays ready while it waits. Otherwise a rolling restart would never stop the instances with the old
+// mapping.
 func (p *Poller) agree(ctx context.Context, t *table) error {
 	if t.agreed && time.Since(t.checkedAt) < time.Second {
 		return nil
@@ -102,8 +105,8 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	return err
 }
 
-// replaceMapping adapts parked rows and notes to the poller's mapping and records it, unless a batch is running. If it is interrupted,
-// the next poller does the same, with any mapping.
+// replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
+// batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping.
 func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) (err error) {
 	if err := p.begin(ctx); err != nil {
 		return err
@@ -162,7 +165,7 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	return err
 }
 
-// remapRecords moves the rows of interrupted batches to the notes of the partitions that they have now.
+// remapRecords moves the rows of interrupted batches to the batch records of the partitions that they have now.
 func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	records, err := p.readRecords(ctx, t, everyPartition())
 	if err != nil {
@@ -197,7 +200,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		n.Interrupted.After, n.Interrupted.First = min(n.Interrupted.After, after), r.orderValue
 		n.Seen, n.Open = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id)), append(n.Open, pack([]int64{r.id})...)
 	}
-	// The new notes list the rows before the old ones forget them.
+	// The new batch records list the rows before the old ones forget them.
 	for part, n := range records {
 		if m := moved[part]; m.Interrupted != nil {
 			all := *m.Interrupted

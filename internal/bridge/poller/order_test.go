@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// tie gives every new row the place 1, and allows NULL.
+	// equalOrder gives every new row the order value 1, and allows NULL.
 	equalOrder = "ALTER TABLE outbox DROP CONSTRAINT outbox_seq_key, ALTER seq DROP IDENTITY; ALTER TABLE outbox ALTER seq DROP NOT NULL, ALTER seq SET DEFAULT 1;"
 	// partitioned replaces the outbox by one with a partition for aggregate a, and one for the others.
 	partitioned = `ALTER TABLE outbox RENAME TO plain; CREATE TABLE outbox (LIKE plain INCLUDING DEFAULTS INCLUDING IDENTITY) PARTITION BY LIST (aggregate_id);
@@ -24,7 +24,7 @@ const (
 func TestLowNullAndEqualOrderValuesArePublishedInOrder(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, equalOrder+partitioned) // rows of a and b have the same place and ctid
+	testkit.Exec(t, e.url, equalOrder+partitioned) // rows of a and b have the same order value and ctid
 	e.grant(pollConfig)
 	for n := 1; n <= 5; n++ {
 		e.insert("a", n, 10)

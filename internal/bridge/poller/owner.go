@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// listenEvery is the time between two looks for an instance that asks. Pollers look between batches, and while they rest.
+	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckAlone). They
+	// check between batches, and while they rest.
 	listenEvery = 250 * time.Millisecond
 	// askFor is how long a starting instance asks.
 	askFor = 3 * listenEvery
@@ -59,7 +60,7 @@ func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 // presence is how the pollers of a session show that they own the source and its rows.
 type presence struct {
 	me       *owner.Poller
-	listenAt atomic.Int64 // when the next look is due, in Unix nanoseconds
+	listenAt atomic.Int64 // when the next such check is due, in Unix nanoseconds
 }
 
 // showPresence renews the claim, and answers instances that are starting, if that is due.

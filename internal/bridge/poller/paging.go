@@ -8,13 +8,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// passed describes the blocked rows at the head of a table whose aggregates SQL cannot tell. The server leaves them out of later reads.
+// passed remembers the blocked rows at the beginning of a table whose aggregates SQL cannot compute (outboxsql.Polling.Paged). The
+// poller has to skip these rows itself, and avoids fetching them again for each batch.
 //
-// Continuing after the last one would miss a row that commits late among them, and its successor would overtake it. So the server still
-// walks them, and sends a checksum of the rows so far after each page. The pages from the first wrong checksum on are read again.
+// It cannot simply continue after the last one: it would miss a row that commits late among them, and the next row of that aggregate
+// would overtake it. So PostgreSQL still scans them, but returns only a running checksum for each page of pageRows rows. The pages
+// from the first changed checksum on are fetched again.
 type passed struct {
-	sums       []int64
-	aggregates map[int64]bool // of the rows: at most as many as are blocked
+	sums       []int64        // the checksum after each page
+	aggregates map[int64]bool // of the skipped rows; if one is unblocked, all pages are fetched again
 	ahead      int            // how many more blocked rows the next read has room for
 }
 
@@ -24,7 +26,7 @@ const (
 	quickRead = 2 * time.Second
 )
 
-// readPaged passes the first due rows of such a table to take, until that returns false. It reports whether there may be more.
+// readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more.
 func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
 	k := &t.passed
 	for aggregate := range k.aggregates {

@@ -60,7 +60,7 @@ func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
 	}
 	if released, err = p.readChanges(ctx); err == nil && settled != nil {
 		known := len(p.parked.rows)
-		// A row may have been discarded and forgotten since the last call. Only the record shows that.
+		// A row may have been discarded and forgotten since the last call. Only parking.Settled shows that.
 		maps.DeleteFunc(p.parked.rows, func(_ string, r *parking.Row) bool { return settled.IsRevived(r) })
 		released = released || len(p.parked.rows) < known
 	}
@@ -109,12 +109,12 @@ func (k *parkedRows) add(r *parking.Row) (released bool) {
 	return before != nil && before.State == parking.Parked && r.State != parking.Parked
 }
 
-// blockedRows holds the aggregates of a table that cannot be published from a place on, and these places. Each aggregate occurs
-// once. Where rows are identified by id, the whole aggregate is blocked.
+// blockedRows holds the aggregates of a table whose rows must wait, each with the order value from which they must. If rows are
+// recognized by id, that value is the lowest, so the whole aggregate waits.
 type blockedRows struct {
-	from                    map[int64]int64
-	aggregates, orderValues []int64  // the same, for SQL
-	retried                 []string // the ids of the rows that are being retried
+	from                    map[int64]int64 // by the hash of the aggregate
+	aggregates, orderValues []int64         // the same, for SQL
+	retried                 []string        // the ids of the rows that are being retried
 }
 
 func (b blockedRows) has(r *row) bool {
@@ -149,7 +149,7 @@ func (k *parkedRows) blocked(t *table) blockedRows {
 	return b
 }
 
-// isParked reports whether the row at a place of a table is parked.
+// isParked reports whether a row of a table with this order value is parked.
 func (k *parkedRows) isParked(t *table, orderValue int64) bool {
 	for _, r := range k.rows {
 		if r.State == parking.Parked && r.RowIdentity == orderValue && r.Table == t.Table.Name {
@@ -159,8 +159,9 @@ func (k *parkedRows) isParked(t *table, orderValue int64) bool {
 	return false
 }
 
-// find returns the entry of a row, nil if it has none. The entry of a discarded row does not apply to a new row with the same id, which
-// has another stamp. An entry from a slot has neither hash nor place, and applies to every row with the id.
+// find returns the bucket's entry for a row, nil if it has none. The entry of a discarded row does not apply to a new row with the
+// same id, which has another row identity. An entry that was written while the source used a slot has neither Hash nor RowIdentity,
+// and applies to every row with the id.
 func (k *parkedRows) find(r *row) *parking.Row {
 	if len(k.rows) == 0 {
 		return nil
@@ -177,8 +178,9 @@ func isDiscardOfAnother(entry *parking.Row, r *row) bool {
 	return entry.State == parking.Discarded && entry.Hash != 0 && entry.RowIdentity != r.rowIdentity
 }
 
-// park writes a row that cannot be published to the bucket. Its entry blocks all rows of the aggregate with the same place, or at any
-// (see blockedRows). So if one of them is ahead of it, the row is left to the next batch, when that one is marked.
+// park writes a row that cannot be published to the bucket. The entry also blocks earlier rows of the aggregate that have the same
+// order value, or all earlier rows if rows are recognized by id. So if the batch has such a row, park does nothing: a later batch
+// parks r, after that row is marked.
 func (p *Poller) park(r *row, now time.Time) {
 	first := slices.IndexFunc(p.batch.rows, func(o *row) bool {
 		return o.aggregate == r.aggregate && (o.orderValue == r.orderValue || p.batch.sql.ByID)
@@ -193,7 +195,7 @@ func (p *Poller) park(r *row, now time.Time) {
 	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate, entry.Hash, entry.RowIdentity = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.rowIdentity
-	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate do not wait, or have not
+	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate will not wait for it, or have overtaken it
 		entry.Late = event.LateRepair
 	}
 	entry.HasLeft = r.hasLeft()

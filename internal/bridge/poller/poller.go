@@ -5,7 +5,7 @@
 // partitions. In one transaction, a poller locks some partitions, reads their rows, publishes them, and marks them (see
 // publishBatch). So only one poller at a time publishes an aggregate, and its rows keep their order. If a poller fails in between,
 // the rows are still unpublished, and the next one that locks their partition continues. It recognizes rows that the stream
-// already has (see note).
+// already has (see batchRecord).
 package poller
 
 import (
@@ -39,7 +39,7 @@ type Poller struct {
 	sql          *pgx.Conn
 	tables       []*table
 	asking       chan struct{}          // see ask
-	batchRecords map[string]savedRecord // by key: the last note that this poller has written about a partition
+	batchRecords map[string]savedRecord // by key: the last batch record that this poller has written about a partition
 	shared       *sync.Map              // the same, of all pollers of the session
 	parked       parkedRows
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
@@ -53,7 +53,7 @@ type Poller struct {
 	streams  *Streams
 	full     *fullStreams
 	room     *bucket.Room
-	proven   *atomic.Int32 // the pollers of the session that have been through all outboxes
+	proven   *atomic.Int32 // how many pollers of the session have completed a pass over all outboxes
 
 	budget    *inflight.Budget
 	preparer  *instance.Preparer
@@ -157,7 +157,7 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 		}
 		for _, t := range tables {
-			if !t.agreed || p.full.waits(t) || t.sql.Paged && !p.first { // each poller would have to pass the blocked rows
+			if !t.agreed || p.full.waits(t) || t.sql.Paged && !p.first { // each poller would have to skip the blocked rows
 				continue
 			}
 			n, full, err := p.publishBatch(ctx, t)

@@ -20,8 +20,8 @@ import (
 // comparisons is the number of messages that are fetched at once, to compare them with rows.
 const comparisons = 16
 
-// claims holds messages by the id of the row that they claim to be. An id proves nothing: applications can use it again, and other
-// clients can write it.
+// claims holds stored messages by the message id of the row that they appear to belong to. The id alone is no proof: an application
+// can reuse it for another event, and any NATS client can set it.
 type claims map[string][]*publish.Message
 
 func claimedID(m *publish.Message) string {
@@ -32,7 +32,8 @@ func (p *Poller) msgID(r *row) string {
 	return string(event.AppendMsgID(nil, p.res.Config.Source.Name, r.Outbox.Table.Name, r.Event.Key, ""))
 }
 
-// prove compares rows with the messages that have their ids, and records those with the same content in the rows.
+// prove compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
+// content, and row.reused if one differs.
 func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
@@ -103,8 +104,8 @@ func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *pu
 	return stored != nil && (own.Varies || bytes.Equal(stored.Data, own.Outgoing().Body)), err
 }
 
-// readLater returns the unpublished rows beyond a batch that have the newest message of one of its aggregates. There can be some if
-// the interrupted batch was larger. most is the number of rows to search in each partition.
+// readLater returns unpublished rows beyond the batch whose message is the newest stored one of an aggregate in the batch. Such rows
+// exist if the interrupted batch was larger than this one. most is the number of rows to search in each partition.
 func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
 	found := claims{}
 	for _, r := range b.rows {
@@ -140,9 +141,12 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	return later, p.prove(ctx, later, found)
 }
 
-// markOvertaken decides about rows without a message, if the stream has a later row of their aggregate. A batch sends a row only
-// when those before it are stored. So a stream that removes messages by itself has had the row, unless that was committed after the
-// later one was read. Any other row is late, as after a purge in the middle of a batch.
+// markOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
+//
+// A batch sends a row only after the earlier rows of its aggregate are stored. So if interrupted batches read this row before the
+// later one, it was stored too. If the stream removes messages by itself (by interest, as a work queue, or by a limit for each
+// subject), the row counts as published. Otherwise it was committed late, or its message was purged. It is then published with the
+// header Tidegate-Late, unless the stream has a limit for each subject: see skipStored.
 func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
@@ -176,8 +180,9 @@ func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 // replaces reports whether the stream keeps only the last messages of a subject.
 func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 
-// skipStored marks the rows as done that an interrupted batch has stored. But after a row that may replace their messages, the
-// later ones of its aggregate are sent again.
+// skipStored marks as done the rows that an interrupted batch has stored. There is one exception, for a stream that keeps only the
+// last messages of a subject. Sending a missing row may there displace the messages of later rows of its aggregate, so these are
+// sent again.
 func (p *Poller) skipStored(b *batch, rows []*row) {
 	for _, r := range rows {
 		switch {

@@ -81,7 +81,7 @@ func TestInterruptedBatchIsRecognizedUnderAnotherMapping(t *testing.T) {
 	}
 }
 
-// The stream is recreated during a batch, which stores its row there, at a lower sequence than its note has.
+// The stream is recreated during a batch, which stores its row there, at a lower sequence than its batch record has.
 func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)

@@ -89,8 +89,9 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 	})
 }
 
-// readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole. It is a
-// statement of its own, so that its snapshot sees what the poller that had the partitions locked before has marked.
+// readRows calls each with the first due rows of partitions, in the table's order: up to limit, in equal shares unless t.sql.Whole.
+// It must be a later statement than the one that takes the locks, so that its snapshot includes the marks of the poller that held
+// them before.
 func (p *Poller) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
 	query, args := t.readStatement(parts, blocked, limit)
 	return p.query(ctx, t, query, args, each)
@@ -139,7 +140,7 @@ func (p *Poller) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 	return row.NotBefore, err
 }
 
-// holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same place.
+// holds reports whether the table has the row of a parked entry, unpublished. Other rows may have the same order value.
 func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
 	if err := p.begin(ctx); err != nil {
 		return false, err

@@ -66,7 +66,7 @@ func TestRefusedRetryDoesNotRepeatLeft(t *testing.T) {
 	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgs, c.MaxMsgSize = -1, 4000 })
 	testkit.Eventually(t, time.Minute, func() bool { return len(env.Parked(t, e.nats.URL(), "app")) == 1 }, "the row is parked")
 	retry(4000)
-	const later = 3 // batches of the same partition, which replace its note
+	const later = 3 // batches of the same partition, which replace its batch record
 	for version := range later {
 		testkit.Exec(t, e.url, insert+fmt.Sprintf(`SELECT min(n), %d, 'deleted', NULL FROM generate_series(2, 2000) n
 			WHERE hashtextextended(n::text, 0) & 63 = hashtextextended('1', 0) & 63`, version+1))

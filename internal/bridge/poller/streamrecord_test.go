@@ -6,7 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Without the newer receipt, a start after the limit was lifted would take the removal for a purge.
+// Without the newer stream record, a start after the limit was lifted would take the removal for a purge.
 func TestStreamRecordIsSavedOnceMoreAfterItsMessageWasRemoved(t *testing.T) {
 	at := func(first, seq uint64) *streamRecord {
 		return &streamRecord{Mark: publish.Mark{Seq: 10, MsgID: "a"}, Fingerprint: publish.Fingerprint{First: first, Seq: seq}}

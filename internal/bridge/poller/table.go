@@ -15,7 +15,7 @@ const (
 	partitions = outboxsql.Partitions
 	// batchPartitions is the most partitions that one batch locks. The pollers of four instances find work at the same time.
 	batchPartitions = partitions / (4 * pollers)
-	// indexEvery is how often a poller looks whether the index of unpublished rows was created or dropped.
+	// indexEvery is how often a poller checks whether the index of unpublished rows was created or dropped.
 	indexEvery = 30 * time.Second
 )
 

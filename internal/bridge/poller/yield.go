@@ -45,8 +45,8 @@ func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
 	return locked, err
 }
 
-// finishRows marks or deletes rows. While the application has locked one of them, it frees the others again and again, because the
-// application may be waiting for these.
+// finishRows marks or deletes rows. If the application has locked one of them, it releases its own row locks and tries again,
+// because the application may be waiting for those.
 func (p *Poller) finishRows(ctx context.Context, statement string, args ...any) (pgconn.CommandTag, error) {
 	done, err := p.sql.Exec(ctx, "SAVEPOINT finish")
 	for err == nil {

@@ -44,10 +44,9 @@ type Row struct {
 	Reason        string // why it cannot be published
 	Aggregate     string // from AggregateOf; empty if unknown: then the row waits for no other, and no other waits for it
 	Marker        bool   // it concerns a whole published table, and waits for all earlier rows of that
-	// Hash and Place are set by a polling source: a hash of the aggregate as its SQL statements compute it, and the place of the row in
-	// the order of its table.
+	// Hash and RowIdentity are set by a polling source: see outboxsql.ColAggregate and outboxsql.ColRowIdentity.
 	Hash, RowIdentity int64
-	Remapped          uint64 // the revision since which only Hash and Place have changed; 0: none
+	Remapped          uint64 // the revision since which only Hash and RowIdentity have changed; 0: none
 	HasLeft           bool   // set by a polling source: the message for the previous place is stored
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
@@ -105,7 +104,7 @@ func Prefixes(source string) []string {
 	return []string{rowKey + source, partKey + source, requestKey + source, answerKey + source, pollKey + source}
 }
 
-// PollKey returns the key for the note of a polling source about a partition of a table.
+// PollKey returns the key of a polling source's batch record for a partition of a table.
 func PollKey(source, table string, part int) string {
 	return fmt.Sprintf("%s%s.%s.%d", pollKey, source, hash(table), part)
 }
