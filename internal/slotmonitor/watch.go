@@ -30,7 +30,7 @@ type Options struct {
 	// Publication is the one through which the bridge reads the outboxes. It is checked if the slot exists.
 	Publication string
 	// Bridge returns what the bridge that reads Slot reports about itself. If Bridge or its result is nil, no bridge answers.
-	// It must return within lookTimeout.
+	// It must return within readTimeout.
 	Bridge func(context.Context) *Bridge
 
 	// Heartbeat, if not nil, is sent every HeartbeatInterval while Beats allows it.

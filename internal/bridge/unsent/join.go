@@ -1,5 +1,5 @@
 // Package unsent keeps track of outbox rows that nothing will publish by itself. A slot sends only inserts that are made after their table
-// has joined it, so each outbox has a table.Boundary in NATS that describes the other rows. Polling passes over rows whose status it does
+// has joined it, so each outbox has an outboxsql.Boundary in NATS that describes the other rows. Polling passes over rows whose status it does
 // not know.
 package unsent
 

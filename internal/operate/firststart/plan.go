@@ -89,7 +89,7 @@ func Read(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, skips bool) (
 	return p, nil
 }
 
-// reading is table.Reading for up to three statements that end before ctx does, because its end would close the connection.
+// reading is outboxsql.Reading for up to three statements that end before ctx does, because its end would close the connection.
 func reading(ctx context.Context, conn *pgx.Conn, read func(pgx.Tx) error) error {
 	limit := longest
 	if end, ok := ctx.Deadline(); ok {

@@ -43,7 +43,7 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		for _, t := range tables {
 			t.reasons = commonReasons(t.sql)
 		}
-		return &proof{published: "true", missing: "false"}, nil // each row shows it: see table.Stays
+		return &proof{published: "true", missing: "false"}, nil // each row shows it: see outboxsql.Table.Stays
 	}
 	if _, err := m.inspectSlot(ctx); err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// Append appends the JSON for text, which is the output of a value of the type in a session with the settings table.AsReplicated.
+// Append appends the JSON for text, which is the output of a value of the type in a session with the settings outboxsql.AsReplicated.
 // The caller writes null for NULL: empty or nil text is the empty string.
 //
 // The result equals to_jsonb's as jsonb; spaces, the order of keys and the exponents of floats may differ. It is always valid JSON

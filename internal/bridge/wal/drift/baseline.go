@@ -98,7 +98,7 @@ func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*hist
 // LastGood returns when the last check began that found no change, as far as the checkpoint shows. It is zero if there was none.
 func LastGood(cp *publish.Checkpoint) time.Time {
 	var saved slot.Catalog
-	_ = json.Unmarshal(cp.Catalog, &saved) // Survey reports a catalog that cannot be read
+	_ = json.Unmarshal(cp.Catalog, &saved) // CheckSince reports a catalog that cannot be read
 	return saved.At
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// TableWatcher surveys the published tables of a source, and adds them to their publication. One goroutine may use it at a time.
+// TableWatcher reads the catalog for the published tables of a source, and adds them to their publication. One goroutine may use it at a time.
 type TableWatcher struct {
 	Extended bool // it has created or extended the publication
 
@@ -44,12 +44,12 @@ func NewTableWatcher(src *source.Source) *TableWatcher {
 	return &TableWatcher{source: src, sql: src.LazySQL("tables"), members: map[string]*member{}}
 }
 
-// Read surveys the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
+// Read returns a reading of the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.
 func (w *TableWatcher) Read(ctx context.Context, sql *pgx.Conn, strict bool) (changes.Reading, error) {
 	return w.read(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
 }
 
-// Again surveys the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
+// Again reads the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
 // and looks into the partitions that differ from the ledger.
 func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Reading, error) {
 	sql, err := w.sql.Conn(ctx)
@@ -153,7 +153,7 @@ func isRestoring(ctx context.Context, sql *pgx.Conn) (yes bool) {
 	return err == nil && yes
 }
 
-// see surveys a table that is fit. If it is not published, the error is a *slot.RefusedError.
+// see reads the catalog for a table that is fit. If it is not published, the error is a *slot.RefusedError.
 func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape *changes.Shape) (seen changes.Seen, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// lastRead is what a survey has found of a table that was in order. It stays true while the table's version does.
+// lastRead is what a reading has found of a table that was in order. It stays true while the table's version does.
 type lastRead struct {
 	version string
 	seen    changes.Seen

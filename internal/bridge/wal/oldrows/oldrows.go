@@ -20,7 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.Copy.
+// CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.OldRows.
 func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
 		var count int64

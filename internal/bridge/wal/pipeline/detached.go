@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// A walsender that has changes.Survey.Cached goes on sending the changes of a detached partition as those of its former table. The only
+// A walsender that has changes.Reading.Cached goes on sending the changes of a detached partition as those of its former table. The only
 // sign is that it describes the partition again, as it does after any change of a definition. The receiver then waits for the catalog.
 
 // doubt is a partition that the stream has described again.

@@ -41,7 +41,7 @@ type Drift interface {
 	Explain(err error, received decoder.LSN, previousEnd drift.Point) error
 }
 
-// TableWatcher surveys the published tables. It must behave as *drift.TableWatcher does.
+// TableWatcher reads the catalog for the published tables. It must behave as *drift.TableWatcher does.
 type TableWatcher interface {
 	Again(context.Context, *changes.Ledger) (changes.Reading, error)
 	Part(ctx context.Context, table *changes.Shape, oid uint32) (changes.SeenPart, error)

@@ -30,7 +30,7 @@ type TablePlan struct {
 	Reading   changes.Reading
 	Confirmed decoder.LSN // the slot's position
 	Dropped   bool        // the slot cannot decode with the ledger's publication
-	Skip      bool        // nor without it: the session leaves out the commits before the survey. There are no outboxes.
+	Skip      bool        // nor without it: the session leaves out the commits before the reading. There are no outboxes.
 }
 
 // ledger returns the session's ledger. end lies beyond all that was ever streamed.
@@ -149,11 +149,11 @@ func (s *Session) watchTables(ctx context.Context) error {
 	var known *changes.Ledger // as the loop last had it
 	var edits uint64          // of the ledger by then
 	reading, nextReadAt := s.o.Tables.Reading, time.Now().Add(time.Second)
-	earlier := reading.Began // of the survey before
+	earlier := reading.Began // of the reading before
 	for {
 		var (
 			err    error
-			before *changes.Ledger // nil unless the survey is new
+			before *changes.Ledger // nil unless the reading is new
 		)
 		if began := time.Now(); began.After(nextReadAt) && known != nil {
 			var now changes.Reading
@@ -239,7 +239,7 @@ func (s *Session) suspendInput(name string, from decoder.LSN) {
 }
 
 // endRenamed ends the changes of each partitioned table that has lost its name since an LSN. The stream goes on naming it as before, because
-// it describes the table only together with a partition. The survey suspends such a table, or finds another one under its name.
+// it describes the table only together with a partition. The reading suspends such a table, or finds another one under its name.
 func (s *Session) endRenamed(reading changes.Reading, since decoder.LSN) {
 	for oid, t := range s.receiver.tables {
 		if t.outbox != nil && len(t.outbox.Shape.Parts) > 1 && reading.Tables[t.outbox.Changes.Table].OID != oid {
@@ -248,8 +248,8 @@ func (s *Session) endRenamed(reading changes.Reading, since decoder.LSN) {
 	}
 }
 
-// followTables compares partitions and labels with a survey. It leaves out the tables of which the stream has shown more since before,
-// because the survey may be older than that.
+// followTables compares partitions and labels with a reading. It leaves out the tables of which the stream has shown more since before,
+// because the reading may be older than that.
 func (s *Session) followTables(reading changes.Reading, before *changes.Ledger) {
 	for name, was := range s.ledger.Tables {
 		if was.Problem != "" || !was.SameNotes(before.Tables[name]) {
