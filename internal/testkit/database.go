@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -40,7 +42,7 @@ func (pg *PG) makeTemplate(t testing.TB) {
 	if pg.hasPostGIS {
 		return
 	}
-	pg.admin(t, "postgres", "CREATE DATABASE "+postgisTemplate)
+	pg.createDatabase(t, postgisTemplate, "template1")
 	pg.admin(t, postgisTemplate, "CREATE EXTENSION postgis")
 	pg.hasPostGIS = true
 }
@@ -51,9 +53,24 @@ func (pg *PG) newDatabase(t testing.TB, template string) string {
 	pg.databases++
 	name := fmt.Sprintf("app%d", pg.databases)
 	pg.mu.Unlock()
-	pg.admin(t, "postgres", fmt.Sprintf("CREATE DATABASE %s TEMPLATE %s", name, template))
+	pg.createDatabase(t, name, template)
 	t.Cleanup(func() { pg.dropDatabase(t, name) })
 	return pg.URL(name)
+}
+
+// createDatabase copies the files of a template. Since PostgreSQL 15 the default is to write them to the WAL, which every slot of the
+// cluster then has to read.
+func (pg *PG) createDatabase(t testing.TB, name, template string) {
+	t.Helper()
+	version, err := os.ReadFile(filepath.Join(pg.DataDir(), "PG_VERSION"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sql := fmt.Sprintf("CREATE DATABASE %s TEMPLATE %s", name, template)
+	if strings.TrimSpace(string(version)) >= "15" {
+		sql += " STRATEGY file_copy"
+	}
+	pg.admin(t, "postgres", sql)
 }
 
 // Rename renames the database at a URL, after ending its other connections. It returns the old name and the new URL.

@@ -98,7 +98,7 @@ func startPG(options []PGOption) (*PG, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	cluster, err := pgcluster.New(ctx, o)
+	cluster, err := newCluster(ctx, o)
 	if err != nil {
 		return nil, err
 	}

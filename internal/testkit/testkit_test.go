@@ -57,6 +57,15 @@ func TestPostgresCanBeConfiguredStoppedAndRestarted(t *testing.T) {
 	}
 }
 
+func TestEveryClusterHasItsOwnSystemIdentifier(t *testing.T) {
+	const identifier = "SELECT system_identifier FROM pg_control_system()"
+	pg := testkit.Postgres(t)
+	pg.Restart(t, testkit.Immediate) // recovery compares the identifier with that in the WAL
+	if id := testkit.Value[int64](t, pg.URL("postgres"), identifier); id == testkit.Value[int64](t, testkit.SharedPostgres(t).URL("postgres"), identifier) {
+		t.Errorf("two clusters have the identifier %d", id)
+	}
+}
+
 func TestPostgresRequiresTLSAndPassword(t *testing.T) {
 	certs := testkit.NewCerts(t, "app")
 	pg := testkit.Postgres(t, testkit.PGTLS(certs), testkit.Password("secret"))

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// makeData runs initdb. Measurements showed that copying a prepared folder is no faster.
+// makeData runs initdb.
 func (c *Cluster) makeData(ctx context.Context) error {
 	locale := "C"
 	if runtime.GOOS == "linux" {
