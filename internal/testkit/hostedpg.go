@@ -60,7 +60,7 @@ func (pg *PG) HostedPooler(t testing.TB, certs *Certs, database string, settings
 	}
 	u := parsePGURL(t, database)
 	target := fmt.Sprintf("%s = host=%s port=%d auth_user=%s", path.Base(u.Path), socket, pg.Port(), pgcluster.Superuser)
-	u.Host = startBouncer(t, account, target, append([]string{
+	address := startBouncer(t, account, target, append([]string{
 		"auth_type = scram-sha-256", "auth_file = users.txt", "auth_query = SELECT usename, passwd FROM pg_shadow WHERE usename = $1",
 		"client_tls_sslmode = require", "client_tls_cert_file = server.crt", "client_tls_key_file = server.key",
 		"default_pool_size = 10", "server_login_retry = 1", "query_wait_timeout = 5",
@@ -68,6 +68,7 @@ func (pg *PG) HostedPooler(t testing.TB, certs *Certs, database string, settings
 	}, settings...), map[string]string{
 		"server.crt": string(certs.ServerCert), "server.key": string(certs.ServerKey), "users.txt": `"` + pgcluster.Superuser + `" ""` + "\n",
 	})
+	u.Host = withoutCancels(t, address, certs)
 	return u.String()
 }
 

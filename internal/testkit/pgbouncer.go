@@ -1,7 +1,9 @@
 package testkit
 
 import (
-	"bufio"
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -35,15 +37,25 @@ func PgBouncer(t testing.TB, database string, settings ...string) string {
 	if password, has := u.User.Password(); has {
 		target += " password='" + password + "'"
 	}
-	u.Host = withoutCancels(t, startBouncer(t, "nobody", target, append([]string{"auth_type = any", "default_pool_size = 5"}, settings...), nil))
+	u.Host = withoutCancels(t, startBouncer(t, "nobody", target, append([]string{"auth_type = any", "default_pool_size = 5"}, settings...), nil), nil)
 	return u.String()
 }
 
 // withoutCancels returns an address that passes every connection on to target, except requests to cancel a query. PgBouncer 1.18
 // and 1.19.0 crash if the sender of such a request leaves before the answer (https://github.com/pgbouncer/pgbouncer/pull/846). pgx sends one
 // in the background when a context ends, so any process that exits may do that. PostgreSQL never promises that a request has an effect.
-func withoutCancels(t testing.TB, target string) string {
+// A request can be encrypted. With certs, which must be those of target, TLS therefore ends here and begins anew.
+func withoutCancels(t testing.TB, target string, certs *Certs) string {
 	t.Helper()
+	var secure *tls.Config
+	if certs != nil {
+		pair, err := tls.X509KeyPair(certs.ServerCert, certs.ServerKey)
+		if err != nil {
+			t.Fatal(err)
+		}
+		secure = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+		secure.RootCAs.AppendCertsFromPEM(certs.CA)
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -55,17 +67,35 @@ func withoutCancels(t testing.TB, target string) string {
 			if err != nil {
 				return
 			}
-			go passUnlessCancel(client, target)
+			go passUnlessCancel(client, target, secure)
 		}
 	}()
 	return listener.Addr().String()
 }
 
-func passUnlessCancel(client net.Conn, target string) {
-	const cancelCode = 80877102
+// The first eight bytes of a connection are a length and one of these codes, or the version of the protocol.
+const (
+	cancelCode = 80877102
+	tlsCode    = 80877103
+)
+
+func passUnlessCancel(client net.Conn, target string, secure *tls.Config) {
 	defer client.Close()
-	from := bufio.NewReader(client)
-	if head, err := from.Peek(8); err != nil || binary.BigEndian.Uint32(head[4:]) == cancelCode {
+	head := make([]byte, 8)
+	if _, err := io.ReadFull(client, head); err != nil {
+		return
+	}
+	encrypted := secure != nil && binary.BigEndian.Uint32(head[4:]) == tlsCode
+	if encrypted {
+		if _, err := client.Write([]byte{'S'}); err != nil {
+			return
+		}
+		client = tls.Server(client, secure)
+		if _, err := io.ReadFull(client, head); err != nil {
+			return
+		}
+	}
+	if binary.BigEndian.Uint32(head[4:]) == cancelCode {
 		return
 	}
 	server, err := net.Dial("tcp", target)
@@ -73,8 +103,17 @@ func passUnlessCancel(client net.Conn, target string) {
 		return
 	}
 	defer server.Close()
+	if encrypted {
+		if _, err := server.Write(binary.BigEndian.AppendUint32([]byte{0, 0, 0, 8}, tlsCode)); err != nil {
+			return
+		}
+		if _, err := io.ReadFull(server, make([]byte, 1)); err != nil { // after a refusal, the handshake fails
+			return
+		}
+		server = tls.Client(server, &tls.Config{RootCAs: secure.RootCAs, ServerName: "localhost"})
+	}
 	go func() {
-		_, _ = io.Copy(server, from)
+		_, _ = io.Copy(server, io.MultiReader(bytes.NewReader(head), client))
 		server.Close()
 	}()
 	_, _ = io.Copy(client, server)
