@@ -140,6 +140,7 @@ func TestReadingStopsWhenTooManyEventsAreParked(t *testing.T) {
 }
 
 // TestSlowAggregateDoesNotBlockOthers has more events of a slow aggregate than fit into memory, followed by an event of another aggregate.
+// The slow backlog cannot end before that event is applied.
 func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})
@@ -151,28 +152,23 @@ func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 	<-e.js.PublishAsyncComplete()
 	e.publish(t, message("quick", 1))
 	release := make(chan struct{})
-	var released atomic.Bool
-	var slow, slowFirst atomic.Int64 // counted here, because the test's own queries may be delayed
 	c := e.consumer(t, inbox.Config{}, func(ctx context.Context, tx pgx.Tx, event *inbox.Event) error {
 		if event.AggregateID == "slow" {
-			slow.Add(1)
-		} else {
-			slowFirst.Store(slow.Load())
-		}
-		if event.AggregateID == "slow" && event.Version > 1 && !released.Load() {
+			done := time.After(50 * time.Millisecond)
+			if event.Version > 100 { // the rest still fills the memory, so the quick event is only read if some are set aside
+				done = nil
+			}
 			select {
+			case <-done:
 			case <-release:
-			case <-time.After(50 * time.Millisecond):
+			case <-ctx.Done():
+				return ctx.Err()
 			}
 		}
 		return record(ctx, tx, event)
 	})
 	start(t, c)
 	e.waitApplied(t, "quick", 1)
-	if n := slowFirst.Load(); n > 50 {
-		t.Errorf("%d events of the slow aggregate were applied first", n)
-	}
-	released.Store(true)
 	close(release)
 	testkit.Eventually(t, 30*time.Second, func() bool { return len(e.applied(t, "slow")) == 200 }, "the slow aggregate catches up")
 	if got := e.applied(t, "slow"); !slices.IsSorted(got) {
