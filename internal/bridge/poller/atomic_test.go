@@ -13,10 +13,10 @@ import (
 )
 
 // allowBatches lets the stream take atomic batches, up to a number of messages. It reports whether the server is new enough.
-func (e *parkingEnv) allowBatches(most int64) bool {
+func (e *pollEnv) allowBatches(most int64) bool {
 	e.t.Helper()
-	able := !e.conn.OlderThan(publish.BatchesSince())
-	_, err := e.js.UpdateStream(e.t.Context(), jetstream.StreamConfig{
+	able := !e.Operator().OlderThan(publish.BatchesSince())
+	_, err := e.JS.UpdateStream(e.t.Context(), jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1500, MaxMsgs: most, Duplicates: 100 * time.Millisecond,
 		Discard: jetstream.DiscardNew, AllowAtomicPublish: able,
 	})
@@ -24,13 +24,13 @@ func (e *parkingEnv) allowBatches(most int64) bool {
 	return able
 }
 
-func unansweredBatch(stored bool) func(*parkingEnv, string) {
-	return func(e *parkingEnv, config string) {
+func unansweredBatch(stored bool) func(*pollEnv, string) {
+	return func(e *pollEnv, config string) {
 		e.allowBatches(-1)
-		w := &tripwire{link: testkit.NewProxy(e.t, e.nats.Address()), text: []byte("Event-Type: 100"), deaf: stored}
+		w := &tripwire{link: testkit.NewProxy(e.t, e.NATS.Address()), text: []byte("Event-Type: 100"), deaf: stored}
 		b := e.startBehind(config, w)
 		testkit.Eventually(e.t, time.Minute, func() bool { return !stored || e.count() == 100 }, "the rows are stored")
-		testkit.Exec(e.t, e.url, "UPDATE outbox SET retries = 1") // the application does not wait for NATS
+		testkit.Exec(e.t, e.URL, "UPDATE outbox SET retries = 1") // the application does not wait for NATS
 		noError(e.t, b.stop())
 		e.waitForDuplicateWindow()
 		e.start(config)
@@ -38,32 +38,32 @@ func unansweredBatch(stored bool) func(*parkingEnv, string) {
 }
 
 func TestBusyAggregateIsStoredOnceAndInOrder(t *testing.T) {
-	wantBatch := func(e *parkingEnv, config string, want bool) {
+	wantBatch := func(e *pollEnv, config string, want bool) {
 		e.start(config)
 		e.wantPending(0)
-		m, err := e.conn.Message(e.t.Context(), "OUTBOX", 50)
+		m, err := e.Operator().Message(e.t.Context(), "OUTBOX", 50)
 		noError(e.t, err)
 		if got := m.Header.Get(publish.HeaderBatchID) != ""; got != want {
 			e.t.Errorf("sent in an atomic batch: %t, want %t", got, want)
 		}
 	}
-	for name, run := range map[string]func(e *parkingEnv, config string){
-		"accepted":    func(e *parkingEnv, config string) { wantBatch(e, config, e.allowBatches(-1)) },
-		"not allowed": func(e *parkingEnv, config string) { wantBatch(e, config, false) },
-		"turned off": func(e *parkingEnv, config string) {
+	for name, run := range map[string]func(e *pollEnv, config string){
+		"accepted":    func(e *pollEnv, config string) { wantBatch(e, config, e.allowBatches(-1)) },
+		"not allowed": func(e *pollEnv, config string) { wantBatch(e, config, false) },
+		"turned off": func(e *pollEnv, config string) {
 			e.allowBatches(-1)
 			wantBatch(e, strings.Replace(config, "2s}", "2s, batches: false}", 1), false)
 		},
-		"refused row": func(e *parkingEnv, config string) {
+		"refused row": func(e *pollEnv, config string) {
 			e.allowBatches(-1)
-			testkit.Exec(e.t, e.url, "UPDATE outbox SET payload = repeat('1', 2000) WHERE seq = 50")
+			testkit.Exec(e.t, e.URL, "UPDATE outbox SET payload = repeat('1', 2000) WHERE seq = 50")
 			e.start(config)
-			e.wantStates("parked 50")
+			e.WantStates("parked 50")
 			e.wantPending(51)
-			e.setMaxMsgSize(-1) // this also forbids batches
-			e.requestAndWait(parking.Retry, "50")
+			e.SetMaxMsgSize(-1) // this also forbids batches
+			e.RequestAndWait(parking.Retry, "50")
 		},
-		"full stream": func(e *parkingEnv, config string) {
+		"full stream": func(e *pollEnv, config string) {
 			e.allowBatches(60)
 			e.start(config)
 			e.wantPending(40)
@@ -81,7 +81,7 @@ func TestBusyAggregateIsStoredOnceAndInOrder(t *testing.T) {
 				t.Parallel()
 				config := mappedConfig(mapping+byState, "")
 				e := newParkingEnv(t)
-				testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 100, 1))
+				testkit.Exec(t, e.URL, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 100, 1))
 				e.grant(config)
 				run(e, config)
 				e.wantPending(0)
@@ -100,20 +100,20 @@ func TestAtomicBatchesResumeAfterAnInterruptionAtADistance(t *testing.T) {
 			const rows = 1200
 			config := mappedConfig(mapping+byState, "batch: 400")
 			e := newParkingEnv(t)
-			testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, rows, 1))
+			testkit.Exec(t, e.URL, mappedTable+"; ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, rows, 1))
 			e.grant(config)
 			able := e.allowBatches(-1)
 			interrupted, _ := e.startUntil(config, "Event-Type: 100")
 			noError(t, interrupted.stop())
 			e.waitForDuplicateWindow()
 
-			far := testkit.NewProxy(t, e.nats.Address())
+			far := testkit.NewProxy(t, e.NATS.Address())
 			far.Slow(50*time.Millisecond, 0) // 400 single messages take 40 s
-			e.start(strings.Replace(e.fill(config), e.nats.Address(), far.Address(), 1))
+			e.start(strings.Replace(e.fill(config), e.NATS.Address(), far.Address(), 1))
 			testkit.Eventually(t, 3*time.Minute, func() bool { return e.count() == rows }, "the rows are stored")
 			e.wantPending(0)
 			e.wantSeries(aggregate, rows)
-			m, err := e.conn.Message(t.Context(), "OUTBOX", rows-50)
+			m, err := e.Operator().Message(t.Context(), "OUTBOX", rows-50)
 			noError(t, err)
 			if able && m.Header.Get(publish.HeaderBatchID) == "" {
 				t.Error("the last rows were still sent singly")

@@ -11,7 +11,7 @@ import (
 )
 
 // eachDue runs a test for each way of reading a table with a due column.
-func eachDue(t *testing.T, test func(t *testing.T, e *parkingEnv, config string)) {
+func eachDue(t *testing.T, test func(t *testing.T, e *pollEnv, config string)) {
 	for _, c := range []struct{ name, mapping, poll string }{
 		{"column", "columns: {aggregate_id: key, created_at: at}, " + byState, ""},
 		{"path", "columns: {aggregate_id: {column: payload, path: key}, created_at: at}, order_by: due", "published: delete"},
@@ -19,7 +19,7 @@ func eachDue(t *testing.T, test func(t *testing.T, e *parkingEnv, config string)
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			e, config := newParkingEnv(t), mappedConfig("due: due, "+c.mapping, c.poll)
-			testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")
+			testkit.Exec(t, e.URL, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")
 			e.grant(config)
 			test(t, e, config)
 		})
@@ -32,29 +32,29 @@ func dueIn(interval, numbers string) string {
 }
 
 func TestRowWaitsForItsTimeAndHoldsUpNoOther(t *testing.T) {
-	eachDue(t, func(t *testing.T, e *parkingEnv, config string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 5, 1)+dueIn("1 day", "1, 2")+dueIn("-1 day", "3")) // 4 and 5 have NULL
+	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 5, 1)+dueIn("1 day", "1, 2")+dueIn("-1 day", "3")) // 4 and 5 have NULL
 		e.start(config)
-		e.wantEvents("a", "4 5 3")
-		testkit.Exec(t, e.url, dueIn("500 ms", "2"))
-		due := testkit.Value[time.Time](t, e.url, "SELECT due FROM outbox WHERE event_type = '2'")
-		e.wantEvents("a", "4 5 3 2")
-		stream, err := e.js.Stream(t.Context(), "OUTBOX")
+		e.WantEvents("a", "4 5 3")
+		testkit.Exec(t, e.URL, dueIn("500 ms", "2"))
+		due := testkit.Value[time.Time](t, e.URL, "SELECT due FROM outbox WHERE event_type = '2'")
+		e.WantEvents("a", "4 5 3 2")
+		stream, err := e.JS.Stream(t.Context(), "OUTBOX")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if stored := stream.CachedInfo().State.LastTime; stored.Before(due) {
 			t.Errorf("stored at %s, due at %s", stored, due)
 		}
-		testkit.Exec(t, e.url, mappedRows("a", 6, 6, 1))
-		e.wantEvents("a", "4 5 3 2 6")
+		testkit.Exec(t, e.URL, mappedRows("a", 6, 6, 1))
+		e.WantEvents("a", "4 5 3 2 6")
 		e.wantPending(1)
 	})
 }
 
 func TestRowThatIsPostponedWhileItIsSentIsFinished(t *testing.T) {
-	eachDue(t, func(t *testing.T, e *parkingEnv, config string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 3, 1))
+	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 3, 1))
 		_, unlock := e.storeUnmarked(config, 3)
 		unlock(dueIn("1 day", "2"))
 		e.wantPending(0)
@@ -63,8 +63,8 @@ func TestRowThatIsPostponedWhileItIsSentIsFinished(t *testing.T) {
 }
 
 func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
-	eachDue(t, func(t *testing.T, e *parkingEnv, config string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 9, 1)+dueIn("-1 min", "1, 2, 3, 4")+dueIn("1 day", "5, 6, 7, 8, 9"))
+	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 9, 1)+dueIn("-1 min", "1, 2, 3, 4")+dueIn("1 day", "5, 6, 7, 8, 9"))
 		b, unlock := e.storeUnmarked(config, 4)
 		if err := b.stop(); err != nil {
 			t.Error(err)
@@ -81,7 +81,7 @@ func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
 func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
 	t.Parallel()
 	e, config := newParkingEnv(t), mappedConfig("due: due, columns: {aggregate_id: key, created_at: at}, "+byState, "batch: 2")
-	testkit.Exec(t, e.url, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")
+	testkit.Exec(t, e.URL, mappedTable+"; ALTER TABLE outbox ADD seq bigserial, ADD due timestamptz")
 	e.grant(config)
 	for i, sql := range []string{
 		mappedRows("a", 1, 4, 1) + dueIn("0", "3, 4"),
@@ -90,7 +90,7 @@ func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
 		mappedRows("a", 11, 14, 1),
 		"UPDATE outbox SET state = 'new', sent_at = NULL WHERE event_type IN ('11', '12')",
 	} {
-		testkit.Exec(t, e.url, sql)
+		testkit.Exec(t, e.URL, sql)
 		e.waitForDuplicateWindow()
 		b := e.start(config)
 		e.wantPending(0)
@@ -105,20 +105,20 @@ func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
 }
 
 func TestParkedRowsThatArePostponed(t *testing.T) {
-	eachDue(t, func(t *testing.T, e *parkingEnv, config string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1)+mappedRows("b", 3, 3, 2000)+mappedRows("b", 4, 4, 1))
+	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1)+mappedRows("b", 3, 3, 2000)+mappedRows("b", 4, 4, 1))
 		e.start(config)
-		testkit.Eventually(t, time.Minute, func() bool { return len(e.rows()) == 2 }, "two rows are parked")
-		testkit.Exec(t, e.url, dueIn("1 day", "1, 3")+`UPDATE outbox SET payload = json_build_object('key', key)`)
-		if why := e.requestAndWait(parking.Retry, "1"); !strings.Contains(why, "it is not due until 2") {
+		testkit.Eventually(t, time.Minute, func() bool { return len(e.Rows()) == 2 }, "two rows are parked")
+		testkit.Exec(t, e.URL, dueIn("1 day", "1, 3")+`UPDATE outbox SET payload = json_build_object('key', key)`)
+		if why := e.RequestAndWait(parking.Retry, "1"); !strings.Contains(why, "it is not due until 2") {
 			t.Errorf("the retry answers %q", why)
 		}
-		e.requestAndWait(parking.Discard, "3")
-		e.wantEvents("a", "2")
-		e.wantEvents("b", "4")
-		testkit.Exec(t, e.url, dueIn("0", "1, 3"))
+		e.RequestAndWait(parking.Discard, "3")
+		e.WantEvents("a", "2")
+		e.WantEvents("b", "4")
+		testkit.Exec(t, e.URL, dueIn("0", "1, 3"))
 		e.wantPending(0)
-		e.wantEvents("a", "2 1")
-		e.wantEvents("b", "4")
+		e.WantEvents("a", "2 1")
+		e.WantEvents("b", "4")
 	})
 }

@@ -11,39 +11,24 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-func (e *parkingEnv) rowsIn(state parking.State) []*parking.Row {
-	e.t.Helper()
-	return slices.DeleteFunc(e.rows(), func(r *parking.Row) bool { return r.State != state })
-}
-
-// resolve requests an action for rows, and returns why rows were refused.
-func (e *parkingEnv) resolve(what parking.Action, rows []*parking.Row) map[uint64]string {
-	e.t.Helper()
-	outcome, err := parking.Resolve(e.t.Context(), e.conn, "app", what, rows, 20*time.Second)
-	if err != nil || !outcome.Answered || len(rows) == 0 {
-		e.t.Fatalf("%s %d rows: no answer; error %v", what, len(rows), err)
-	}
-	return outcome.Refused
-}
-
 // One row stays parked, so no batch runs that would mark the discarded ones.
 func TestBucketFullOfDiscardedRowsIsFreedByForget(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
+	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'bad', n, 'large', jsonb_build_object('pad', repeat('x', 2000)) FROM generate_series(1, 200) n`)
 	b := e.start(pollConfig + "park: {max_bytes: 128KiB}\n")
 	testkit.Eventually(t, 20*time.Second, func() bool { return b.log.has("publishing is paused") }, "the bucket is full")
-	e.resolve(parking.Discard, e.rowsIn(parking.Parked)[1:])
-	e.insert("z", 1, 10)
+	e.Resolve(parking.Discard, e.RowsIn(parking.Parked)[1:])
+	e.Insert("z", 1, 10)
 
-	discarded := e.rowsIn(parking.Discarded)
-	if refused := e.resolve(parking.Forget, discarded); len(refused) > 0 {
+	discarded := e.RowsIn(parking.Discarded)
+	if refused := e.Resolve(parking.Forget, discarded); len(refused) > 0 {
 		t.Errorf("refused: %v", refused)
 	}
-	e.wantEvents("z", "1")
-	pending := testkit.Column[string](t, e.url, "SELECT id::text FROM outbox WHERE published_at IS NULL")
-	rows := e.rows()
+	e.WantEvents("z", "1")
+	pending := testkit.Column[string](t, e.URL, "SELECT id::text FROM outbox WHERE published_at IS NULL")
+	rows := e.Rows()
 	for _, r := range discarded {
 		if slices.Contains(pending, r.ID) || slices.ContainsFunc(rows, func(o *parking.Row) bool { return o.Name == r.Name }) {
 			t.Fatalf("forgotten row %s is unpublished, or in the bucket", r.ID)
@@ -55,18 +40,18 @@ func TestRowOfAnotherTableIsNotForgotten(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.start(pollConfig)
-	e.insert("a", 1, 2000)
-	e.wantStates("parked 1")
+	e.Insert("a", 1, 2000)
+	e.WantStates("parked 1")
 	var m event.Message
-	(&parking.Row{Source: "app", Table: "public.other", Name: "x", EventType: "2", State: parking.Discarded}).Fill(&m, e.conn.PutSubject, 1<<20)
-	revision, err := e.conn.Put(t.Context(), parking.BucketKey("app", "x"), nil, 0, m.Headers...)
+	(&parking.Row{Source: "app", Table: "public.other", Name: "x", EventType: "2", State: parking.Discarded}).Fill(&m, e.Operator().PutSubject, 1<<20)
+	revision, err := e.Operator().Put(t.Context(), parking.BucketKey("app", "x"), nil, 0, m.Headers...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if refused := e.resolve(parking.Forget, e.rows()); len(refused) != 2 || !strings.Contains(refused[revision], "not configured") {
+	if refused := e.Resolve(parking.Forget, e.Rows()); len(refused) != 2 || !strings.Contains(refused[revision], "not configured") {
 		t.Errorf("refused: %v", refused)
 	}
-	e.wantStates("parked 1, discarded 2")
+	e.WantStates("parked 1, discarded 2")
 }
 
 // Another instance may discard and forget a row between two reads of this one.
@@ -74,24 +59,24 @@ func TestAggregateContinuesIfItsParkedRowWasForgottenUnseen(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.start(pollConfig)
-	e.insert("a", 1, 2000)
-	e.wantStates("parked 1")
-	e.insert("a", 2, 10)
+	e.Insert("a", 1, 2000)
+	e.WantStates("parked 1")
+	e.Insert("a", 2, 10)
 	for n := range 3 { // time for every poller to read the parked row
-		e.insert("b", n, 10)
+		e.Insert("b", n, 10)
 		e.wantUnpublished("1 2")
 	}
-	row := e.rows()[0]
-	testkit.Exec(t, e.url, "DELETE FROM outbox WHERE aggregate_id = 'a' AND event_type = '1'")
-	settled, err := parking.ReadSettled(t.Context(), e.conn, "app")
+	row := e.Rows()[0]
+	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE aggregate_id = 'a' AND event_type = '1'")
+	settled, err := parking.ReadSettled(t.Context(), e.Operator(), "app")
 	if err == nil {
-		err = settled.Advance(t.Context(), e.conn, "app", row.Revision, nil)
+		err = settled.Advance(t.Context(), e.Operator(), "app", row.Revision, nil)
 	}
 	if err == nil {
-		err = e.conn.Purge(t.Context(), parking.BucketKey("app", row.Name), row.Revision)
+		err = e.Operator().Purge(t.Context(), parking.BucketKey("app", row.Name), row.Revision)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.wantEvents("a", "2")
+	e.WantEvents("a", "2")
 }

@@ -16,7 +16,7 @@ import (
 // workQueue creates OUTBOX as a work queue, which cannot show what it has stored, and returns its consumer.
 func (e *pollEnv) workQueue(most int64) jetstream.Consumer {
 	e.t.Helper()
-	consumer, err := e.nats.Stream(e.t, jetstream.StreamConfig{
+	consumer, err := e.NATS.Stream(e.t, jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>"}, Retention: jetstream.WorkQueuePolicy, MaxMsgs: most, Discard: jetstream.DiscardNew,
 		Duplicates: 100 * time.Millisecond,
 	}).CreateConsumer(e.t.Context(), jetstream.ConsumerConfig{Durable: "worker", AckPolicy: jetstream.AckExplicitPolicy})
@@ -28,21 +28,21 @@ func TestFullStreamIsNamedAndStopsNoOtherOutbox(t *testing.T) {
 	t.Parallel()
 	e := newPollEnv(t)
 	worker := e.workQueue(2)
-	testkit.Exec(t, e.url, "CREATE TABLE other (LIKE outbox INCLUDING ALL)")
+	testkit.Exec(t, e.URL, "CREATE TABLE other (LIKE outbox INCLUDING ALL)")
 	config := strings.NewReplacer(
 		"stream: OUTBOX}]", `stream: OUTBOX}, {table: public.other, kind: event, stream: OTHER, subject: "other.{aggregate_id}"}]`,
 		"2s}]", "2s}, {name: OTHER}]", `:0"}`, `:0", ready_grace: 1s}`).Replace(pollConfig)
 	e.grant(config)
 	const rows = 30 // enough partitions for every poller
-	testkit.Exec(t, e.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n, n FROM generate_series(1, $1::int) n", rows)
+	testkit.Exec(t, e.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n, n FROM generate_series(1, $1::int) n", rows)
 	b := e.start(config + "poll: {max_delay: 100ms}\n")
 	testkit.Eventually(t, 20*time.Second, func() bool {
 		r := b.Resources.Health.Readiness()
 		return !r.Ready && strings.Contains(fmt.Sprint(r.Problems), "the stream does not accept messages: stream_full in OUTBOX")
 	}, "readiness names the stream")
-	testkit.Exec(t, e.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '1')")
+	testkit.Exec(t, e.URL, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '1')")
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[bool](t, e.url, "SELECT published_at IS NOT NULL FROM other") && len(strings.Fields(e.unpublished())) == rows-2
+		return testkit.Value[bool](t, e.URL, "SELECT published_at IS NOT NULL FROM other") && len(strings.Fields(e.unpublished())) == rows-2
 	}, "the stored rows of both outboxes are marked")
 
 	seen := map[string]bool{}
@@ -71,7 +71,7 @@ func TestAcknowledgedRowsOfAnInterruptedBatchAreMarked(t *testing.T) {
 			e := newPollEnv(t)
 			worker := e.workQueue(-1)
 			for n := 1; n <= 4; n++ {
-				e.insert("a", n, 10)
+				e.Insert("a", n, 10)
 			}
 			b, link := e.startUntil(pollConfig+"publish: {ack_timeout: 2s}\n", event.HeaderEventType+": 3")
 			interrupt(b, link)

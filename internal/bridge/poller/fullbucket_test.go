@@ -12,22 +12,22 @@ func TestBucketThatIsFullOfOldEntriesRecovers(t *testing.T) {
 	e := newParkingEnv(t)
 	config := pollConfig + "park: {max_bytes: 64KiB}\n"
 	stop := e.start(config).stop
-	e.insert("a", 1, 100_000) // larger than the bucket
-	e.insert("a", 2, 10)
-	e.wantStates("parked 1")
+	e.Insert("a", 1, 100_000) // larger than the bucket
+	e.Insert("a", 2, 10)
+	e.WantStates("parked 1")
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
 	for n, size := 0, 8192; size > 0; n++ {
-		if _, err := e.conn.Put(t.Context(), fmt.Sprint("part.app.x.", n), make([]byte, size), 0); err != nil {
+		if _, err := e.Operator().Put(t.Context(), fmt.Sprint("part.app.x.", n), make([]byte, size), 0); err != nil {
 			size /= 2
 		}
 	}
 	e.start(config)
-	e.insert("b", 3, 10)
-	e.wantEvents("b", "3")
-	if why := e.requestAndWait(parking.Discard, "1"); why != "" {
+	e.Insert("b", 3, 10)
+	e.WantEvents("b", "3")
+	if why := e.RequestAndWait(parking.Discard, "1"); why != "" {
 		t.Errorf("the discard is refused: %s", why)
 	}
-	e.wantEvents("a", "2")
+	e.WantEvents("a", "2")
 }

@@ -14,9 +14,9 @@ import (
 )
 
 // messages returns the event types (the numbers) of all messages, by aggregate.
-func (e *parkingEnv) messages() map[string][]int {
+func (e *pollEnv) messages() map[string][]int {
 	e.t.Helper()
-	st, err := e.js.Stream(e.t.Context(), "OUTBOX")
+	st, err := e.JS.Stream(e.t.Context(), "OUTBOX")
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func (e *parkingEnv) messages() map[string][]int {
 	return all
 }
 
-func (e *parkingEnv) count() int {
+func (e *pollEnv) count() int {
 	n := 0
 	for _, all := range e.messages() {
 		n += len(all)
@@ -41,7 +41,7 @@ func (e *parkingEnv) count() int {
 }
 
 // waitForDuplicateWindow waits until the stream no longer recognizes the ids of its messages.
-func (e *parkingEnv) waitForDuplicateWindow() {
+func (e *pollEnv) waitForDuplicateWindow() {
 	began := time.Now()
 	testkit.Eventually(e.t, 5*time.Second, func() bool { return time.Since(began) > 300*time.Millisecond }, "the duplicate window is over")
 }
@@ -49,9 +49,9 @@ func (e *parkingEnv) waitForDuplicateWindow() {
 // A batch is interrupted at each of its steps, for longer than the duplicate window. The next instance reads smaller batches.
 func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 	const rows = 400 // in one partition, because all have the same aggregate id
-	interruptions := map[string]func(t *testing.T, e *parkingEnv){
-		"partly stored": func(t *testing.T, e *parkingEnv) {
-			_, err := e.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+	interruptions := map[string]func(t *testing.T, e *pollEnv){
+		"partly stored": func(t *testing.T, e *pollEnv) {
+			_, err := e.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
 				Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgs: 100, MaxMsgSize: 1000, Duplicates: 100 * time.Millisecond, Discard: jetstream.DiscardNew,
 			})
 			if err != nil {
@@ -63,14 +63,14 @@ func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 				t.Error(err)
 			}
 		},
-		"stored but not marked": func(t *testing.T, e *parkingEnv) {
-			holder := testkit.Connect(t, e.url)
+		"stored but not marked": func(t *testing.T, e *pollEnv) {
+			holder := testkit.Connect(t, e.URL)
 			if _, err := holder.Exec(t.Context(), "BEGIN; SELECT FROM outbox WHERE event_type = '399' FOR UPDATE"); err != nil {
 				t.Fatal(err)
 			}
 			stop := e.start(pollConfig).stop
 			testkit.Eventually(t, 20*time.Second, func() bool {
-				return testkit.Value[bool](t, e.url, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')")
+				return testkit.Value[bool](t, e.URL, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')")
 			}, "the rows are stored and about to be marked")
 			if err := stop(); err != nil {
 				t.Error(err)
@@ -79,27 +79,27 @@ func TestInterruptedBatchIsStoredOnceAndInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
-		"marked but not committed":  func(t *testing.T, e *parkingEnv) { e.interruptCommit(testkit.CommitLost) },
-		"committed without a reply": func(t *testing.T, e *parkingEnv) { e.interruptCommit(testkit.CommitReplyLost) },
+		"marked but not committed":  func(t *testing.T, e *pollEnv) { e.interruptCommit(testkit.CommitLost) },
+		"committed without a reply": func(t *testing.T, e *pollEnv) { e.interruptCommit(testkit.CommitReplyLost) },
 	}
 	for name, interrupt := range interruptions {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newParkingEnv(t)
 			// The first row is parked, and so is one in the middle of an aggregate.
-			testkit.Exec(t, e.url, fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
+			testkit.Exec(t, e.URL, fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
  SELECT CASE n WHEN 1 THEN 'first' ELSE 'order' || n %% 7 END, 'a', n::text, jsonb_build_object('pad', repeat('x', CASE WHEN n IN (1, 200) THEN 2000 ELSE 10 END))
  FROM generate_series(1, %d) n`, rows))
 			interrupt(t, e)
 			e.waitForDuplicateWindow()
-			e.setMaxMsgSize(1000)
+			e.SetMaxMsgSize(1000)
 			e.start(pollConfig + "poll: {batch: 30}\n")
 			parked := 0
 			for n := 200; n <= rows; n += 7 { // 200 and the rows that wait behind it
 				parked++
 			}
 			testkit.Eventually(t, 20*time.Second, func() bool {
-				return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 1+parked
+				return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 1+parked
 			}, "all rows but the parked and the waiting ones are marked")
 			stored := e.messages()["a"]
 			last := map[int]int{}
@@ -131,7 +131,7 @@ func (r refuseAfterCut) Write(p []byte) (int, error) {
 }
 
 // interruptCommit starts a bridge whose connection is cut when it commits its first batch, and then stops the bridge.
-func (e *parkingEnv) interruptCommit(fault testkit.CommitFault) {
+func (e *pollEnv) interruptCommit(fault testkit.CommitFault) {
 	e.t.Helper()
 	direct := e.role.URL
 	proxy, through := testkit.ProxyURL(e.t, direct)
@@ -164,32 +164,32 @@ func testLostMarks(t *testing.T, lose string) {
 	e := newParkingEnv(t)
 	stop := e.start(pollConfig).stop
 	for n := 1; n <= 5; n++ {
-		e.insert("a", n, 10)
+		e.Insert("a", n, 10)
 		e.wantUnpublished("")
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
-	testkit.Exec(t, e.url, lose)
+	testkit.Exec(t, e.URL, lose)
 	e.waitForDuplicateWindow()
-	e.insert("a", 6, 10)
+	e.Insert("a", 6, 10)
 	e.start(pollConfig + "poll: {batch: 1}\n")
 	e.wantUnpublished("")
-	e.wantEvents("a", "1 2 3 4 5 6")
+	e.WantEvents("a", "1 2 3 4 5 6")
 }
 
 // In a stream that keeps only the newest event of each subject, a repeated batch must not replace it with an older one.
 func TestRepeatedBatchDoesNotReplaceTheNewestEvent(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	stream, err := e.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+	stream, err := e.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgsPerSubject: 1, Duplicates: 100 * time.Millisecond,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for n := 1; n <= 3; n++ {
-		e.insert("a", n, 10)
+		e.Insert("a", n, 10)
 	}
 	e.interruptCommit(testkit.CommitLost)
 	e.waitForDuplicateWindow()
@@ -207,12 +207,12 @@ func TestRepeatedBatchDoesNotReplaceTheNewestEvent(t *testing.T) {
 func TestRowBehindAStoredLaterRowIsMarkedLate(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	stream, err := e.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+	stream, err := e.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>"}, Duplicates: 100 * time.Millisecond,
 	})
 	noError(t, err)
 	for n := 1; n <= 3; n++ {
-		e.insert("a", n, 10)
+		e.Insert("a", n, 10)
 	}
 	e.interruptCommit(testkit.CommitLost)
 	noError(t, stream.DeleteMsg(t.Context(), 2))

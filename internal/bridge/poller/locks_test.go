@@ -62,7 +62,7 @@ func (w *tripwire) forward(client net.Conn) {
 // startUntil starts a bridge, and returns when it sends a text to NATS. Its link is paused then, before the text has passed.
 func (e *pollEnv) startUntil(config, text string) (*bridge, *testkit.Proxy) {
 	e.t.Helper()
-	w := &tripwire{link: testkit.NewProxy(e.t, e.nats.Address()), text: []byte(text)}
+	w := &tripwire{link: testkit.NewProxy(e.t, e.NATS.Address()), text: []byte(text)}
 	return e.startBehind(config, w), w.link
 }
 
@@ -77,7 +77,7 @@ func (e *pollEnv) startBehind(config string, w *tripwire) *bridge {
 			go w.forward(client)
 		}
 	}()
-	b := e.start(strings.Replace(e.fill(config), e.nats.Address(), front.Addr().String(), 1))
+	b := e.start(strings.Replace(e.fill(config), e.NATS.Address(), front.Addr().String(), 1))
 	e.t.Cleanup(w.link.Resume)
 	testkit.Eventually(e.t, 30*time.Second, w.tripped.Load, "the bridge sends %q", w.text)
 	return b
@@ -97,7 +97,7 @@ func TestBatchThatHasLostItsLocksStoresNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newParkingEnv(t)
-			e.insert("a", 1, 10)
+			e.Insert("a", 1, 10)
 			direct := e.role.URL
 			postgres, through := testkit.ProxyURL(t, direct)
 			e.role.URL = through
@@ -107,12 +107,12 @@ func TestBatchThatHasLostItsLocksStoresNothing(t *testing.T) {
 			if c.silentPostgres {
 				postgres.Pause()
 			}
-			testkit.Exec(t, e.url, `SELECT pg_terminate_backend(pid) FROM pg_locks
+			testkit.Exec(t, e.URL, `SELECT pg_terminate_backend(pid) FROM pg_locks
  WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)
-			e.insert("a", 2, 10)
+			e.Insert("a", 2, 10)
 			other := e.start(pollConfig + "poll: {batch: 1}\n")
 			e.wantUnpublished("")
-			e.insert("a", 3, 10)
+			e.Insert("a", 3, 10)
 			e.wantUnpublished("")
 			noError(t, other.stop())
 			e.waitForDuplicateWindow()
@@ -120,9 +120,9 @@ func TestBatchThatHasLostItsLocksStoresNothing(t *testing.T) {
 			link.Resume()
 			e.waitForDuplicateWindow()
 			postgres.Resume()
-			e.insert("a", 4, 10)
+			e.Insert("a", 4, 10)
 			e.wantUnpublished("")
-			if got := e.stored("a"); got != "1 2 3 4" {
+			if got := e.Events("a"); got != "1 2 3 4" {
 				t.Errorf("the stream has events %s", got)
 			}
 		})
@@ -134,16 +134,16 @@ func TestRestOfAPartlyMarkedBatchIsStoredOnce(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
 	for n := 1; n <= 3; n++ {
-		e.insert("a", n, 10)
+		e.Insert("a", n, 10)
 	}
-	holder := testkit.Connect(t, e.url)
+	holder := testkit.Connect(t, e.URL)
 	_, err := holder.Exec(t.Context(), "BEGIN; UPDATE outbox SET payload = payload WHERE event_type = '2'")
 	noError(t, err)
 	e.start(pollConfig)
-	e.wantEvents("a", "1 2 3")
+	e.WantEvents("a", "1 2 3")
 	e.waitForDuplicateWindow()
 	_, err = holder.Exec(t.Context(), "COMMIT")
 	noError(t, err)
 	e.wantUnpublished("")
-	e.wantEvents("a", "1 2 3")
+	e.WantEvents("a", "1 2 3")
 }

@@ -31,10 +31,10 @@ func mappedConfig(mapping, poll string) string {
 	return strings.Replace(pollConfig, "kind: event", "only: {tenant: 1}, headers: {Retries: retries}, "+mapping, 1) + "poll: {max_delay: 50ms, " + poll + "}\n"
 }
 
-func newMappedEnv(t *testing.T, config string) *parkingEnv {
+func newMappedEnv(t *testing.T, config string) *pollEnv {
 	t.Helper()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, mappedTable)
+	testkit.Exec(t, e.URL, mappedTable)
 	e.grant(config)
 	return e
 }
@@ -45,16 +45,16 @@ func mappedRows(key string, from, to, size int) string {
 		json_build_object('key', '%[1]s', 'pad', repeat('x', %[4]d)) FROM generate_series(%[2]d, %[3]d) n;`, key, from, to, size)
 }
 
-func (e *parkingEnv) wantPending(n int) {
+func (e *pollEnv) wantPending(n int) {
 	e.t.Helper()
 	testkit.Eventually(e.t, time.Minute, func() bool {
-		return testkit.Value[int](e.t, e.url, "SELECT count(*)::int FROM outbox WHERE sent_at IS NULL AND sent IS NULL") == n
+		return testkit.Value[int](e.t, e.URL, "SELECT count(*)::int FROM outbox WHERE sent_at IS NULL AND sent IS NULL") == n
 	}, "%d rows are neither marked nor deleted", n)
 }
 
 // storeUnmarked starts a bridge that stores n messages, but cannot mark the rows until the returned function has run some SQL.
-func (e *parkingEnv) storeUnmarked(config string, n int) (*bridge, func(sql string)) {
-	holder := testkit.Connect(e.t, e.url)
+func (e *pollEnv) storeUnmarked(config string, n int) (*bridge, func(sql string)) {
+	holder := testkit.Connect(e.t, e.URL)
 	exec := func(sql string) {
 		if _, err := holder.Exec(e.t.Context(), sql); err != nil {
 			e.t.Fatal(err)
@@ -66,7 +66,7 @@ func (e *parkingEnv) storeUnmarked(config string, n int) (*bridge, func(sql stri
 	return b, func(sql string) { exec(sql + "; COMMIT") }
 }
 
-func (e *parkingEnv) wantSeries(key string, n int) {
+func (e *pollEnv) wantSeries(key string, n int) {
 	e.t.Helper()
 	if got := e.messages()[key]; len(got) != n || !slices.IsSorted(got) || len(slices.Compact(slices.Clone(got))) != n {
 		e.t.Errorf("aggregate %s has %v, want %d events in order", key, got, n)
@@ -74,7 +74,7 @@ func (e *parkingEnv) wantSeries(key string, n int) {
 }
 
 // eachMapping runs a test for each way of reading a table. config adds keys to poll.
-func eachMapping(t *testing.T, test func(t *testing.T, e *parkingEnv, config func(poll string) string)) {
+func eachMapping(t *testing.T, test func(t *testing.T, e *pollEnv, config func(poll string) string)) {
 	for _, c := range []struct {
 		name, mapping, poll, sql string
 		quick                    bool
@@ -92,35 +92,35 @@ func eachMapping(t *testing.T, test func(t *testing.T, e *parkingEnv, config fun
 			t.Parallel()
 			config := func(poll string) string { return mappedConfig(c.mapping, c.poll+poll) }
 			e := newMappedEnv(t, config(""))
-			testkit.Exec(t, e.url, "INSERT INTO outbox (key, tenant) VALUES ('a', 2);"+c.sql) // not ours
+			testkit.Exec(t, e.URL, "INSERT INTO outbox (key, tenant) VALUES ('a', 2);"+c.sql) // not ours
 			test(t, e, config)
 		})
 	}
 }
 
 func TestMappedParkedRowBlocksOnlyItsAggregate(t *testing.T) {
-	eachMapping(t, func(t *testing.T, e *parkingEnv, config func(string) string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 1, 1)+mappedRows("a", 2, 2, 2000)+mappedRows("a", 3, 600, 1)+mappedRows("b", 1, 2, 1)+
+	eachMapping(t, func(t *testing.T, e *pollEnv, config func(string) string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 1)+mappedRows("a", 2, 2, 2000)+mappedRows("a", 3, 600, 1)+mappedRows("b", 1, 2, 1)+
 			mappedRows("c", 0, 0, 2000)+mappedRows("c", 1, 1, 1))
 		e.start(config("batch: 100"))
-		e.wantEvents("b", "1 2")
-		testkit.Eventually(t, time.Minute, func() bool { return len(e.rows()) == 2 }, "two rows are parked")
-		e.requestAndWait(parking.Discard, "0")
-		e.wantEvents("c", "1")
-		testkit.Exec(t, e.url, mappedRows("d", 1, 2, 1)+"UPDATE outbox SET at = '2025-01-01', millis = 1 WHERE name = 'd-00001'") // before passed rows
-		e.wantEvents("d", "1 2")
-		testkit.Exec(t, e.url, mappedRows("b", 3, 3, 1)+mappedRows("b", 4, 4, 1)+`UPDATE outbox SET payload = '{"key": "a"}' WHERE name = 'a-00002'`)
-		e.wantEvents("b", "1 2 3 4")
-		e.wantEvents("a", "1")
-		e.requestAndWait(parking.Retry, "2")
+		e.WantEvents("b", "1 2")
+		testkit.Eventually(t, time.Minute, func() bool { return len(e.Rows()) == 2 }, "two rows are parked")
+		e.RequestAndWait(parking.Discard, "0")
+		e.WantEvents("c", "1")
+		testkit.Exec(t, e.URL, mappedRows("d", 1, 2, 1)+"UPDATE outbox SET at = '2025-01-01', millis = 1 WHERE name = 'd-00001'") // before passed rows
+		e.WantEvents("d", "1 2")
+		testkit.Exec(t, e.URL, mappedRows("b", 3, 3, 1)+mappedRows("b", 4, 4, 1)+`UPDATE outbox SET payload = '{"key": "a"}' WHERE name = 'a-00002'`)
+		e.WantEvents("b", "1 2 3 4")
+		e.WantEvents("a", "1")
+		e.RequestAndWait(parking.Retry, "2")
 		e.wantPending(1)
 		e.wantSeries("a", 600)
 	})
 }
 
 func TestMappedInterruptedBatchIsStoredOnce(t *testing.T) {
-	eachMapping(t, func(t *testing.T, e *parkingEnv, config func(string) string) {
-		testkit.Exec(t, e.url, mappedRows("a", 1, 40, 1))
+	eachMapping(t, func(t *testing.T, e *pollEnv, config func(string) string) {
+		testkit.Exec(t, e.URL, mappedRows("a", 1, 40, 1))
 		b, unlock := e.storeUnmarked(config(""), 40)
 		if err := b.stop(); err != nil {
 			t.Error(err)
@@ -138,12 +138,12 @@ func TestRowsWithoutAnAggregateThatAreUpdatedMeanwhileAreMarkedByTheirBatch(t *t
 	t.Parallel()
 	config := mappedConfig("order_by: at, "+byState, "")
 	e := newMappedEnv(t, config)
-	testkit.Exec(t, e.url, mappedRows("a", 1, 5, 1))
+	testkit.Exec(t, e.URL, mappedRows("a", 1, 5, 1))
 	_, unlock := e.storeUnmarked(config, 5)
 	unlock("UPDATE outbox SET retries = 1; UPDATE outbox SET state = 'failed' WHERE event_type = '3'")
 	e.wantPending(1)
 	e.wantSeries("all", 5)
-	m, err := e.conn.Get(t.Context(), parking.PollKey("app", "public.outbox", 0))
+	m, err := e.Operator().Get(t.Context(), parking.PollKey("app", "public.outbox", 0))
 	var record struct{ Interrupted any }
 	if err != nil || m == nil || json.Unmarshal(m.Data, &record) != nil || record.Interrupted != nil {
 		t.Errorf("the rows were read again: %v, %v", record, err)
@@ -154,14 +154,14 @@ func TestRowThatHidesItsAggregateIsParkedAloneAndReleasedAsRepair(t *testing.T) 
 	t.Parallel()
 	config := mappedConfig(byPath+byState, "")
 	e := newMappedEnv(t, config)
-	testkit.Exec(t, e.url, "INSERT INTO outbox (event_type, payload) VALUES ('1', '{');"+mappedRows("a", 2, 2, 1))
+	testkit.Exec(t, e.URL, "INSERT INTO outbox (event_type, payload) VALUES ('1', '{');"+mappedRows("a", 2, 2, 1))
 	e.start(config)
-	e.wantStates("parked 1")
+	e.WantStates("parked 1")
 	e.wantPending(1)
-	testkit.Exec(t, e.url, `UPDATE outbox SET payload = '{"key": "a"}' WHERE event_type = '1'`)
-	e.requestAndWait(parking.Retry, "1")
-	e.wantEvents("a", "2 1")
-	if m, err := e.conn.Message(t.Context(), "OUTBOX", 2); err != nil || m.Header.Get(event.HeaderLate) != event.LateRepair {
+	testkit.Exec(t, e.URL, `UPDATE outbox SET payload = '{"key": "a"}' WHERE event_type = '1'`)
+	e.RequestAndWait(parking.Retry, "1")
+	e.WantEvents("a", "2 1")
+	if m, err := e.Operator().Message(t.Context(), "OUTBOX", 2); err != nil || m.Header.Get(event.HeaderLate) != event.LateRepair {
 		t.Errorf("the message is no repair: %v, %v", m, err)
 	}
 }
@@ -171,31 +171,31 @@ func TestAnotherMappingWaitsForTheFirstAndKeepsItsParkedRows(t *testing.T) {
 	t.Parallel()
 	config := mappedConfig(byColumn+byState, "")
 	e := newMappedEnv(t, config)
-	testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1))
+	testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1))
 	first := e.start(config)
-	e.wantStates("parked 1")
-	e.setMaxMsgSize(-1)
+	e.WantStates("parked 1")
+	e.SetMaxMsgSize(-1)
 	// The long delay keeps this one from taking a slow instance for a stopped one.
 	second := e.start(strings.Replace(mappedConfig(byPath+byState, ""), "50ms", "10s", 1))
 	testkit.Eventually(t, time.Minute, func() bool {
-		m, err := e.conn.Get(t.Context(), parking.MappingKey("app", "public.outbox"))
-		return err == nil && m.Seq > e.rows()[0].Revision && !strings.Contains(string(m.Data), "asked")
+		m, err := e.Operator().Get(t.Context(), parking.MappingKey("app", "public.outbox"))
+		return err == nil && m.Seq > e.Rows()[0].Revision && !strings.Contains(string(m.Data), "asked")
 	}, "the first instance answers")
 	const differ = `INSERT INTO outbox (key, event_type, payload) VALUES ('column', '3', '{"key": "path"}')`
-	testkit.Exec(t, e.url, differ)
-	e.wantEvents("column", "3")
+	testkit.Exec(t, e.URL, differ)
+	e.WantEvents("column", "3")
 	e.start(mappedConfig(byPath+byState, ""))
 	for _, b := range []*bridge{second, first} {
 		if err := b.stop(); err != nil {
 			t.Error(err)
 		}
 	}
-	testkit.Exec(t, e.url, differ)
-	e.wantEvents("path", "3")
-	e.wantStates("parked 1")
-	e.wantEvents("a", "")
-	e.requestAndWait(parking.Retry, "1")
-	e.wantEvents("a", "1 2")
+	testkit.Exec(t, e.URL, differ)
+	e.WantEvents("path", "3")
+	e.WantStates("parked 1")
+	e.WantEvents("a", "")
+	e.RequestAndWait(parking.Retry, "1")
+	e.WantEvents("a", "1 2")
 }
 
 func TestInterruptedBatchSurvivesAnotherMapping(t *testing.T) {
@@ -205,7 +205,7 @@ func TestInterruptedBatchSurvivesAnotherMapping(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newMappedEnv(t, mappedConfig(byColumn+byState, ""))
-			testkit.Exec(t, e.url, "ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 20, 1))
+			testkit.Exec(t, e.URL, "ALTER TABLE outbox ADD seq serial;"+mappedRows("a", 1, 20, 1))
 			b, unlock := e.storeUnmarked(mappedConfig(mappings[0]+byState, ""), 20)
 			if err := b.stop(); err != nil {
 				t.Error(err)
@@ -223,18 +223,18 @@ func TestRequestsSurviveAnotherMapping(t *testing.T) {
 	t.Parallel()
 	config := mappedConfig(byColumn+byState, "")
 	e := newMappedEnv(t, config)
-	testkit.Exec(t, e.url, mappedRows("a", 1, 1, 2000)+mappedRows("b", 1, 1, 2000)+mappedRows("b", 2, 2, 1)+mappedRows("c", 1, 1, 9000))
+	testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 2000)+mappedRows("b", 1, 1, 2000)+mappedRows("b", 2, 2, 1)+mappedRows("c", 1, 1, 9000))
 	first := e.start(config)
-	e.wantStates("parked 1, parked 1, parked 1")
+	e.WantStates("parked 1, parked 1, parked 1")
 	noError(t, first.stop())
-	e.setMaxMsgSize(5000)
+	e.SetMaxMsgSize(5000)
 	answered := map[string]func() string{}
-	for _, r := range e.rows() {
+	for _, r := range e.Rows() {
 		action := parking.Retry
 		if r.AggregateID == "b" {
 			action = parking.Discard
 		}
-		asked, err := parking.Ask(t.Context(), e.conn, "app", action, []parking.Ref{r.Ref()})
+		asked, err := parking.Ask(t.Context(), e.Operator(), "app", action, []parking.Ref{r.Ref()})
 		noError(t, err)
 		answered[r.AggregateID] = func() string {
 			noError(t, asked[0].Wait(t.Context(), nil))
@@ -247,8 +247,8 @@ func TestRequestsSurviveAnotherMapping(t *testing.T) {
 			t.Fatalf("the refusal for %s is %q", aggregate, why)
 		}
 	}
-	e.wantEvents("a", "1")
-	e.wantEvents("b", "2")
+	e.WantEvents("a", "1")
+	e.WantEvents("b", "2")
 }
 
 // The batch waits for the lock on its second row. Meanwhile the first is updated, and a new row with the same time gets its ctid.
@@ -256,8 +256,8 @@ func TestNewRowAtTheAddressOfAPublishedOneIsNotMarked(t *testing.T) {
 	t.Parallel()
 	config := mappedConfig(byColumn+byState, "")
 	e := newMappedEnv(t, config)
-	testkit.Exec(t, e.url, "CREATE INDEX ON outbox (retries);"+mappedRows("a", 1, 2, 1)) // a HOT update would keep the address in use
-	app, holder := testkit.Connect(t, e.url), testkit.Connect(t, e.url)
+	testkit.Exec(t, e.URL, "CREATE INDEX ON outbox (retries);"+mappedRows("a", 1, 2, 1)) // a HOT update would keep the address in use
+	app, holder := testkit.Connect(t, e.URL), testkit.Connect(t, e.URL)
 	exec := func(conn *pgx.Conn, sql string) {
 		_, err := conn.Exec(t.Context(), sql)
 		noError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
@@ -32,10 +33,9 @@ http: {listen: "127.0.0.1:0"}
 
 // pollEnv is a database with an outbox, and a NATS server. Its bridges have only the privileges of tidegate init on both.
 type pollEnv struct {
-	t    *testing.T
-	url  string // connects as the owner of the tables
-	nats *testkit.NATSServer
-	role *leastprivilege.Role
+	*env.Parking // its URL connects as the owner of the tables
+	t            *testing.T
+	role         *leastprivilege.Role
 }
 
 func newPollEnv(t *testing.T) *pollEnv {
@@ -46,26 +46,26 @@ func newPollEnv(t *testing.T) *pollEnv {
 // newPollEnvFor returns a pollEnv for an existing database.
 func newPollEnvFor(t *testing.T, url, config string) *pollEnv {
 	t.Helper()
-	e := &pollEnv{t: t, url: url, nats: testkit.NATS(t, leastprivilege.NATS(t, config))}
-	if _, err := migrations.Up(t.Context(), e.url, migrations.Options{}); err != nil {
+	e := &pollEnv{t: t, Parking: env.NewParking(t, url, testkit.NATS(t, leastprivilege.NATS(t, config)))}
+	if _, err := migrations.Up(t.Context(), e.URL, migrations.Options{}); err != nil {
 		t.Fatal(err)
 	}
-	e.role = leastprivilege.New(t, testkit.SharedPostgres(t), e.url)
-	e.role.Watch(t, e.nats)
+	e.role = leastprivilege.New(t, testkit.SharedPostgres(t), e.URL)
+	e.role.Watch(t, e.NATS)
 	e.grant(config)
 	return e
 }
 
 // fill returns a configuration with the URLs of the bridge's own users.
 func (e *pollEnv) fill(text string) string {
-	return testkit.ConfigText(e.t, text, map[string]string{"PG": e.role.URL, "NATS": e.nats.BridgeURL()})
+	return testkit.ConfigText(e.t, text, map[string]string{"PG": e.role.URL, "NATS": e.NATS.BridgeURL()})
 }
 
 // grant grants the bridge the privileges that tidegate init prints for a configuration.
 func (e *pollEnv) grant(text string) {
 	e.t.Helper()
 	e.role.Grant(e.t, e.fill(text), nil)
-	leastprivilege.Permit(e.t, e.fill(text), nil, e.nats)
+	leastprivilege.Permit(e.t, e.fill(text), nil, e.NATS)
 }
 
 func (e *pollEnv) load(text string) *config.Config {
@@ -145,13 +145,13 @@ func (b *bridge) wait() error {
 func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
 	e := newPollEnv(t)
 	const insert = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 5000) n`
-	testkit.Exec(t, e.url, insert)
+	testkit.Exec(t, e.URL, insert)
 	bridge := e.start(pollConfig)
-	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
-	testkit.Exec(t, e.url, insert)
-	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
+	testkit.Exec(t, e.URL, insert)
+	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
 	testkit.Eventually(t, 5*time.Second, func() bool {
-		return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
+		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
 	}, "every row is marked")
 	if err := bridge.stop(); err != nil {
 		t.Error(err)
@@ -160,11 +160,11 @@ func TestPolledRowsAreStoredOnceInOrderAndMarked(t *testing.T) {
 
 func TestPollingWorksThroughPgBouncerInTransactionMode(t *testing.T) {
 	e := newPollEnv(t)
-	testkit.Exec(t, e.url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 3000) n`)
+	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n % 50, 'e', '{}' FROM generate_series(1, 3000) n`)
 	e.role.URL = testkit.PgBouncer(t, e.role.URL)
 	e.start(pollConfig)
 	e.start(pollConfig)
 	testkit.ProbePool(t, e.role.URL, "")
-	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
 	e.wantUnpublished("")
 }

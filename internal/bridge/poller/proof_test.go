@@ -33,14 +33,14 @@ func TestRemovedMessagesOfAnInterruptedBatch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := &parkingEnv{pollEnv: newPollEnv(t)}
+			e := newPollEnv(t)
 			config := jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgsPerSubject: 1, Duplicates: 100 * time.Millisecond}
 			if c.queue {
 				config.MaxMsgsPerSubject, config.Retention = 0, jetstream.WorkQueuePolicy
 			}
-			stream := e.nats.Stream(t, config)
+			stream := e.NATS.Stream(t, config)
 			for n := 1; n <= 3; n++ {
-				e.insert("a", n, 10)
+				e.Insert("a", n, 10)
 			}
 			e.interruptCommit(testkit.CommitLost)
 			if c.queue {
@@ -53,7 +53,7 @@ func TestRemovedMessagesOfAnInterruptedBatch(t *testing.T) {
 				}
 			}
 			if c.change != "" {
-				testkit.Exec(t, e.url, c.change)
+				testkit.Exec(t, e.URL, c.change)
 			}
 			e.waitForDuplicateWindow()
 			e.start(pollConfig + fmt.Sprintf("poll: {batch: %d}\n", c.batch))
@@ -70,8 +70,8 @@ func TestRemovedMessagesOfAnInterruptedBatch(t *testing.T) {
 func TestInterruptedBatchIsRecognizedUnderAnotherMapping(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	e.insert("a", 1, 10)
-	testkit.Exec(t, e.url, `UPDATE outbox SET headers = '{"Tenant": "x"}'`)
+	e.Insert("a", 1, 10)
+	testkit.Exec(t, e.URL, `UPDATE outbox SET headers = '{"Tenant": "x"}'`)
 	e.interruptCommit(testkit.CommitLost)
 	e.waitForDuplicateWindow()
 	e.start(strings.Replace(pollConfig, "kind: event", `subject: "outbox.{aggregate_type}.{partition:4}", columns: {headers: ""}`, 1))
@@ -85,20 +85,20 @@ func TestInterruptedBatchIsRecognizedUnderAnotherMapping(t *testing.T) {
 func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	e.insert("a", 1, 10)
-	e.insert("a", 2, 10)
+	e.Insert("a", 1, 10)
+	e.Insert("a", 2, 10)
 	first := e.start(pollConfig)
 	e.wantUnpublished("")
 	noError(t, first.stop())
-	e.insert("a", 3, 10)
+	e.Insert("a", 3, 10)
 	e.interruptCommit(testkit.CommitLost)
-	stream, err := e.js.Stream(t.Context(), "OUTBOX")
+	stream, err := e.JS.Stream(t.Context(), "OUTBOX")
 	noError(t, err)
 	m, err := stream.GetMsg(t.Context(), 3)
 	noError(t, err)
-	noError(t, e.js.DeleteStream(t.Context(), "OUTBOX"))
-	e.nats.Stream(t, stream.CachedInfo().Config)
-	_, err = e.js.PublishMsg(t.Context(), &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
+	noError(t, e.JS.DeleteStream(t.Context(), "OUTBOX"))
+	e.NATS.Stream(t, stream.CachedInfo().Config)
+	_, err = e.JS.PublishMsg(t.Context(), &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data})
 	noError(t, err)
 
 	loss, err := accept.Check(t.Context(), e.load(pollConfig), slog.New(slog.DiscardHandler))

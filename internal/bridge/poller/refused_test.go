@@ -33,12 +33,12 @@ func TestUnsuitableTableIsReportedWithAFix(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			at := *e
 			at.t = t
-			testkit.Exec(t, e.url, c.broken)
+			testkit.Exec(t, e.URL, c.broken)
 			at.wantRefused(pollConfig, c.wantText, c.fix)
-			testkit.Exec(t, e.url, c.fix)
+			testkit.Exec(t, e.URL, c.fix)
 		})
 	}
-	testkit.Exec(t, e.url, insertOne)
+	testkit.Exec(t, e.URL, insertOne)
 	e.start(pollConfig)
 	e.wantMessages(1)
 }
@@ -57,7 +57,7 @@ const insertOne = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type,
 
 func (e *pollEnv) wantMessages(n uint64) {
 	e.t.Helper()
-	js := e.nats.JetStream(e.t)
+	js := e.NATS.JetStream(e.t)
 	testkit.Eventually(e.t, 20*time.Second, func() bool {
 		s, err := js.Stream(e.t.Context(), "OUTBOX")
 		return err == nil && s.CachedInfo().State.Msgs == n
@@ -67,7 +67,7 @@ func (e *pollEnv) wantMessages(n uint64) {
 func (e *pollEnv) waitForSlot() {
 	e.t.Helper()
 	testkit.Eventually(e.t, 20*time.Second, func() bool {
-		return testkit.Value[bool](e.t, e.url, "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE active AND confirmed_flush_lsn IS NOT NULL AND database = current_database())")
+		return testkit.Value[bool](e.t, e.URL, "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE active AND confirmed_flush_lsn IS NOT NULL AND database = current_database())")
 	}, "the slot is active")
 }
 
@@ -76,7 +76,7 @@ func TestSourceOfASlotIsNotPolled(t *testing.T) {
 	e.grant(slotConfig)
 	bridge := e.start(slotConfig)
 	e.waitForSlot()
-	testkit.Exec(t, e.url, insertOne)
+	testkit.Exec(t, e.URL, insertOne)
 	e.wantMessages(1)
 	if err := bridge.stop(); err != nil {
 		t.Error(err)
@@ -88,7 +88,7 @@ func TestSourceOfASlotIsNotPolled(t *testing.T) {
 
 func TestPolledSourceIsNotPublishedFromASlot(t *testing.T) {
 	e := newPollEnv(t)
-	testkit.Exec(t, e.url, insertOne)
+	testkit.Exec(t, e.URL, insertOne)
 	bridge := e.start(pollConfig)
 	e.wantMessages(1)
 	if err := bridge.stop(); err != nil {
@@ -96,7 +96,7 @@ func TestPolledSourceIsNotPublishedFromASlot(t *testing.T) {
 	}
 	e.grant(slotConfig)
 	e.wantRefused(slotConfig, `start source "app" with source.kind: wal: it is polled since`, "set source.kind: poll")
-	if n := testkit.Value[int](t, e.url, "SELECT count(*)::int FROM pg_replication_slots WHERE database = current_database()"); n != 0 {
+	if n := testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM pg_replication_slots WHERE database = current_database()"); n != 0 {
 		t.Errorf("%d slots were created", n)
 	}
 	e.wantMessages(1)
@@ -105,12 +105,12 @@ func TestPolledSourceIsNotPublishedFromASlot(t *testing.T) {
 // Two events of one aggregate have the same id, so NATS would refuse a batch that contains both.
 func TestReusedIDDoesNotStopPolling(t *testing.T) {
 	e := newPollEnv(t)
-	testkit.Exec(t, e.url, `ALTER TABLE outbox DROP CONSTRAINT outbox_pkey;
+	testkit.Exec(t, e.URL, `ALTER TABLE outbox DROP CONSTRAINT outbox_pkey;
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'busy', 'created' FROM generate_series(1, 1000);
 		UPDATE outbox SET id = (SELECT id FROM outbox WHERE seq = 801) WHERE seq = 901;
 		INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'other', 'created' FROM generate_series(1, 20)`)
 	e.start(pollConfig)
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
+		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NULL") == 0
 	}, "all rows are published")
 }

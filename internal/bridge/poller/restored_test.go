@@ -16,9 +16,9 @@ import (
 func TestMarkedRowIsMissingAlthoughItIsListedAsParked(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	e.insert("a", 1, 5000)
+	e.Insert("a", 1, 5000)
 	e.start(pollConfig)
-	testkit.Eventually(t, time.Minute, func() bool { return len(env.Parked(t, e.nats.URL(), "app")) == 1 }, "the row is parked")
+	testkit.Eventually(t, time.Minute, func() bool { return len(env.Parked(t, e.NATS.URL(), "app")) == 1 }, "the row is parked")
 	v, err := verify.New(e.load(pollConfig), slog.New(slog.DiscardHandler))
 	noError(t, err)
 	defer v.Close()
@@ -29,20 +29,20 @@ func TestMarkedRowIsMissingAlthoughItIsListedAsParked(t *testing.T) {
 			t.Errorf("%d rows are missing, want %d", found.Missing(), want)
 		}
 		noError(t, found.Close())
-		testkit.Exec(t, e.url, "UPDATE outbox SET published_at = now()")
+		testkit.Exec(t, e.URL, "UPDATE outbox SET published_at = now()")
 	}
 }
 
 func TestBucketDeletedBetweenSessionsIsReported(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	link, url := testkit.ProxyURL(t, e.nats.BridgeURL())
-	e.insert("a", 1, 10)
+	link, url := testkit.ProxyURL(t, e.NATS.BridgeURL())
+	e.Insert("a", 1, 10)
 	b := e.start(strings.Replace(pollConfig, "{{.NATS}}", url, 1))
 	e.wantUnpublished("")
 	link.Refuse()
 	testkit.Eventually(t, time.Minute, func() bool { return b.Resources.Health.Reported("session") }, "the session has ended")
-	noError(t, e.js.DeleteKeyValue(t.Context(), publish.ParkedBucket))
+	noError(t, e.JS.DeleteKeyValue(t.Context(), publish.ParkedBucket))
 	link.Heal()
 	if err := b.wait(); !publish.IsLoss(err) || !strings.Contains(err.Error(), publish.ParkedStream) {
 		t.Errorf("the bridge ends with %v, want the loss of the bucket", err)

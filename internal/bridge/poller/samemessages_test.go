@@ -110,7 +110,7 @@ func TestReusedUUIDGetsASuffix(t *testing.T) {
 			e := newSameRowsEnv(t, kind)
 			e.run()
 			for n := range 3 {
-				testkit.Exec(t, e.url, fmt.Sprintf(`DELETE FROM outbox;
+				testkit.Exec(t, e.URL, fmt.Sprintf(`DELETE FROM outbox;
 					INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type) VALUES (md5('')::uuid, 'order', 'a', '%d')`, n))
 				testkit.Eventually(t, time.Minute, func() bool { return len(e.messages("")) == n+1 }, "event %d is stored under an id of its own", n)
 			}
@@ -122,7 +122,6 @@ func TestReusedUUIDGetsASuffix(t *testing.T) {
 type sameRowsEnv struct {
 	*pollEnv
 	kind, config string
-	js           jetstream.JetStream
 }
 
 // newSameRowsEnv returns a sameRowsEnv for a kind: slot, or polling with mark or delete.
@@ -134,29 +133,27 @@ func newSameRowsEnv(t *testing.T, kind string) *sameRowsEnv {
 	if kind == "slot" {
 		config = sameRowsConfig + "source: {name: app}\nslot: {snapshot: publish, name: " + testkit.Value[string](t, url, "SELECT current_database()::text") + "}\n"
 	}
-	e := &sameRowsEnv{pollEnv: newPollEnvFor(t, url, config), kind: kind, config: config}
-	e.js = e.nats.JetStream(t)
-	return e
+	return &sameRowsEnv{pollEnv: newPollEnvFor(t, url, config), kind: kind, config: config}
 }
 
 // run starts a bridge, and waits until later rows are not part of its first copy.
 func (e *sameRowsEnv) run() {
 	e.start(e.config)
 	testkit.Eventually(e.t, time.Minute, func() bool {
-		_, err := e.js.Stream(e.t.Context(), "OUTBOX")
-		return err == nil && (e.kind != "slot" || testkit.Value[bool](e.t, e.url,
+		_, err := e.JS.Stream(e.t.Context(), "OUTBOX")
+		return err == nil && (e.kind != "slot" || testkit.Value[bool](e.t, e.URL,
 			"SELECT count(*) > 0 FROM pg_replication_slots WHERE database = current_database() AND active AND confirmed_flush_lsn IS NOT NULL"))
 	}, "the bridge runs")
 }
 
 func (e *sameRowsEnv) live() map[string]string {
 	e.run()
-	testkit.Exec(e.t, e.url, sameRows)
+	testkit.Exec(e.t, e.URL, sameRows)
 	return e.await("", func() {})
 }
 
 func (e *sameRowsEnv) copied() map[string]string {
-	testkit.Exec(e.t, e.url, sameRows)
+	testkit.Exec(e.t, e.URL, sameRows)
 	e.run()
 	return e.await("", func() {})
 }
@@ -164,16 +161,16 @@ func (e *sameRowsEnv) copied() map[string]string {
 func (e *sameRowsEnv) released() map[string]string {
 	e.run()
 	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgSize = 10 })
-	testkit.Exec(e.t, e.url, sameRows)
+	testkit.Exec(e.t, e.URL, sameRows)
 	isParked := func(r *parking.Row) bool { return r.State == parking.Parked }
 	const aggregates = 13
 	testkit.Eventually(e.t, time.Minute, func() bool {
-		return len(slices.DeleteFunc(env.Parked(e.t, e.nats.URL(), "app"), func(r *parking.Row) bool { return !isParked(r) })) >= aggregates
+		return len(slices.DeleteFunc(env.Parked(e.t, e.NATS.URL(), "app"), func(r *parking.Row) bool { return !isParked(r) })) >= aggregates
 	}, "a row of each aggregate is parked")
 	e.editStream(func(c *jetstream.StreamConfig) { c.MaxMsgSize = -1 })
 	return e.await("", func() {
-		if slices.ContainsFunc(env.Parked(e.t, e.nats.URL(), "app"), isParked) {
-			env.RequestParked(e.t, e.nats.URL(), "app", parking.Retry, isParked)
+		if slices.ContainsFunc(env.Parked(e.t, e.NATS.URL(), "app"), isParked) {
+			env.RequestParked(e.t, e.NATS.URL(), "app", parking.Retry, isParked)
 		}
 	})
 }
@@ -183,14 +180,14 @@ func (e *sameRowsEnv) repaired() map[string]string {
 	e.run()
 	// Before the first message: a server that holds ids already may keep its timer for the old window.
 	e.editStream(func(c *jetstream.StreamConfig) { c.Duplicates = 100 * time.Millisecond })
-	testkit.Exec(e.t, e.url, sameRows)
+	testkit.Exec(e.t, e.URL, sameRows)
 	keys := map[string][]string{}
 	for text := range e.await("", func() {}) {
 		if id, _ := event.ParseMsgID(text); !id.Left {
 			keys[id.Table] = append(keys[id.Table], id.Key)
 		}
 	}
-	conn, err := publish.Connect(e.t.Context(), publish.Config{Name: "operator", URL: e.nats.URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	conn, err := publish.Connect(e.t.Context(), publish.Config{Name: "operator", URL: e.NATS.URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
 	e.check(err)
 	defer conn.Close()
 	asked, err := parking.Publishing(e.t.Context(), conn, "app")
@@ -240,7 +237,7 @@ func (e *sameRowsEnv) await(late string, step func()) (all map[string]string) {
 
 // messages returns the messages with a value of Tidegate-Late, or all if late is empty.
 func (e *sameRowsEnv) messages(late string) map[string]string {
-	st, err := e.js.Stream(e.t.Context(), "OUTBOX")
+	st, err := e.JS.Stream(e.t.Context(), "OUTBOX")
 	e.check(err)
 	all := map[string]string{}
 	for seq := range st.CachedInfo().State.LastSeq {
@@ -265,11 +262,11 @@ func messageText(subject string, header nats.Header, body []byte) string {
 }
 
 func (e *sameRowsEnv) editStream(edit func(*jetstream.StreamConfig)) {
-	st, err := e.js.Stream(e.t.Context(), "OUTBOX")
+	st, err := e.JS.Stream(e.t.Context(), "OUTBOX")
 	e.check(err)
 	config := st.CachedInfo().Config
 	edit(&config)
-	_, err = e.js.UpdateStream(e.t.Context(), config)
+	_, err = e.JS.UpdateStream(e.t.Context(), config)
 	e.check(err)
 }
 

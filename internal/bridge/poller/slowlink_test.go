@@ -13,10 +13,10 @@ import (
 func TestInterruptedBatchEndsOnASlowLink(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	e.insert("a", 1, 10)
+	e.Insert("a", 1, 10)
 	e.interruptCommit(testkit.CommitLost)
-	e.insert("a", 2, 10)
-	link, url := testkit.ProxyURL(t, e.nats.BridgeURL())
+	e.Insert("a", 2, 10)
+	link, url := testkit.ProxyURL(t, e.NATS.BridgeURL())
 	link.Slow(20*time.Millisecond, 0)
 	e.start(strings.Replace(pollConfig, "{{.NATS}}", url, 1))
 	e.wantUnpublished("")

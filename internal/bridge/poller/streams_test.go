@@ -18,27 +18,27 @@ func noError(t *testing.T, err error) {
 
 func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 	t.Parallel()
-	purge := func(e *parkingEnv, _ string) {
-		s, err := e.js.Stream(e.t.Context(), "OUTBOX")
+	purge := func(e *pollEnv, _ string) {
+		s, err := e.JS.Stream(e.t.Context(), "OUTBOX")
 		noError(e.t, err)
 		noError(e.t, s.Purge(e.t.Context()))
 	}
-	remove := func(e *parkingEnv, _ string) { noError(e.t, e.js.DeleteStream(e.t.Context(), "OUTBOX")) }
-	refill := func(e *parkingEnv, _ string) {
+	remove := func(e *pollEnv, _ string) { noError(e.t, e.JS.DeleteStream(e.t.Context(), "OUTBOX")) }
+	refill := func(e *pollEnv, _ string) {
 		remove(e, "")
-		e.setMaxMsgSize(1000)
+		e.SetMaxMsgSize(1000)
 		for range 5 {
-			_, err := e.js.Publish(e.t.Context(), "outbox.other", nil)
+			_, err := e.JS.Publish(e.t.Context(), "outbox.other", nil)
 			noError(e.t, err)
 		}
 	}
 	for name, c := range map[string]struct {
-		lose           func(e *parkingEnv, backup string)
+		lose           func(e *pollEnv, backup string)
 		published      string
 		stopped, quick bool
 	}{
-		"restored":                {lose: func(e *parkingEnv, backup string) { e.nats.Restore(e.t, backup) }, published: "mark", quick: true},
-		"wiped":                   {lose: func(e *parkingEnv, _ string) { e.nats.Restore(e.t, e.t.TempDir()) }, published: "delete"},
+		"restored":                {lose: func(e *pollEnv, backup string) { e.NATS.Restore(e.t, backup) }, published: "mark", quick: true},
+		"wiped":                   {lose: func(e *pollEnv, _ string) { e.NATS.Restore(e.t, e.t.TempDir()) }, published: "delete"},
 		"purged":                  {lose: purge, published: "mark"},
 		"deleted":                 {lose: remove, published: "delete"},
 		"recreated":               {lose: refill, published: "delete"},
@@ -54,11 +54,11 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 			e, config := newParkingEnv(t), pollConfig+"poll: {published: "+c.published+"}\n"
 			e.grant(config)
 			b := e.start(config)
-			e.insert("a", 1, 10)
+			e.Insert("a", 1, 10)
 			e.wantUnpublished("")
-			backup := e.nats.Backup(t)
-			e.js = e.nats.JetStream(t)
-			e.insert("a", 2, 10)
+			backup := e.NATS.Backup(t)
+			e.JS = e.NATS.JetStream(t)
+			e.Insert("a", 2, 10)
 			e.wantUnpublished("")
 			if c.stopped {
 				noError(t, b.stop())
@@ -67,7 +67,7 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 			if !c.stopped && !publish.IsLoss(b.wait()) {
 				t.Fatal("the running bridge does not report the loss")
 			}
-			e.insert("b", 3, 10)
+			e.Insert("b", 3, 10)
 			if err := e.start(config).wait(); !publish.IsLoss(err) {
 				t.Fatalf("the next start ends with %v, want the loss", err)
 			}
@@ -81,7 +81,7 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 			}
 			noError(t, a.Apply(t.Context()))
 			b = e.start(config)
-			e.insert("a", 4, 10)
+			e.Insert("a", 4, 10)
 			e.wantUnpublished("")
 			noError(t, b.stop())
 		})

@@ -19,8 +19,8 @@ func withOwnStream(t *testing.T, c jetstream.StreamConfig, test func(e *pollEnv,
 	for kind, text := range map[string]string{"wal": slotConfig, "poll": pollConfig} {
 		t.Run(kind, func(t *testing.T) {
 			e := newPollEnvFor(t, testkit.SharedPostgres(t).PlainDatabase(t), text)
-			test(e, e.nats.Stream(t, c), func() *bridge {
-				b := e.start(strings.Replace(text, "{{.NATS}}", e.nats.URL(), 1)) // this user may list consumers
+			test(e, e.NATS.Stream(t, c), func() *bridge {
+				b := e.start(strings.Replace(text, "{{.NATS}}", e.NATS.URL(), 1)) // this user may list consumers
 				if kind == "wal" {
 					e.waitForSlot()
 				}
@@ -39,7 +39,7 @@ func TestRowsWaitForAConsumerOfAnInterestStream(t *testing.T) {
 			}
 		}
 		insert := func(kind string) {
-			testkit.Exec(t, e.url, fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
+			testkit.Exec(t, e.URL, fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 				SELECT '%s', n %% 50, 'e', '{}' FROM generate_series(1, 100) n`, kind))
 		}
 		consume("order")
@@ -62,11 +62,11 @@ func TestRowsWaitForAConsumerOfAnInterestStream(t *testing.T) {
 func TestChangedStreamSettingsAreNoticed(t *testing.T) {
 	withOwnStream(t, jetstream.StreamConfig{}, func(e *pollEnv, s jetstream.Stream, start func() *bridge) {
 		t, b := e.t, start()
-		testkit.Exec(t, e.url, insertOne)
+		testkit.Exec(t, e.URL, insertOne)
 		e.wantMessages(1)
 		c := s.CachedInfo().Config
 		c.NoAck = true
-		if _, err := e.nats.JetStream(t).UpdateStream(t.Context(), c); err != nil {
+		if _, err := e.NATS.JetStream(t).UpdateStream(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 		if err := b.wait(); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "does not acknowledge") {

@@ -17,7 +17,7 @@ import (
 // insertRows inserts rows one after another until stop is called. stop returns the number of rows.
 func (e *pollEnv) insertRows() (stop func() int) {
 	ctx, cancel := context.WithCancel(context.Background())
-	conn := testkit.Connect(e.t, e.url)
+	conn := testkit.Connect(e.t, e.URL)
 	var (
 		writing sync.WaitGroup
 		n       int
@@ -39,7 +39,7 @@ func (e *pollEnv) insertRows() (stop func() int) {
 
 func (e *pollEnv) deleteKey(bucket, key string) {
 	e.t.Helper()
-	kv, err := e.nats.JetStream(e.t).KeyValue(e.t.Context(), bucket)
+	kv, err := e.NATS.JetStream(e.t).KeyValue(e.t.Context(), bucket)
 	if err == nil {
 		err = kv.Delete(e.t.Context(), key)
 	}
@@ -56,7 +56,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	e.waitForSlot()
 	stop := e.insertRows()
 	defer stop()
-	js := e.nats.JetStream(t)
+	js := e.NATS.JetStream(t)
 	waitForMore := func(by uint64) {
 		t.Helper()
 		from := uint64(0)
@@ -75,7 +75,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	}
 	waitForMore(50)
 
-	session := testkit.Connect(t, e.url)
+	session := testkit.Connect(t, e.URL)
 	do := func(sql string, args ...any) {
 		t.Helper()
 		if _, err := session.Exec(t.Context(), sql, args...); err != nil {
@@ -89,7 +89,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 30*time.Second, func() bool {
-		return testkit.Value[bool](t, e.url, "SELECT confirmed_flush_lsn >= $1::text::pg_lsn FROM pg_replication_slots WHERE slot_name = 'tidegate'", lsn)
+		return testkit.Value[bool](t, e.URL, "SELECT confirmed_flush_lsn >= $1::text::pg_lsn FROM pg_replication_slots WHERE slot_name = 'tidegate'", lsn)
 	}, "the slot is confirmed up to %s", lsn)
 	if err := slot.stop(); err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	do("UPDATE public.outbox SET published_at = now() WHERE published_at IS NULL")
 	do("COMMIT")
 	testkit.Eventually(t, 10*time.Second, func() bool {
-		return testkit.Value[bool](t, e.url, "SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'tidegate'")
+		return testkit.Value[bool](t, e.URL, "SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'tidegate'")
 	}, "the slot is inactive")
 	do("SELECT pg_drop_replication_slot('tidegate')")
 	e.deleteKey("tidegate", "app")
@@ -106,7 +106,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	e.start(pollConfig)
 	waitForMore(50)
 	stop()
-	testkit.AllStored(t, 20*time.Second, e.url, e.nats, "OUTBOX", audit.Outbox("app"))
+	testkit.AllStored(t, 20*time.Second, e.URL, e.NATS, "OUTBOX", audit.Outbox("app"))
 }
 
 // TestSwitchFromPollingToSlotPublishesEveryRowOnce follows docs/polling.md while the application writes.
@@ -116,12 +116,12 @@ func TestSwitchFromPollingToSlotPublishesEveryRowOnce(t *testing.T) {
 	defer stop()
 	polling := e.start(pollConfig)
 	testkit.Eventually(t, 20*time.Second, func() bool {
-		return testkit.Value[int](t, e.url, "SELECT count(*)::int FROM outbox WHERE published_at IS NOT NULL") > 50
+		return testkit.Value[int](t, e.URL, "SELECT count(*)::int FROM outbox WHERE published_at IS NOT NULL") > 50
 	}, "rows are polled")
 	if err := polling.stop(); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Exec(t, e.url, "DELETE FROM public.outbox WHERE published_at IS NOT NULL")
+	testkit.Exec(t, e.URL, "DELETE FROM public.outbox WHERE published_at IS NOT NULL")
 	e.deleteKey("tidegate_parked", "poll.app.polled")
 
 	text := strings.Replace(slotConfig, "snapshot: skip", "snapshot: publish", 1)
@@ -130,7 +130,7 @@ func TestSwitchFromPollingToSlotPublishesEveryRowOnce(t *testing.T) {
 	e.waitForSlot()
 	n := uint64(stop())
 	e.wantMessages(n)
-	consumer, err := e.nats.JetStream(t).OrderedConsumer(t.Context(), "OUTBOX", jetstream.OrderedConsumerConfig{HeadersOnly: true})
+	consumer, err := e.NATS.JetStream(t).OrderedConsumer(t.Context(), "OUTBOX", jetstream.OrderedConsumerConfig{HeadersOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,16 +16,16 @@ func TestBatchYieldsToTheApplication(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newParkingEnv(t)
-			e.insert("a", 1, 10)
-			e.insert("a", 2, 10)
-			app := testkit.Connect(t, e.url)
+			e.Insert("a", 1, 10)
+			e.Insert("a", 2, 10)
+			app := testkit.Connect(t, e.URL)
 			_, err := app.Exec(t.Context(), "BEGIN; "+steps[0])
 			noError(t, err)
 			e.start(pollConfig)
 			// A session looks for a deadlock once, after a second. From then on the application would be the victim.
 			var since time.Time
 			testkit.Eventually(t, time.Minute, func() bool {
-				waits := testkit.Value[bool](t, e.url, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')")
+				waits := testkit.Value[bool](t, e.URL, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')")
 				if waits && since.IsZero() {
 					since = time.Now()
 				}
@@ -34,7 +34,7 @@ func TestBatchYieldsToTheApplication(t *testing.T) {
 			_, err = app.Exec(t.Context(), steps[1]+"; COMMIT")
 			noError(t, err)
 			e.wantUnpublished("")
-			e.wantEvents("a", "1 2")
+			e.WantEvents("a", "1 2")
 		})
 	}
 }
@@ -42,11 +42,11 @@ func TestBatchYieldsToTheApplication(t *testing.T) {
 func TestDroppedUnmappedColumnDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
-	testkit.Exec(t, e.url, "ALTER TABLE outbox ADD extra text")
-	e.insert("a", 1, 10)
+	testkit.Exec(t, e.URL, "ALTER TABLE outbox ADD extra text")
+	e.Insert("a", 1, 10)
 	e.start(pollConfig)
 	e.wantUnpublished("")
-	testkit.Exec(t, e.url, "ALTER TABLE outbox DROP extra")
-	e.insert("a", 2, 10)
-	e.wantEvents("a", "1 2")
+	testkit.Exec(t, e.URL, "ALTER TABLE outbox DROP extra")
+	e.Insert("a", 2, 10)
+	e.WantEvents("a", "1 2")
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // insertConcurrently inserts rows from three connections until end is called, in transactions of one to eight rows. Some transactions
@@ -94,16 +95,16 @@ func TestFaultsLoseDuplicateOrReorderNothing(t *testing.T) {
 	t.Parallel()
 	pg := testkit.Postgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
-	b := start(t, cfg)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
+	b := inprocess.Start(t, cfg)
 	js := nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	end := insertConcurrently(t, url)
 	progress := func() {
-		stored := messages(t, js, "OUTBOX")
-		testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, js, "OUTBOX") > stored+50 }, "more rows are stored")
+		stored := inprocess.Messages(t, js, "OUTBOX")
+		testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") > stored+50 }, "more rows are stored")
 	}
 	progress()
 	for _, fault := range faults {
@@ -113,7 +114,7 @@ func TestFaultsLoseDuplicateOrReorderNothing(t *testing.T) {
 	}
 	end()
 	t.Log(testkit.AllStored(t, 30*time.Second, url, nats, "OUTBOX", audit.Outbox("app")))
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

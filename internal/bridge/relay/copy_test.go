@@ -1,7 +1,6 @@
 package relay_test
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -12,40 +11,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
-
-// stored returns the messages of a subject in the order of the stream.
-func stored(t *testing.T, js jetstream.JetStream, subject string) (all []jetstream.Msg) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	consumer, err := js.OrderedConsumer(ctx, "OUTBOX", jetstream.OrderedConsumerConfig{FilterSubjects: []string{subject}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	info, err := consumer.Info(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream, err := consumer.Messages()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stream.Stop()
-	for range info.NumPending {
-		m, err := stream.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, m)
-	}
-	return all
-}
 
 // storedIDs returns the outbox ids of a subject's messages in the order of the stream.
 func storedIDs(t *testing.T, js jetstream.JetStream, subject string) (ids []string) {
 	t.Helper()
-	for _, m := range stored(t, js, subject) {
+	for _, m := range inprocess.Stored(t, js, subject) {
 		ids = append(ids, m.Headers().Get(event.HeaderID))
 	}
 	return ids
@@ -56,43 +28,43 @@ func TestInterruptedInitialCopyPublishesEveryRowOnce(t *testing.T) {
 	testkit.Long(t)
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	const rows = 40_000
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'o' || i % 2, 'placed' FROM generate_series(1, $1) i", rows)
-	text := strings.Replace(eventConfig, "duplicate_window: 2s", "duplicate_window: 100ms", 1) + "slot: {snapshot: publish}\n"
-	cfg := leastPrivilegeConfig(t, pg, url, nats, text)
+	text := strings.Replace(inprocess.Config, "duplicate_window: 2s", "duplicate_window: 100ms", 1) + "slot: {snapshot: publish}\n"
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, text)
 	js := nats.JetStream(t)
 	cuts := []struct {
 		name string
-		cut  func(b *bridge)
+		cut  func(b *inprocess.Bridge)
 	}{
-		{"connections terminated", func(*bridge) {
+		{"connections terminated", func(*inprocess.Bridge) {
 			testkit.Exec(t, url, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'tidegate%'")
 		}},
-		{"NATS killed", func(*bridge) {
+		{"NATS killed", func(*inprocess.Bridge) {
 			nats.Kill9(t)
 			nats.Start(t)
 		}},
-		{"bridge stopped", func(b *bridge) {
-			if err := b.end(t); err != nil {
+		{"bridge stopped", func(b *inprocess.Bridge) {
+			if err := b.End(t); err != nil {
 				t.Fatal(err)
 			}
 		}},
 	}
-	b := start(t, cfg)
+	b := inprocess.Start(t, cfg)
 	for _, c := range cuts {
-		stored := messages(t, js, "OUTBOX")
-		testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, js, "OUTBOX") > stored+500 }, "the copy continues")
-		t.Log(c.name, "at", messages(t, js, "OUTBOX"))
+		stored := inprocess.Messages(t, js, "OUTBOX")
+		testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") > stored+500 }, "the copy continues")
+		t.Log(c.name, "at", inprocess.Messages(t, js, "OUTBOX"))
 		testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', 'o' || i % 2, 'moved' FROM generate_series(1, 50) i")
 		c.cut(b)
 		select {
-		case err := <-b.done:
+		case err := <-b.Done:
 			if err != nil {
 				t.Fatal(err)
 			}
-			b = start(t, cfg)
+			b = inprocess.Start(t, cfg)
 		default:
 		}
 	}
@@ -101,7 +73,7 @@ func TestInterruptedInitialCopyPublishesEveryRowOnce(t *testing.T) {
 	if stored := storedIDs(t, js, "outbox.order.o0"); !slices.Equal(stored, committed) {
 		t.Errorf("the %d rows of an aggregate are not stored in commit order", len(committed))
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // driftEnv is a bridge that has published one row and confirmed everything before it.
 type driftEnv struct {
-	*bridge
+	*inprocess.Bridge
 	url  string
 	nats *testkit.NATSServer
 	js   jetstream.JetStream
@@ -29,21 +30,21 @@ type driftEnv struct {
 func newDriftEnv(t *testing.T, table string, expect ...string) *driftEnv {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
-	d := &driftEnv{url: pg.Database(t), nats: leastPrivilegeNATS(t)}
+	d := &driftEnv{url: pg.Database(t), nats: inprocess.LeastPrivilegeNATS(t)}
 	testkit.Exec(t, d.url, table)
 	d.js = d.nats.JetStream(t)
 	name := testkit.Value[string](t, d.url, "SELECT current_database()::text")
-	d.cfg = leastPrivilegeConfig(t, pg, d.url, d.nats, eventConfig+"slot: {snapshot: publish, name: "+name+"}\n", expect...)
+	d.cfg = inprocess.LeastPrivilegeConfig(t, pg, d.url, d.nats, inprocess.Config+"slot: {snapshot: publish, name: "+name+"}\n", expect...)
 	d.run(t)
 	testkit.Exec(t, d.url, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") == 1 }, "the row is stored")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 1 }, "the row is stored")
 	return d
 }
 
 func (d *driftEnv) run(t *testing.T) {
 	t.Helper()
-	d.bridge = start(t, d.cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, d.url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	d.Bridge = inprocess.Start(t, d.cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, d.url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 }
 
 // execInTx executes statements in one transaction, and returns an LSN before its commit.
@@ -77,7 +78,7 @@ func parseLSN(t *testing.T, text string) decoder.LSN {
 func (d *driftEnv) wantDrift(t *testing.T, before decoder.LSN, wantText string) error {
 	t.Helper()
 	began := time.Now()
-	err := d.wait(t, 5*time.Second)
+	err := d.Wait(t, 5*time.Second)
 	t.Logf("after %s: %v\n%s", time.Since(began).Round(time.Millisecond), err, exitcode.Hint(err))
 	if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), wantText) || exitcode.Hint(err) == "" {
 		t.Fatalf("ended with code %d, want a drift error that contains %q", exitcode.Code(err), wantText)
@@ -103,13 +104,13 @@ func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 		testkit.Exec(t, d.url, sql)
 	}
 	if accepted != "" {
-		acceptAll(t, d.cfg, "may be missing in the stream")
+		inprocess.AcceptAll(t, d.cfg, "may be missing in the stream")
 	}
 	d.run(t)
-	stored := messages(t, d.js, "OUTBOX")
+	stored := inprocess.Messages(t, d.js, "OUTBOX")
 	testkit.Exec(t, d.url, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") > stored }, "a row is stored after the repair")
-	if err := d.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > stored }, "a row is stored after the repair")
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -125,16 +126,16 @@ const partitionedTable = `CREATE TABLE outbox (
 func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ table, sql, wantText string }{
-		"publication dropped":       {outboxTable, "DROP PUBLICATION tidegate", "publication tidegate: it does not exist"},
-		"other table":               {outboxTable, "CREATE TABLE other (a int); ALTER PUBLICATION tidegate SET TABLE other", "does not publish public.outbox"},
-		"inserts not published":     {outboxTable, "ALTER PUBLICATION tidegate SET (publish = 'update')", "does not publish inserts"},
-		"table recreated":           {outboxTable, "DROP TABLE outbox; " + outboxTable, "does not publish public.outbox"},
-		"table recreated and added": {outboxTable, "DROP TABLE outbox; " + outboxTable + "; ALTER PUBLICATION tidegate ADD TABLE outbox", "table public.outbox: it was replaced"},
-		"row filter":                {outboxTable, "ALTER PUBLICATION tidegate SET TABLE outbox WHERE (event_type <> 'placed')", "publishes only the rows"},
-		"altered and altered back":  {outboxTable, "ALTER PUBLICATION tidegate SET (publish = 'update'); ALTER PUBLICATION tidegate SET (publish = 'insert')", "publication tidegate: it was altered"},
+		"publication dropped":       {inprocess.OutboxTable, "DROP PUBLICATION tidegate", "publication tidegate: it does not exist"},
+		"other table":               {inprocess.OutboxTable, "CREATE TABLE other (a int); ALTER PUBLICATION tidegate SET TABLE other", "does not publish public.outbox"},
+		"inserts not published":     {inprocess.OutboxTable, "ALTER PUBLICATION tidegate SET (publish = 'update')", "does not publish inserts"},
+		"table recreated":           {inprocess.OutboxTable, "DROP TABLE outbox; " + inprocess.OutboxTable, "does not publish public.outbox"},
+		"table recreated and added": {inprocess.OutboxTable, "DROP TABLE outbox; " + inprocess.OutboxTable + "; ALTER PUBLICATION tidegate ADD TABLE outbox", "table public.outbox: it was replaced"},
+		"row filter":                {inprocess.OutboxTable, "ALTER PUBLICATION tidegate SET TABLE outbox WHERE (event_type <> 'placed')", "publishes only the rows"},
+		"altered and altered back":  {inprocess.OutboxTable, "ALTER PUBLICATION tidegate SET (publish = 'update'); ALTER PUBLICATION tidegate SET (publish = 'insert')", "publication tidegate: it was altered"},
 		"published by partition":    {partitionedTable, "ALTER PUBLICATION tidegate SET (publish_via_partition_root = false)", "does not publish public.outbox under that name"},
 		"one partition only":        {partitionedTable, "ALTER PUBLICATION tidegate SET TABLE outbox_all", "does not publish public.outbox"},
-		"child table by INHERITS":   {outboxTable, "CREATE TABLE outbox_eu () INHERITS (outbox)", "not published: public.outbox_eu"},
+		"child table by INHERITS":   {inprocess.OutboxTable, "CREATE TABLE outbox_eu () INHERITS (outbox)", "not published: public.outbox_eu"},
 		"unlogged partition":        {partitionedTable, "CREATE UNLOGGED TABLE outbox_fast PARTITION OF outbox FOR VALUES FROM ('2200-01-01') TO ('2300-01-01')", "outbox_fast is unlogged"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,14 +162,14 @@ func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
 // From PostgreSQL 13 to 17, a slot cannot get past a row that was written while the publication did not exist.
 func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	before := d.execInTx(t, "DROP PUBLICATION tidegate; "+insertRow)
 	testkit.Exec(t, d.url, insertRow)
 	err := d.wantDrift(t, before, "publication tidegate")
 	sql, _, _ := strings.Cut(exitcode.Hint(err), ";")
 	testkit.Exec(t, d.url, sql)
-	acceptAll(t, d.cfg, "it was dropped and recreated")
-	d.bridge = start(t, d.cfg)
+	inprocess.AcceptAll(t, d.cfg, "it was dropped and recreated")
+	d.Bridge = inprocess.Start(t, d.cfg)
 	stuck := d.wantDrift(t, before, "does not exist at the slot's position")
 	if hint := exitcode.Hint(stuck); !strings.Contains(hint, "has to be replaced") || !strings.Contains(hint, "tidegate recover") {
 		t.Fatalf("hint: %s", hint)
@@ -182,8 +183,8 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.run(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") >= 3 }, "the rows are published again")
-	if err := d.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") >= 3 }, "the rows are published again")
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -192,9 +193,9 @@ func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 func TestDriftHintFindsEveryMissingRowUnderLoad(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	end := insertConcurrently(t, d.url)
-	testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, d.js, "OUTBOX") > 200 }, "more rows are stored")
+	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > 200 }, "more rows are stored")
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	rows := func() int { return testkit.Value[int](t, d.url, "SELECT count(*)::int FROM outbox") }
 	was := rows()
@@ -202,11 +203,11 @@ func TestDriftHintFindsEveryMissingRowUnderLoad(t *testing.T) {
 	testkit.Exec(t, d.url, "ALTER PUBLICATION tidegate SET (publish = 'insert')")
 	err := d.wantDrift(t, before, "publication tidegate")
 	end()
-	acceptAll(t, d.cfg, "may be missing in the stream")
+	inprocess.AcceptAll(t, d.cfg, "may be missing in the stream")
 	d.run(t)
 	testkit.Exec(t, d.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', 'last', 'placed')")
 	stored := idsUntil(t, d.js, "last")
-	if err := d.end(t); err != nil {
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 	query := regexp.MustCompile(`SELECT \* (FROM "public"."outbox" WHERE "created_at" >= '[^']+')`).FindStringSubmatch(exitcode.Hint(err))
@@ -252,7 +253,7 @@ func idsUntil(t *testing.T, js jetstream.JetStream, until string) map[string]boo
 
 func TestHarmlessSchemaChangesDoNotStopTheBridge(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	for i, sql := range []string{
 		"CREATE TABLE other (a int); ALTER PUBLICATION tidegate ADD TABLE other", "ALTER PUBLICATION tidegate DROP TABLE other",
 		"CREATE INDEX ON outbox (aggregate_id)", "ALTER TABLE outbox ADD COLUMN more text", "GRANT SELECT ON outbox TO public",
@@ -261,13 +262,13 @@ func TestHarmlessSchemaChangesDoNotStopTheBridge(t *testing.T) {
 		testkit.Exec(t, d.url, insertRow)
 		end := parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text"))
 		testkit.Eventually(t, 20*time.Second, func() bool {
-			return slots(t, d.url, fmt.Sprintf("confirmed_flush_lsn >= '%s'", end)) == 1
+			return inprocess.Slots(t, d.url, fmt.Sprintf("confirmed_flush_lsn >= '%s'", end)) == 1
 		}, "everything is confirmed after %s", sql)
-		if n := messages(t, d.js, "OUTBOX"); n != uint64(i+2) {
+		if n := inprocess.Messages(t, d.js, "OUTBOX"); n != uint64(i+2) {
 			t.Fatalf("%d messages after %s", n, sql)
 		}
 	}
-	if err := d.end(t); err != nil {
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -275,14 +276,14 @@ func TestHarmlessSchemaChangesDoNotStopTheBridge(t *testing.T) {
 // The change is in the WAL but not visible yet. Rows after it may be incomplete, so they are stored but not confirmed.
 func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	conn := testkit.Connect(t, d.url)
 	if _, err := conn.Exec(t.Context(), "BEGIN; ALTER PUBLICATION tidegate SET (publish = 'update')"); err != nil {
 		t.Fatal(err)
 	}
 	before := parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text"))
 	testkit.Exec(t, d.url, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
 	if _, err := conn.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +294,7 @@ func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 // A stream that no longer covers the subject does not acknowledge, just like one that is electing a leader.
 func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	narrow := func(subjects ...string) {
 		st, err := d.js.Stream(t.Context(), "OUTBOX")
 		if err != nil {
@@ -315,8 +316,8 @@ func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	d.wantDrift(t, before, "OUTBOX")
 	narrow(whole...)
 	d.run(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
-	if err := d.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

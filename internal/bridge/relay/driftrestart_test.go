@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 const alteredAndBack = "ALTER PUBLICATION tidegate SET (publish = 'update'); ALTER PUBLICATION tidegate SET (publish = 'insert')"
@@ -65,8 +66,8 @@ func (d *driftEnv) lastDriftCheck(t *testing.T) decoder.LSN {
 // Neither a restart by a supervisor nor a takeover by a standby clears drift. Only tidegate accept does.
 func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
-	standby := start(t, d.cfg)
+	d := newDriftEnv(t, inprocess.OutboxTable)
+	standby := inprocess.Start(t, d.cfg)
 	testkit.Eventually(t, 20*time.Second, func() bool {
 		return testkit.Value[int](t, d.url, "SELECT count(*)::int FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%_standby'") == 1
 	}, "one instance is a standby")
@@ -77,8 +78,8 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 	if from > before {
 		t.Errorf("the window begins at %s, which is after the change at %s", from, before)
 	}
-	for what, b := range map[string]*bridge{"standby": standby, "new instance": start(t, d.cfg)} {
-		err := b.wait(t, 20*time.Second)
+	for what, b := range map[string]*inprocess.Bridge{"standby": standby, "new instance": inprocess.Start(t, d.cfg)} {
+		err := b.Wait(t, 20*time.Second)
 		t.Logf("the %s: %v", what, err)
 		if _, again := riskWindow(t, err); exitcode.Code(err) != exitcode.Drift || again != text {
 			t.Errorf("the %s ended with %d, its window begins at %s, and not at %s", what, exitcode.Code(err), again, text)
@@ -87,12 +88,12 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 			t.Errorf("the hint of the %s does not contain the commands: %s", what, hint)
 		}
 	}
-	acceptAll(t, d.cfg, "between "+text)
-	stored := messages(t, d.js, "OUTBOX")
+	inprocess.AcceptAll(t, d.cfg, "between "+text)
+	stored := inprocess.Messages(t, d.js, "OUTBOX")
 	d.run(t)
 	testkit.Exec(t, d.url, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") > stored }, "it continues")
-	if err := d.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") > stored }, "it continues")
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -102,7 +103,7 @@ func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
 	t.Parallel()
 	const second = "outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}, {table: public.more, kind: event, stream: OUTBOX}]"
 	const one = "outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}]"
-	makeMore := strings.Replace(outboxTable, "TABLE outbox", "TABLE more", 1)
+	makeMore := strings.Replace(inprocess.OutboxTable, "TABLE outbox", "TABLE more", 1)
 	for name, tc := range map[string]struct {
 		sql, outboxes string
 		drift         string // "" means that the bridge continues
@@ -120,21 +121,21 @@ func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d := newDriftEnv(t, outboxTable)
+			d := newDriftEnv(t, inprocess.OutboxTable)
 			d.waitForDriftCheck(t)
-			if err := d.end(t); err != nil {
+			if err := d.End(t); err != nil {
 				t.Fatal(err)
 			}
 			lastCheck := d.lastDriftCheck(t)
 			rows := testkit.Value[int](t, d.url, "SELECT count(*)::int FROM outbox")
 			testkit.Exec(t, d.url, tc.sql)
-			text := strings.Replace(eventConfig, one, tc.outboxes, 1) + "slot: {name: " + d.cfg.Slot.Name + "}\n"
-			d.cfg = load(t, text, map[string]string{"PG": d.url, "NATS": d.nats.URL()})
+			text := strings.Replace(inprocess.Config, one, tc.outboxes, 1) + "slot: {name: " + d.cfg.Slot.Name + "}\n"
+			d.cfg = inprocess.Load(t, text, map[string]string{"PG": d.url, "NATS": d.nats.URL()})
 			if tc.drift == "" {
 				d.restartAndCheck(t, rows, tc.outboxes == second)
 				return
 			}
-			err := start(t, d.cfg).wait(t, 20*time.Second)
+			err := inprocess.Start(t, d.cfg).Wait(t, 20*time.Second)
 			if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), tc.drift) {
 				t.Fatalf("ended with %d: %v", exitcode.Code(err), err)
 			}
@@ -164,8 +165,8 @@ func (d *driftEnv) restartAndCheck(t *testing.T, rows int, second bool) {
 		testkit.Exec(t, d.url, strings.Replace(insertRow, "INTO outbox", "INTO more", 1))
 		want++
 	}
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, d.js, "OUTBOX") == want }, "all rows are stored")
-	if err := d.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == want }, "all rows are stored")
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -173,10 +174,10 @@ func (d *driftEnv) restartAndCheck(t *testing.T, rows int, second bool) {
 // If the publication still omitted rows, more would be missing after accept.
 func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	before := d.execInTx(t, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 	err := d.wantDrift(t, before, "does not publish inserts")
-	read := func() error { _, err := readDivergence(t, d.cfg); return err }
+	read := func() error { _, err := inprocess.CheckAccept(t, d.cfg); return err }
 	if err := read(); exitcode.Code(err) != exitcode.Drift || !strings.Contains(exitcode.Hint(err), "SET (publish = 'insert, update'); then run the command again") {
 		t.Fatalf("got %v: %s", err, exitcode.Hint(err))
 	}
@@ -197,9 +198,9 @@ func TestUnrepairedDriftCannotBeAccepted(t *testing.T) {
 // The checkpoint of a version that did not store the catalog offers nothing to compare with.
 func TestCheckpointOfAnOlderVersionIsUsed(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, outboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	d.waitForDriftCheck(t)
-	if err := d.end(t); err != nil {
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 	kv, entry := d.checkpoint(t)
@@ -213,7 +214,7 @@ func TestCheckpointOfAnOlderVersionIsUsed(t *testing.T) {
 	testkit.Exec(t, d.url, alteredAndBack)
 	d.run(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return d.lastDriftCheck(t) > 0 }, "a drift check is in the checkpoint")
-	if err := d.end(t); err != nil {
+	if err := d.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

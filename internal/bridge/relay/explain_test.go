@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 func explainRow(t *testing.T, cfg *config.Config, ref string) (*explain.Explanation, error) {
@@ -39,66 +40,66 @@ func wantState(t *testing.T, cfg *config.Config, ref, state, detail string) *exp
 	return x
 }
 
-// rowID returns the outbox id of row n, which parkingEnv.insert has written.
-func (e *parkingEnv) rowID(t *testing.T, n string) string {
+// rowID returns the outbox id of row n, which Insert has written.
+func rowID(t *testing.T, e *inprocess.Parking, n string) string {
 	t.Helper()
-	return testkit.Value[string](t, e.url, "SELECT id::text FROM outbox WHERE event_type = $1", n)
+	return testkit.Value[string](t, e.URL, "SELECT id::text FROM outbox WHERE event_type = $1", n)
 }
 
 func TestExplainFindsARowInEveryState(t *testing.T) {
 	t.Parallel()
-	e := newParkingEnv(t, "{}")
-	e.insert(t, "a", 1, 10)
-	e.cfg.Slot.Snapshot = "publish"
-	x := wantState(t, e.cfg, e.rowID(t, "1"), explain.StateWaiting, "the slot does not exist")
-	if _, err := e.js.KeyValue(t.Context(), "tidegate"); err == nil {
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.Insert("a", 1, 10)
+	e.Config.Slot.Snapshot = "publish"
+	x := wantState(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
+	if _, err := e.JS.KeyValue(t.Context(), "tidegate"); err == nil {
 		t.Error("explain created the checkpoint bucket")
 	}
 	if len(x.Copies) != 0 || !x.InTable || x.Message == nil {
 		t.Errorf("%+v", x)
 	}
-	b := e.startStreaming(t)
-	e.insert(t, "a", 2, 2000)
-	e.insert(t, "a", 3, 10)
-	e.insert(t, "b", 4, 10)
-	e.wantStates(t, "parked 2, waiting 3")
-	e.wantEvents(t, "b", " 4")
-	wantStored(t, e, wantState(t, e.cfg, "public.outbox:"+e.rowID(t, "1"), explain.StatePublished, "stream OUTBOX has it at sequence 1, stored at "))
-	wantStored(t, e, wantState(t, e.cfg, e.rowID(t, "4"), explain.StatePublished, "stream OUTBOX has it at sequence 2, stored at "))
-	if x := wantState(t, e.cfg, e.rowID(t, "2"), "parked", "the limit is 1000"); x.Parked == nil || !strings.Contains(x.Refused, "the limit is 1000") {
+	b := e.StartStreaming(t)
+	e.Insert("a", 2, 2000)
+	e.Insert("a", 3, 10)
+	e.Insert("b", 4, 10)
+	e.WantStates("parked 2, waiting 3")
+	e.WantEvents("b", "4")
+	wantStored(t, e, wantState(t, e.Config, "public.outbox:"+rowID(t, e, "1"), explain.StatePublished, "stream OUTBOX has it at sequence 1, stored at "))
+	wantStored(t, e, wantState(t, e.Config, rowID(t, e, "4"), explain.StatePublished, "stream OUTBOX has it at sequence 2, stored at "))
+	if x := wantState(t, e.Config, rowID(t, e, "2"), "parked", "the limit is 1000"); x.Parked == nil || !strings.Contains(x.Refused, "the limit is 1000") {
 		t.Errorf("%+v", x)
 	}
-	wantState(t, e.cfg, e.rowID(t, "3"), explain.StateWaiting, "waits behind a parked row")
+	wantState(t, e.Config, rowID(t, e, "3"), explain.StateWaiting, "waits behind a parked row")
 
-	id := e.rowID(t, "4")
-	testkit.Exec(t, e.url, "DELETE FROM outbox WHERE event_type = '4'")
-	if x := wantState(t, e.cfg, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
+	id := rowID(t, e, "4")
+	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE event_type = '4'")
+	if x := wantState(t, e.Config, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
 		t.Errorf("%+v", x)
 	}
-	wantState(t, e.cfg, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "found neither in public.outbox, nor in stream OUTBOX")
+	wantState(t, e.Config, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "found neither in public.outbox, nor in stream OUTBOX")
 
-	_, err := e.js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000, MaxMsgs: 1, Duplicates: 2 * time.Second})
+	_, err := e.JS.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000, MaxMsgs: 1, Duplicates: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 30*time.Second, func() bool {
-		x, err := explainRow(t, e.cfg, e.rowID(t, "1"))
+		x, err := explainRow(t, e.Config, rowID(t, e, "1"))
 		return err == nil && x.State == explain.StateGone && strings.Contains(x.Detail, "or it was skipped") && strings.Contains(x.Detail, "begins at sequence 2")
 	}, "the row is explained as gone")
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
-	e.insert(t, "b", 5, 10)
-	wantState(t, e.cfg, e.rowID(t, "5"), explain.StateWaiting, "no bridge is running")
+	e.Insert("b", 5, 10)
+	wantState(t, e.Config, rowID(t, e, "5"), explain.StateWaiting, "no bridge is running")
 }
 
 // wantStored compares the explained message with the stored one, except for headers that only the replication stream provides.
-func wantStored(t *testing.T, e *parkingEnv, x *explain.Explanation) {
+func wantStored(t *testing.T, e *inprocess.Parking, x *explain.Explanation) {
 	t.Helper()
 	if len(x.Copies) != 1 || x.Message == nil {
 		t.Fatalf("%+v", x)
 	}
-	stream, err := e.js.Stream(t.Context(), x.Copies[0].Stream)
+	stream, err := e.JS.Stream(t.Context(), x.Copies[0].Stream)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,64 +120,53 @@ func wantStored(t *testing.T, e *parkingEnv, x *explain.Explanation) {
 	}
 }
 
-const featureConfig = `
-source: {name: app}
-postgres: {url: "{{.PG}}"}
-streams: [{name: OUTBOX, duplicate_window: 2s}, {name: GEO, duplicate_window: 2s}]
-outboxes:
-  - {table: public.outbox, kind: event, stream: OUTBOX}
-  - {table: public.feature_outbox, kind: feature, stream: GEO, subject: "geo.{collection}.{event_type}.{h3}", feature: {table: public.features, id: id, version: version, geometry: geom}, tiles: {zooms: [14]}}
-nats: {url: "{{.NATS}}"}
-http: {listen: "127.0.0.1:0"}
-`
-
 func TestExplainFindsAnEventAfterItsFeatureMoved(t *testing.T) {
 	t.Parallel()
 	const id = "6f1c1c52-0d6e-4f0b-8a3c-0f6f8f1f2a10"
-	e := newParkingEnv(t, "{}")
-	e.cfg = leastPrivilegeConfig(t, testkit.SharedPostgres(t), e.url, e.nats, featureConfig+"slot: {name: "+e.slot+"}\n")
-	b := e.startStreaming(t)
-	testkit.Exec(t, e.url, `INSERT INTO features (id, geom) VALUES (7, 'SRID=4326;POINT(13.405 52.525)');
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.Config = inprocess.LeastPrivilegeConfig(t, testkit.SharedPostgres(t), e.URL, e.NATS, inprocess.FeatureConfig+"slot: {name: "+e.Slot+"}\n")
+	b := e.StartStreaming(t)
+	testkit.Exec(t, e.URL, `INSERT INTO features (id, geom) VALUES (7, 'SRID=4326;POINT(13.405 52.525)');
 		INSERT INTO feature_outbox (id, feature_id, feature_version, event_type) VALUES ('`+id+`', 7, 1, 'moved')`)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, e.js, "GEO") == 1 }, "the row arrives")
-	x := wantState(t, e.cfg, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, e.JS, "GEO") == 1 }, "the row arrives")
+	x := wantState(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
 	wantStored(t, e, x)
 	if body := string(x.Message.Body); !strings.Contains(body, `"coordinates":[13.405,52.525]`) || !strings.Contains(body, `"tiles":[[14,8802,5372]]`) {
 		t.Errorf("body %s", x.Message.Body)
 	}
-	testkit.Exec(t, e.url, "UPDATE features SET geom = 'SRID=4326;POINT(2.35 48.85)', version = 2")
-	moved := wantState(t, e.cfg, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
+	testkit.Exec(t, e.URL, "UPDATE features SET geom = 'SRID=4326;POINT(2.35 48.85)', version = 2")
+	moved := wantState(t, e.Config, "public.feature_outbox:"+id, explain.StatePublished, "stream GEO has it at sequence 1")
 	if moved.Message.Subject == x.Message.Subject || moved.Copies[0].Subject != x.Message.Subject {
 		t.Errorf("subject %s, stored under %s", moved.Message.Subject, moved.Copies[0].Subject)
 	}
-	if _, err := explainRow(t, e.cfg, "1"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "public.outbox, public.feature_outbox") {
+	if _, err := explainRow(t, e.Config, "1"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "public.outbox, public.feature_outbox") {
 		t.Errorf("id without a table: %v, hint %s", err, exitcode.Hint(err))
 	}
-	if _, err := explainRow(t, e.cfg, "public.outbox:no uuid"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), "not a valid id for public.outbox") {
+	if _, err := explainRow(t, e.Config, "public.outbox:no uuid"); exitcode.Code(err) != exitcode.Usage || !strings.Contains(err.Error(), "not a valid id for public.outbox") {
 		t.Errorf("no uuid: %v", err)
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestExplainNeedsOnlySelectOnTheOutbox(t *testing.T) {
-	e := newParkingEnv(t, "{}")
-	e.insert(t, "a", 1, 10)
-	testkit.Exec(t, e.url, "DROP ROLE IF EXISTS explainer; CREATE ROLE explainer LOGIN")
-	u, err := url.Parse(e.url)
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.Insert("a", 1, 10)
+	testkit.Exec(t, e.URL, "DROP ROLE IF EXISTS explainer; CREATE ROLE explainer LOGIN")
+	u, err := url.Parse(e.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	u.User = url.User("explainer")
-	e.cfg.Postgres.URL = u.String()
-	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), `GRANT SELECT ON "public"."outbox"`) {
+	e.Config.Postgres.URL = u.String()
+	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), `GRANT SELECT ON "public"."outbox"`) {
 		t.Errorf("without a privilege: %v, hint %s", err, exitcode.Hint(err))
 	}
-	testkit.Exec(t, e.url, "GRANT SELECT ON outbox TO explainer")
-	wantState(t, e.cfg, e.rowID(t, "1"), explain.StateWaiting, "the slot does not exist")
-	testkit.Exec(t, e.url, "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
-	if _, err := explainRow(t, e.cfg, e.rowID(t, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "row security") {
+	testkit.Exec(t, e.URL, "GRANT SELECT ON outbox TO explainer")
+	wantState(t, e.Config, rowID(t, e, "1"), explain.StateWaiting, "the slot does not exist")
+	testkit.Exec(t, e.URL, "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
+	if _, err := explainRow(t, e.Config, rowID(t, e, "1")); exitcode.Code(err) != exitcode.Postgres || !strings.Contains(exitcode.Hint(err), "row security") {
 		t.Errorf("with row security: %v, hint %s", err, exitcode.Hint(err))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -39,17 +40,17 @@ func TestGeometryIsTheSameFromWALLookupAndRepair(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	s := newFeatureEnv(t, lookupAndWALTables, lookupAndWALOutboxes)
-	if err := s.run(t).end(t); err != nil {
+	if err := s.run(t).End(t); err != nil {
 		t.Fatal(err)
 	}
 	insertWAL, insertLookup, n := references(t)
 	testkit.Exec(t, s.url, insertWAL)
 	testkit.Exec(t, s.url, "CREATE TABLE saved AS SELECT * FROM features; UPDATE features SET version = 2, geom = NULL, geog = NULL")
 	b := s.run(t)
-	testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, s.js, "OUTBOX") == n }, "%d events with geometry from the WAL are stored", n)
+	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, s.js, "OUTBOX") == n }, "%d events with geometry from the WAL are stored", n)
 	testkit.Exec(t, s.url, "UPDATE features f SET version = 1, geom = k.geom, geog = k.geog FROM saved k WHERE k.id = f.id; "+insertLookup)
-	testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, s.js, "OUTBOX") == 2*n }, "%d events are stored", 2*n)
-	if err := b.end(t); err != nil {
+	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, s.js, "OUTBOX") == 2*n }, "%d events are stored", 2*n)
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	fromWAL, lookedUp := s.bodies(t, "outbox.wal."), s.bodies(t, "outbox.lookup.")
@@ -138,7 +139,7 @@ func (s *featureEnv) repair(t *testing.T) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(r.Close(), running.end(t)); err != nil {
+	if err := errors.Join(r.Close(), running.End(t)); err != nil {
 		t.Fatal(err)
 	}
 	return r.Published.Rows
@@ -148,7 +149,7 @@ func (s *featureEnv) repair(t *testing.T) int64 {
 func (s *featureEnv) bodies(t *testing.T, prefix string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	for _, m := range stored(t, s.js, ">") {
+	for _, m := range inprocess.Stored(t, s.js, ">") {
 		if rest, is := strings.CutPrefix(m.Subject(), prefix); is {
 			all[rest] = string(m.Data())
 		}

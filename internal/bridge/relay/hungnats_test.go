@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // bridgeWithHungNATS returns a bridge whose NATS server is suspended. The pending messages exceed the socket buffers, so a write blocks.
-func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*bridge, *testkit.NATSServer) {
+func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*inprocess.Bridge, *testkit.NATSServer) {
 	t.Helper()
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	b := start(t, leastPrivilegeConfig(t, pg, url, nats, eventConfig))
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	b := inprocess.Start(t, inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config))
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	testkit.Exec(t, url, insertRow)
 	js := nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
 	nats.Signal(t, syscall.SIGSTOP)
 	t.Cleanup(func() { nats.Signal(t, syscall.SIGCONT) })
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) "+
@@ -30,22 +31,22 @@ func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*bridge, *testkit.NATSSer
 	return b, nats
 }
 
+// It bounds elapsed time, so it does not run beside other tests of the package.
 func TestHungNATSDoesNotDelayAPostgreSQLShutdown(t *testing.T) {
-	t.Parallel()
 	pg := testkit.Postgres(t)
 	b, nats := bridgeWithHungNATS(t, pg)
 	if took := pg.Stop(t, testkit.Fast); took > 4*time.Second {
 		t.Errorf("the shutdown took %s", took)
 	}
 	nats.Signal(t, syscall.SIGCONT)
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestBridgeStopsWhileNATSHangs(t *testing.T) {
 	b, _ := bridgeWithHungNATS(t, testkit.SharedPostgres(t))
-	if err := b.end(t); err != nil { // it waits for 20 s, because supervisors often kill a process after 30 s
+	if err := b.End(t); err != nil { // it waits for 20 s, because supervisors often kill a process after 30 s
 		t.Fatal(err)
 	}
 }

@@ -16,13 +16,15 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // mappedEnv has the outbox public.sent, with a text id and without a replica identity. Row n has the id "urn:n" and the event type n.
 type mappedEnv struct {
-	*parkingEnv
+	*inprocess.Parking
 	t       *testing.T
-	running *bridge
+	running *inprocess.Bridge
 }
 
 const (
@@ -33,8 +35,8 @@ const (
 
 func newMappedEnv(t *testing.T) *mappedEnv {
 	t.Helper()
-	e := &mappedEnv{t: t, parkingEnv: &parkingEnv{url: testkit.SharedPostgres(t).Database(t), nats: testkit.NATS(t)}}
-	e.js, e.slot = e.nats.JetStream(t), testkit.Value[string](t, e.url, "SELECT current_database()::text")
+	e := &mappedEnv{t: t, Parking: &inprocess.Parking{Parking: env.NewParking(t, testkit.SharedPostgres(t).Database(t), testkit.NATS(t))}}
+	e.Slot = testkit.Value[string](t, e.URL, "SELECT current_database()::text")
 	e.exec(`CREATE TABLE sent (seq serial, key text, name text, kind text, content text, tenant text DEFAULT 't', retries int DEFAULT 0,
 		status text DEFAULT 'new', added timestamptz DEFAULT now())`)
 	e.limit(1000, -1)
@@ -42,11 +44,11 @@ func newMappedEnv(t *testing.T) *mappedEnv {
 	return e
 }
 
-func (e *mappedEnv) exec(sql string) { e.t.Helper(); testkit.Exec(e.t, e.url, sql) }
+func (e *mappedEnv) exec(sql string) { e.t.Helper(); testkit.Exec(e.t, e.URL, sql) }
 
 func (e *mappedEnv) limit(size int32, perSubject int64) {
 	e.t.Helper()
-	_, err := e.js.CreateOrUpdateStream(e.t.Context(), jetstream.StreamConfig{
+	_, err := e.JS.CreateOrUpdateStream(e.t.Context(), jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: size, MaxMsgsPerSubject: perSubject, Duplicates: time.Hour,
 	})
 	if err != nil {
@@ -56,13 +58,13 @@ func (e *mappedEnv) limit(size int32, perSubject int64) {
 
 func (e *mappedEnv) configure(mapping string) {
 	e.t.Helper()
-	text := strings.NewReplacer("public.outbox, kind: event", "public.sent, "+mapping, "2s", "1h, subjects: [outbox.>]").Replace(baseConfig)
-	e.cfg = load(e.t, text+"slot: {name: "+e.slot+", snapshot: publish}\npublish: {max_row: 64KiB}\n", map[string]string{"PG": e.url, "NATS": e.nats.URL()})
+	text := strings.NewReplacer("public.outbox, kind: event", "public.sent, "+mapping, "2s", "1h, subjects: [outbox.>]").Replace(inprocess.Config)
+	e.Config = inprocess.Load(e.t, text+"slot: {name: "+e.Slot+", snapshot: publish}\npublish: {max_row: 64KiB}\n", map[string]string{"PG": e.URL, "NATS": e.NATS.URL()})
 }
 
 func (e *mappedEnv) stop() {
 	if e.running != nil {
-		if err := e.running.end(e.t); err != nil {
+		if err := e.running.End(e.t); err != nil {
 			e.t.Error(err)
 		}
 	}
@@ -74,7 +76,7 @@ func (e *mappedEnv) run(mapping string) {
 	e.t.Helper()
 	e.stop()
 	e.configure(mapping)
-	e.running = e.startStreaming(e.t)
+	e.running = e.StartStreaming(e.t)
 }
 
 // sent returns the statement that inserts row n.
@@ -89,8 +91,8 @@ func ofOrder(id string, size int) string {
 // want waits for the stream's messages, each as event type, aggregate id and Tidegate-Late, and returns them.
 func (e *mappedEnv) want(want ...string) (all []*jetstream.RawStreamMsg) {
 	e.t.Helper()
-	testkit.Eventually(e.t, time.Minute, func() bool { return messages(e.t, e.js, "OUTBOX") >= uint64(len(want)) }, "the stream has %q", want)
-	stream, err := e.js.Stream(e.t.Context(), "OUTBOX")
+	testkit.Eventually(e.t, time.Minute, func() bool { return inprocess.Messages(e.t, e.JS, "OUTBOX") >= uint64(len(want)) }, "the stream has %q", want)
+	stream, err := e.JS.Stream(e.t.Context(), "OUTBOX")
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -110,7 +112,7 @@ func (e *mappedEnv) want(want ...string) (all []*jetstream.RawStreamMsg) {
 
 func (e *mappedEnv) retry(n, refused string) {
 	e.t.Helper()
-	if got := e.requestAndWait(e.t, parking.Retry, n)[n]; !strings.Contains(got, refused) || refused == "" && got != "" {
+	if got := e.RequestAndWait(parking.Retry, n); !strings.Contains(got, refused) || refused == "" && got != "" {
 		e.t.Fatalf("retry of %s: %q, want %q", n, got, refused)
 	}
 }
@@ -123,14 +125,14 @@ func TestOnlyInsertsInsideOnlyArePublished(t *testing.T) {
 	if p := e.want("3a")[0].Header.Get(event.HeaderPosition); !strings.HasSuffix(p, "-00000002") {
 		t.Errorf("position %s does not count the excluded rows", p)
 	}
-	wantState(t, e.cfg, "urn:1", explain.StateExcluded, "only")
-	wantStored(t, e.parkingEnv, wantState(t, e.cfg, "urn:3", explain.StatePublished, "sequence 1"))
+	wantState(t, e.Config, "urn:1", explain.StateExcluded, "only")
+	wantStored(t, e.Parking, wantState(t, e.Config, "urn:3", explain.StatePublished, "sequence 1"))
 
 	// A row that is inserted again with another value in a mapped header is a duplicate.
 	e.exec("UPDATE sent SET kind = 'v1', retries = 1; INSERT INTO sent SELECT * FROM sent WHERE name = '3'; DELETE FROM sent")
 	e.exec(sent(4, "v1", ofOrder("a", 1)))
 	e.want("3a", "4a")
-	e.wantStates(t, "")
+	e.WantStates("")
 }
 
 func TestUnreadableRowsOutsideOnlyAreNotPublished(t *testing.T) {
@@ -141,10 +143,10 @@ func TestUnreadableRowsOutsideOnlyAreNotPublished(t *testing.T) {
 	e.exec(sent(1, "v1", body))
 	e.want("1a")
 	e.exec("ALTER TABLE sent DROP retries;" + sent(2, "v2", body) + "ALTER TABLE sent RENAME kind TO sort;" + sent(3, "v2", body) + sent(4, "v1", body))
-	e.wantStates(t, "parked 3, waiting 4")
+	e.WantStates("parked 3, waiting 4")
 	e.run(byPath + ", only: {sort: v1}")
 	e.want("1a", "4a parked")
-	e.wantStates(t, "discarded 3")
+	e.WantStates("discarded 3")
 }
 
 func TestRowThatLaterEventsDidNotWaitForIsARepair(t *testing.T) {
@@ -153,9 +155,9 @@ func TestRowThatLaterEventsDidNotWaitForIsARepair(t *testing.T) {
 	large := ofOrder("a", 2000)
 	e.run(byPath)
 	e.exec(sent(1, "v1", "no JSON"))
-	e.wantStates(t, "parked 1")
+	e.WantStates("parked 1")
 	e.exec(sent(2, "v1", ofOrder("a", 1)) + sent(3, "v1", large) + sent(4, "v1", ofOrder("a", 1)))
-	e.wantStates(t, "parked 1, parked 3, waiting 4")
+	e.WantStates("parked 1, parked 3, waiting 4")
 	e.want("2a")
 	e.retry("1", "JSON")
 	e.exec("DELETE FROM sent WHERE name = '1'; UPDATE sent SET content = 'updated'")
@@ -178,16 +180,16 @@ func TestRetryAfterTheKeyOrTheFilterChanged(t *testing.T) {
 	e := newMappedEnv(t)
 	e.exec(sent(1, "v1", ofOrder("a", 2000)) + sent(2, "v1", ofOrder("a", 2000)) + sent(3, "v1", ofOrder("a", 2000)))
 	e.run(byPath)
-	e.wantStates(t, "parked 1, parked 2, parked 3")
+	e.WantStates("parked 1, parked 2, parked 3")
 	e.exec("UPDATE sent SET content = '{}' WHERE name = '3'")
 	e.limit(-1, -1)
 	e.run(strings.Replace(byPath, "id: key", "id: key, created_at: added", 1) + ", only: {name: [1, 3]}")
-	wantState(t, e.cfg, "urn:1", "parked", "limit")
+	wantState(t, e.Config, "urn:1", "parked", "limit")
 	e.retry("1", "")
 	e.retry("2", "discarded")
 	e.retry("3", "no longer in table") // it cannot be told from another row with its id
 	e.want("1a parked")
-	e.wantStates(t, "discarded 2, parked 3")
+	e.WantStates("discarded 2, parked 3")
 }
 
 // Plain mappings park the aggregate's type as text, as the releases do. As text, its padding would not match.
@@ -199,7 +201,7 @@ func TestFilterJudgesAParkedRowByTheTypesOfItsTable(t *testing.T) {
 	const plain = "columns: {id: key, event_type: name, aggregate_type: kind, aggregate_id: tenant, payload: content, created_at: added}"
 	e.run(plain)
 	e.exec(sent(1, "v1", ofOrder("a", 2000)))
-	e.wantStates(t, "parked 1")
+	e.WantStates("parked 1")
 	e.limit(-1, -1)
 	e.run(plain + onlyV1)
 	e.retry("1", "")
@@ -213,12 +215,12 @@ func TestExplainFindsARowThatChoseItsSubject(t *testing.T) {
 	e.run(byPath + `, subject: "{column:kind...}"`)
 	e.exec(sent(1, "outbox.order.placed", ofOrder("a", 1)) + sent(2, "other.order", ofOrder("b", 1)))
 	e.want("1a")
-	e.wantStates(t, "parked 2")
-	if x := wantState(t, e.cfg, "urn:2", "parked", "other.order"); x.Refused == "" {
+	e.WantStates("parked 2")
+	if x := wantState(t, e.Config, "urn:2", "parked", "other.order"); x.Refused == "" {
 		t.Errorf("not refused: %+v", x)
 	}
 	e.exec("DELETE FROM sent")
-	wantState(t, e.cfg, "urn:1", explain.StatePublished, "sequence 1")
+	wantState(t, e.Config, "urn:1", explain.StatePublished, "sequence 1")
 }
 
 func TestRetryReadsAColumnThatIsNowFoundByItsDefaultName(t *testing.T) {
@@ -228,7 +230,7 @@ func TestRetryReadsAColumnThatIsNowFoundByItsDefaultName(t *testing.T) {
 	e.exec("ALTER TABLE sent RENAME tenant TO aggregate_id")
 	e.run(byPath)
 	e.exec(sent(1, "v1", ofOrder("a", 2000)))
-	e.wantStates(t, "parked 1")
+	e.WantStates("parked 1")
 	e.limit(-1, -1)
 	e.run("columns: {id: key, event_type: name, payload: {column: content, path: value}}")
 	e.retry("1", "")
@@ -241,7 +243,7 @@ func TestOversizedRowWithAnUnreadAggregateBlocksNoOther(t *testing.T) {
 	e := newMappedEnv(t)
 	e.run(byTenant + ", only: {status: new}")
 	e.exec(`INSERT INTO sent (key, name, content, tenant, status) VALUES ('1', '1', repeat('x', 500000), 't', 'other'), ('2', '2', '', NULL, 'new')`)
-	e.wantStates(t, "parked 1")
+	e.WantStates("parked 1")
 	e.want("2all")
 	e.retry("1", "only excludes")
 }
@@ -253,7 +255,7 @@ func TestPublicationMustSendEveryColumnThatIsRead(t *testing.T) {
 	for _, use := range []string{"only: {derived: v1}", "headers: {Kind: derived}", `subject: "outbox.{column:derived}"`} {
 		e.configure(byPath + ", " + use)
 		var schema *event.SchemaError
-		if err := start(t, e.cfg).wait(t, time.Minute); !errors.As(err, &schema) || schema.Column != "derived" {
+		if err := inprocess.Start(t, e.Config).Wait(t, time.Minute); !errors.As(err, &schema) || schema.Column != "derived" {
 			t.Errorf("%s: %v", use, err)
 		}
 	}
@@ -265,18 +267,18 @@ func TestExplainFindsTheOutboxOfAnID(t *testing.T) {
 	e.exec(sent(1, "v1", ofOrder("a", 1)) + sent(2, "v1", ofOrder("a", 2)) + sent(3, "v2", "") + `UPDATE sent SET key = '7' WHERE name = '3';
 		UPDATE sent SET status = 'sent' WHERE name = '1'; CREATE TABLE other (id int, payload text); INSERT INTO other VALUES (7, ''), (8, '')`)
 	e.configure(byPath + onlyV1 + ", published: {column: status, pending: new, done: sent}, stream: OUTBOX}, {table: public.other, columns: {id: id, payload: payload}")
-	wantState(t, e.cfg, "urn:1", explain.StateExcluded, "not pending")
-	wantState(t, e.cfg, "9", explain.StateNowhere, "")
+	wantState(t, e.Config, "urn:1", explain.StateExcluded, "not pending")
+	wantState(t, e.Config, "9", explain.StateNowhere, "")
 	for ref, table := range map[string]string{"urn:2": "public.sent", "8": "public.other", "public.other:7": "public.other"} {
-		if x := wantState(t, e.cfg, ref, explain.StateWaiting, "the slot does not exist"); x.Table != table {
+		if x := wantState(t, e.Config, ref, explain.StateWaiting, "the slot does not exist"); x.Table != table {
 			t.Errorf("%s is in %s", ref, x.Table)
 		}
 	}
-	if _, err := explainRow(t, e.cfg, "7"); !strings.Contains(exitcode.Hint(err), "public.sent, public.other") {
+	if _, err := explainRow(t, e.Config, "7"); !strings.Contains(exitcode.Hint(err), "public.sent, public.other") {
 		t.Errorf("an id of both tables: %v", err)
 	}
 
-	src, err := source.New(e.cfg, slog.New(slog.DiscardHandler))
+	src, err := source.New(e.Config, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

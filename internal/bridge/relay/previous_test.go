@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // featureMessage is a message of a feature outbox.
@@ -32,9 +33,9 @@ type featureMessage struct {
 // messagesByFeature waits until the stream has n messages, and returns them by feature id.
 func (s *featureEnv) messagesByFeature(t *testing.T, n uint64) map[string][]featureMessage {
 	t.Helper()
-	testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, s.js, "OUTBOX") >= n }, "%d messages arrive", n)
+	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, s.js, "OUTBOX") >= n }, "%d messages arrive", n)
 	all := map[string][]featureMessage{}
-	for _, m := range stored(t, s.js, ">") {
+	for _, m := range inprocess.Stored(t, s.js, ">") {
 		one := featureMessage{subject: m.Subject(), id: m.Headers().Get(event.HeaderMsgID)}
 		if err := json.Unmarshal(m.Data(), &one); err != nil {
 			t.Fatalf("%v: %s", err, m.Data())
@@ -100,7 +101,7 @@ func TestEventHasThePreviousPlaceOfItsFeature(t *testing.T) {
 			t.Errorf("%s: %s, want %s", tc.feature, text, tc.want)
 		}
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -121,7 +122,7 @@ func TestMoveIsPublishedOnceToBothAreas(t *testing.T) {
 	s.setMaxMsgs(t, 2)
 	testkit.Exec(t, s.url, "BEGIN; SELECT edit('1', 2, 'SRID=4326;POINT(2.35 48.85)'), emit('1', 2); COMMIT")
 	s.messagesByFeature(t, 2)
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	<-time.After(2500 * time.Millisecond) // longer than the duplicate window
@@ -143,7 +144,7 @@ func TestMoveIsPublishedOnceToBothAreas(t *testing.T) {
 	if len(all) != 4 {
 		t.Errorf("%d messages", len(all))
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -223,7 +224,7 @@ func TestPreviousGeometryEqualsThePublishedOne(t *testing.T) {
 			t.Errorf("%s: %d messages, the second is %s to %s, and it was at %s", id, len(m), left.Action, left.subject, was.subject)
 		}
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -95,7 +95,7 @@ func TestRowWithAPreviousPlaceIsAlsoPublishedThere(t *testing.T) {
 			t.Errorf("an invalid previous place is used: %+v", m)
 		}
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

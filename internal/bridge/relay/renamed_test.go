@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
 )
 
@@ -23,18 +24,18 @@ func TestRenamedDatabaseNeedsItsFormerSourceName(t *testing.T) {
 }
 
 func testRenamed(t *testing.T, prepare string) {
-	text := strings.Replace(eventConfig, "source: {name: app}\n", "", 1) + "slot: {snapshot: skip}\n"
-	pg, nats := testkit.SharedPostgres(t), leastPrivilegeNATS(t)
+	text := strings.Replace(inprocess.Config, "source: {name: app}\n", "", 1) + "slot: {snapshot: skip}\n"
+	pg, nats := testkit.SharedPostgres(t), inprocess.LeastPrivilegeNATS(t)
 	before := pg.Database(t)
-	testkit.Exec(t, before, outboxTable)
+	testkit.Exec(t, before, inprocess.OutboxTable)
 	testkit.Exec(t, before, prepare)
-	cfg := leastPrivilegeConfig(t, pg, before, nats, text)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, before, nats, text)
 	js := nats.JetStream(t)
-	b := start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, before, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	b := inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, before, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	testkit.Exec(t, before, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
-	if err := b.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 
@@ -43,26 +44,26 @@ func testRenamed(t *testing.T, prepare string) {
 	values := map[string]string{"PG": strings.Replace(cfg.Postgres.URL, "/"+former, "/"+former+"_renamed", 1), "NATS": nats.BridgeURL()}
 	permitted := func(text string) *config.Config { // the permissions contain the source name
 		leastprivilege.Permit(t, testkit.ConfigText(t, text, values), nil, nats)
-		return load(t, text, values)
+		return inprocess.Load(t, text, values)
 	}
 	renamed := permitted(text)
 	hint := fmt.Sprintf("source: {name: %s}", former)
-	if err := start(t, renamed).wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
+	if err := inprocess.Start(t, renamed).Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
 		t.Fatalf("ended with %v, hint %q", err, exitcode.Hint(err))
 	}
-	if _, err := readDivergence(t, renamed); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
+	if _, err := inprocess.CheckAccept(t, renamed); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), hint) {
 		t.Errorf("accept ended with %v, hint %q", err, exitcode.Hint(err))
 	}
-	if n := messages(t, js, "OUTBOX"); n != 1 {
+	if n := inprocess.Messages(t, js, "OUTBOX"); n != 1 {
 		t.Fatalf("the stream has %d messages", n)
 	}
 
-	b = start(t, permitted(text+hint+"\n"))
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 2 }, "the row of the renamed database is stored")
-	if err := b.end(t); err != nil {
+	b = inprocess.Start(t, permitted(text+hint+"\n"))
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 2 }, "the row of the renamed database is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
-	if n := messages(t, js, "OUTBOX"); n != 2 {
+	if n := inprocess.Messages(t, js, "OUTBOX"); n != 2 {
 		t.Errorf("the stream has %d messages for two rows", n)
 	}
 }

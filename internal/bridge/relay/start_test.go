@@ -16,14 +16,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 const insertRow = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', 'o', 'placed')"
-
-func slots(t *testing.T, url, where string) int {
-	t.Helper()
-	return testkit.Value[int](t, url, "SELECT count(*)::int FROM pg_replication_slots WHERE database = current_database() AND "+where)
-}
 
 // The creation of a slot waits for every open transaction. Their rows are older than the slot, and no earlier count includes them.
 func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
@@ -31,10 +27,10 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 		t.Run(snapshot, func(t *testing.T) {
 			pg := testkit.SharedPostgres(t)
 			url := pg.Database(t)
-			nats := leastPrivilegeNATS(t)
-			testkit.Exec(t, url, outboxTable)
+			nats := inprocess.LeastPrivilegeNATS(t)
+			testkit.Exec(t, url, inprocess.OutboxTable)
 			ctx := context.Background()
-			cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: "+snapshot+"}\n")
+			cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: "+snapshot+"}\n")
 			tx, err := testkit.Connect(t, url).Begin(ctx)
 			if err != nil {
 				t.Fatal(err)
@@ -42,16 +38,16 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 			if _, err := tx.Exec(ctx, insertRow); err != nil {
 				t.Fatal(err)
 			}
-			b := start(t, cfg)
-			testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "confirmed_flush_lsn IS NULL") == 1 }, "the slot is being created")
+			b := inprocess.Start(t, cfg)
+			testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "confirmed_flush_lsn IS NULL") == 1 }, "the slot is being created")
 			if err := tx.Commit(ctx); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+			testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 			testkit.Exec(t, url, insertRow)
 			js := nats.JetStream(t)
-			testkit.Eventually(t, 10*time.Second, func() bool { return messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
-			if err := b.end(t); err != nil {
+			testkit.Eventually(t, 10*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
+			if err := b.End(t); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -62,21 +58,21 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, "CREATE TABLE outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1), "+
 		"aggregatetype text NOT NULL, aggregateid text NOT NULL, type text NOT NULL, payload jsonb)")
-	cfg := leastPrivilegeConfig(t, pg, url, nats, strings.Replace(eventConfig, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.outboxevent}]", 1))
-	b := start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, strings.Replace(inprocess.Config, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.outboxevent}]", 1))
+	b := inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	testkit.Exec(t, url, insertRow)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the row is stored")
-	if err := b.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	testkit.DropSlots(t, url)
 	testkit.Exec(t, url, "INSERT INTO outboxevent (aggregatetype, aggregateid, type) VALUES ('order', 'o', 'placed')")
-	err := start(t, cfg).wait(t, 20*time.Second)
+	err := inprocess.Start(t, cfg).Wait(t, 20*time.Second)
 	if exitcode.Code(err) != exitcode.SlotLost || !strings.Contains(err.Error(), "public.outbox: 0 rows created since, public.outboxevent: unknown") {
 		t.Errorf("ended with %v", err)
 	}
@@ -85,18 +81,18 @@ func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('tidegate', 'pgoutput')")
-	if hint := exitcode.Hint(start(t, cfg).wait(t, 20*time.Second)); !strings.Contains(hint, "set another slot.name") || strings.Contains(hint, "pg_drop") {
+	if hint := exitcode.Hint(inprocess.Start(t, cfg).Wait(t, 20*time.Second)); !strings.Contains(hint, "set another slot.name") || strings.Contains(hint, "pg_drop") {
 		t.Fatalf("hint: %s", hint)
 	}
 	cfg.Slot.Name = "tidegate_2"
-	b, js := start(t, cfg), nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
-	if err := b.end(t); err != nil {
+	b, js := inprocess.Start(t, cfg), nats.JetStream(t)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -104,28 +100,28 @@ func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
-	var all []*bridge
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
+	var all []*inprocess.Bridge
 	for range 4 {
-		all = append(all, start(t, cfg))
+		all = append(all, inprocess.Start(t, cfg))
 	}
 	js := nats.JetStream(t)
 	testkit.Eventually(t, 20*time.Second, func() bool {
 		for _, b := range all {
 			select {
-			case err := <-b.done:
+			case err := <-b.Done:
 				t.Fatalf("an instance ended: %v", err)
 			default:
 			}
 		}
-		return messages(t, js, "OUTBOX") == 1 && testkit.Value[int](t, url,
+		return inprocess.Messages(t, js, "OUTBOX") == 1 && testkit.Value[int](t, url,
 			"SELECT count(*)::int FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'tidegate_tidegate_standby'") == 3
 	}, "three instances are standbys")
 	for _, b := range all {
-		if err := b.end(t); err != nil {
+		if err := b.End(t); err != nil {
 			t.Error(err)
 		}
 	}
@@ -136,13 +132,13 @@ func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig+"slot: {snapshot: publish}\n")
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	created, recreated, acquired := make(chan bool), make(chan bool), make(chan bool)
 	var first, again, took sync.Once
-	one := startWithLogHook(t, cfg, func(message string) {
+	one := inprocess.StartWithLogHook(t, cfg, func(message string) {
 		switch message {
 		case "created the slot":
 			first.Do(func() { close(created); <-recreated })
@@ -152,7 +148,7 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	})
 	awaitClosed(t, created, "the first slot is not created")
 	testkit.Exec(t, url, insertRow)
-	two := startWithLogHook(t, cfg, func(message string) {
+	two := inprocess.StartWithLogHook(t, cfg, func(message string) {
 		if message == "created the slot" {
 			again.Do(func() { close(recreated); <-acquired })
 		}
@@ -160,9 +156,9 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	awaitClosed(t, acquired, "the first instance does not acquire the slot")
 	testkit.Exec(t, url, insertRow)
 	js := nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 3 }, "all rows are stored")
-	for _, b := range []*bridge{one, two} {
-		if err := b.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 3 }, "all rows are stored")
+	for _, b := range []*inprocess.Bridge{one, two} {
+		if err := b.End(t); err != nil {
 			t.Error(err)
 		}
 	}
@@ -173,7 +169,7 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 func interruptFirstStart(t *testing.T, url string, cfg *config.Config) {
 	t.Helper()
 	created, interrupted := make(chan bool), make(chan bool)
-	b := startWithLogHook(t, cfg, func(message string) {
+	b := inprocess.StartWithLogHook(t, cfg, func(message string) {
 		if message == "created the slot" {
 			close(created)
 			<-interrupted
@@ -181,25 +177,25 @@ func interruptFirstStart(t *testing.T, url string, cfg *config.Config) {
 	})
 	awaitClosed(t, created, "the slot is not created")
 	testkit.Exec(t, url, insertRow+"; DELETE FROM outbox WHERE seq = (SELECT max(seq) FROM outbox)")
-	b.stop()
+	b.Cancel()
 	close(interrupted)
-	if err := b.wait(t, 20*time.Second); err != nil {
+	if err := b.Wait(t, 20*time.Second); err != nil {
 		t.Fatal(err)
 	}
 }
 
-var deletingConfig = strings.Replace(eventConfig, "stream: OUTBOX}]", "stream: OUTBOX, rows: deleted}]", 1)
+var deletingConfig = strings.Replace(inprocess.Config, "stream: OUTBOX}]", "stream: OUTBOX, rows: deleted}]", 1)
 
 func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, deletingConfig)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, deletingConfig)
 	interruptFirstStart(t, url, cfg)
-	b := start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the event of the deleted row is stored")
-	if err := b.end(t); err != nil {
+	b := inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, nats.JetStream(t), "OUTBOX") == 1 }, "the event of the deleted row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -208,18 +204,18 @@ func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
 func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, deletingConfig+"slot: {snapshot: publish}\n")
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, deletingConfig+"slot: {snapshot: publish}\n")
 	interruptFirstStart(t, url, cfg)
-	if err := start(t, cfg).wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "slot.snapshot to skip") {
+	if err := inprocess.Start(t, cfg).Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "slot.snapshot to skip") {
 		t.Fatalf("ended with %v (hint %q)", err, exitcode.Hint(err))
 	}
 	cfg.Slot.Snapshot = "skip"
-	b := start(t, cfg)
+	b := inprocess.Start(t, cfg)
 	js := nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the event of the deleted row is stored")
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the event of the deleted row is stored")
 	kept := *cfg
 	kept.Outboxes = slices.Clone(cfg.Outboxes)
 	kept.Outboxes[0].Rows = "kept"
@@ -235,10 +231,10 @@ func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = r.Close() }()
-	if n := messages(t, js, "OUTBOX"); n != 2 {
+	if n := inprocess.Messages(t, js, "OUTBOX"); n != 2 {
 		t.Errorf("%d messages are stored, not 2", n)
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -262,24 +258,24 @@ func connections(t *testing.T, url string) []string {
 func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
-	first := start(t, cfg)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
+	first := inprocess.Start(t, cfg)
 	active := []string{"tidegate_tidegate", "tidegate_tidegate_drift", "tidegate_tidegate_guard", "tidegate_tidegate_watch"}
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
 		"an active instance has the connections %v", active)
-	second := start(t, cfg)
+	second := inprocess.Start(t, cfg)
 	both := append(slices.Clone(active), "tidegate_tidegate_guard", "tidegate_tidegate_standby")
 	slices.Sort(both)
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), both) },
 		"with a standby, the connections are %v", both)
-	if err := first.end(t); err != nil {
+	if err := first.End(t); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
 		"after the takeover, the connections are %v", active)
-	if err := second.end(t); err != nil {
+	if err := second.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -289,9 +285,9 @@ func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {
 		t.Run(denied, func(t *testing.T) {
 			url := testkit.SharedPostgres(t).Database(t)
 			nats := testkit.NATS(t, testkit.NATSConf(`authorization: {users: [{user: a, password: b, permissions: {publish: {deny: ["`+denied+`"]}}}]}`))
-			testkit.Exec(t, url, outboxTable)
-			b := start(t, load(t, eventConfig, map[string]string{"PG": url, "NATS": "nats://a:b@" + nats.Address()}))
-			if err := b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || exitcode.Hint(err) == "" {
+			testkit.Exec(t, url, inprocess.OutboxTable)
+			b := inprocess.Start(t, inprocess.Load(t, inprocess.Config, map[string]string{"PG": url, "NATS": "nats://a:b@" + nats.Address()}))
+			if err := b.Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || exitcode.Hint(err) == "" {
 				t.Fatalf("ended with %v (code %d, hint %q)", err, exitcode.Code(err), exitcode.Hint(err))
 			}
 		})
@@ -300,18 +296,18 @@ func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {
 
 func TestSealedStreamStopsTheBridge(t *testing.T) {
 	t.Parallel()
-	s := newBridgeEnv(t, testkit.SharedPostgres(t), nil)
-	stream, err := s.js.Stream(t.Context(), "OUTBOX")
+	s := inprocess.New(t, testkit.SharedPostgres(t), nil)
+	stream, err := s.JS.Stream(t.Context(), "OUTBOX")
 	if err != nil {
 		t.Fatal(err)
 	}
 	sealed := stream.CachedInfo().Config
 	sealed.Sealed = true
-	if _, err := s.js.UpdateStream(t.Context(), sealed); err != nil {
+	if _, err := s.JS.UpdateStream(t.Context(), sealed); err != nil {
 		t.Fatal(err)
 	}
-	s.insert(t, 11, 11)
-	if err := s.b.wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "sealed") {
+	s.Insert(t, 11, 11)
+	if err := s.Bridge.Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.NATS || !strings.Contains(err.Error(), "sealed") {
 		t.Fatalf("ended with %v (code %d)", err, exitcode.Code(err))
 	}
 }
@@ -320,22 +316,22 @@ func TestSealedStreamStopsTheBridge(t *testing.T) {
 func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
 	js := nats.JetStream(t)
-	b := start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
-	if err := b.end(t); err != nil {
+	b := inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Exec(t, url, insertRow)
-	b = start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
-	if err := b.end(t); err != nil {
+	b = inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -344,29 +340,29 @@ func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
 func TestStreamDeletedWithItsFirstMessageStopsUntilAccepted(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.Database(t)
-	nats := leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
 	js := nats.JetStream(t)
 	narrow := jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgs: 1, Discard: jetstream.DiscardNew}
 	if _, err := js.CreateStream(t.Context(), narrow); err != nil {
 		t.Fatal(err)
 	}
-	cfg := leastPrivilegeConfig(t, pg, url, nats, eventConfig)
-	b := start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
+	b := inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 	testkit.Exec(t, url, insertRow+", ('order', 'o', 'paid')") // the stream has room for one
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 1 }, "the row is stored")
-	if err := b.end(t); err != nil {
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the row is stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
 		t.Fatal(err)
 	}
-	wantExit(t, start(t, cfg), 20*time.Second, exitcode.NATS, "sequences 1 to 1")
-	acceptAll(t, cfg, "sequences 1 to 1")
-	b = start(t, cfg)
-	testkit.Eventually(t, 20*time.Second, func() bool { return messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
-	if err := b.end(t); err != nil {
+	inprocess.WantExit(t, inprocess.Start(t, cfg), 20*time.Second, exitcode.NATS, "sequences 1 to 1")
+	inprocess.AcceptAll(t, cfg, "sequences 1 to 1")
+	b = inprocess.Start(t, cfg)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 2 }, "both rows are stored")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -9,16 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
-const monitoredConfig = eventConfig + `
+const monitoredConfig = inprocess.Config + `
 slot: {heartbeat_interval: 1s}
 publish: {max_in_flight_bytes: 4MiB, max_row: 1MiB}
 `
@@ -47,9 +47,9 @@ func startMonitored(t *testing.T, cfg *config.Config) *relay.Relay {
 func monitoredSource(t *testing.T, more string) (cfg *config.Config, url string, nats *testkit.NATSServer) {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
-	url, nats = pg.PlainDatabase(t), leastPrivilegeNATS(t)
-	testkit.Exec(t, url, outboxTable)
-	return leastPrivilegeConfig(t, pg, url, nats, monitoredConfig+more), url, nats
+	url, nats = pg.PlainDatabase(t), inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	return inprocess.LeastPrivilegeConfig(t, pg, url, nats, monitoredConfig+more), url, nats
 }
 
 // awaitStatus waits until the status meets a condition, and returns it.

@@ -12,16 +12,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // startTwoStreams starts a bridge that publishes table outbox to stream OUTBOX, and table other to stream OTHER.
-func startTwoStreams(t *testing.T, batches bool) (*bridgeEnv, *relay.Relay) {
+func startTwoStreams(t *testing.T, batches bool) (*inprocess.System, *relay.Relay) {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
-	s := &bridgeEnv{url: pg.PlainDatabase(t), nats: leastPrivilegeNATS(t)}
-	testkit.Exec(t, s.url, outboxTable+"; CREATE TABLE other (LIKE outbox INCLUDING ALL)")
-	s.cfg = leastPrivilegeConfig(t, pg, s.url, s.nats, fmt.Sprintf(`
+	s := &inprocess.System{URL: pg.PlainDatabase(t), NATS: inprocess.LeastPrivilegeNATS(t)}
+	testkit.Exec(t, s.URL, inprocess.OutboxTable+"; CREATE TABLE other (LIKE outbox INCLUDING ALL)")
+	s.Config = inprocess.LeastPrivilegeConfig(t, pg, s.URL, s.NATS, fmt.Sprintf(`
 source: {name: app}
 postgres: {url: "{{.PG}}"}
 nats: {url: "{{.NATS}}"}
@@ -31,16 +32,16 @@ streams: [{name: OUTBOX, batches: %t}, {name: OTHER}]
 outboxes:
   - {table: public.outbox, kind: event, stream: OUTBOX}
   - {table: public.other, kind: event, stream: OTHER, subject: "other.{event_type}"}
-`, testkit.Value[string](t, s.url, "SELECT current_database()::text"), batches))
-	s.js = s.nats.JetStream(t)
-	b := startMonitored(t, s.cfg)
+`, testkit.Value[string](t, s.URL, "SELECT current_database()::text"), batches))
+	s.JS = s.NATS.JetStream(t)
+	b := startMonitored(t, s.Config)
 	awaitStatus(t, b, "that it is streaming", func(st relay.Status) bool { return st.Bridge.Role == string(health.RoleActive) })
 	return s, b
 }
 
-func (s *bridgeEnv) awaitMessages(t *testing.T, stream string, n uint64) {
+func awaitMessages(t *testing.T, s *inprocess.System, stream string, n uint64) {
 	t.Helper()
-	testkit.Eventually(t, time.Minute, func() bool { return messages(t, s.js, stream) == n }, "%s has %d messages", stream, n)
+	testkit.Eventually(t, time.Minute, func() bool { return inprocess.Messages(t, s.JS, stream) == n }, "%s has %d messages", stream, n)
 }
 
 func TestBatchesCanBeTurnedOff(t *testing.T) {
@@ -48,9 +49,9 @@ func TestBatchesCanBeTurnedOff(t *testing.T) {
 	for _, batches := range []bool{true, false} {
 		t.Run(fmt.Sprint(batches), func(t *testing.T) {
 			s, b := startTwoStreams(t, batches)
-			s.insert(t, 1, 3000)
-			s.awaitMessages(t, "OUTBOX", 3000)
-			batched := slices.ContainsFunc(stored(t, s.js, "outbox.>"), func(m jetstream.Msg) bool { return m.Headers().Get(publish.HeaderBatchID) != "" })
+			s.Insert(t, 1, 3000)
+			awaitMessages(t, s, "OUTBOX", 3000)
+			batched := slices.ContainsFunc(inprocess.Stored(t, s.JS, "outbox.>"), func(m jetstream.Msg) bool { return m.Headers().Get(publish.HeaderBatchID) != "" })
 			if want := batches && !b.Resources.Conn.OlderThan(publish.BatchesSince()); batched != want {
 				t.Errorf("stored in batches: %t, want %t", batched, want)
 			}
@@ -62,32 +63,32 @@ func TestFullStreamIsNamedAndDoesNotStopAnother(t *testing.T) {
 	t.Parallel()
 	s, b := startTwoStreams(t, true)
 	limit := func(n int64) {
-		st, err := s.js.Stream(t.Context(), "OUTBOX")
+		st, err := s.JS.Stream(t.Context(), "OUTBOX")
 		if err != nil {
 			t.Fatal(err)
 		}
 		c := st.CachedInfo().Config
 		c.MaxMsgs = n
-		if _, err := s.js.UpdateStream(t.Context(), c); err != nil {
+		if _, err := s.JS.UpdateStream(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	limit(10)
-	s.insert(t, 1, 300)
+	s.Insert(t, 1, 300)
 	// These are more than may be sent without a checkpoint while no stream refuses.
-	testkit.Exec(t, s.url, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 36000) i")
-	s.awaitMessages(t, "OTHER", 36000)
+	testkit.Exec(t, s.URL, "INSERT INTO other (aggregate_type, aggregate_id, event_type) SELECT 'order', i % 500, 'placed' FROM generate_series(1, 36000) i")
+	awaitMessages(t, s, "OTHER", 36000)
 	awaitStatus(t, b, "the full stream", func(st relay.Status) bool {
 		return slices.ContainsFunc(st.Bridge.Problems, func(p health.Problem) bool {
 			return strings.HasSuffix(p.Why, publish.ReasonStreamFull+" in OUTBOX")
 		})
 	})
 	limit(-1)
-	s.awaitMessages(t, "OUTBOX", 300)
-	s.waitConfirmed(t)
-	s.awaitMessages(t, "OTHER", 36000)
+	awaitMessages(t, s, "OUTBOX", 300)
+	s.WaitConfirmed(t)
+	awaitMessages(t, s, "OTHER", 36000)
 	next := [3]int{3, 1, 2} // of each aggregate
-	for _, m := range stored(t, s.js, "outbox.>") {
+	for _, m := range inprocess.Stored(t, s.JS, "outbox.>") {
 		var n int
 		if _, err := fmt.Sscan(string(m.Data()), &n); err != nil || n != next[n%3] {
 			t.Fatalf("row %s is stored, want %d: %v", m.Data(), next[n%3], err)

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 const copyBoth = "slot: {snapshot: publish}\n" + lifeBoth
@@ -20,7 +21,7 @@ func TestTableCopyCompletesRowsWithChangedKeys(t *testing.T) {
 	s.await("piers", copyOfOne)
 	s.exec("UPDATE piers SET id = 2")
 	s.await("piers", "existing 2")
-	if body := string(stored(t, s.js, "table.piers.existing.2")[0].Data()); !strings.Contains(body, strings.Repeat("x", 3000)) {
+	if body := string(inprocess.Stored(t, s.JS, "table.piers.existing.2")[0].Data()); !strings.Contains(body, strings.Repeat("x", 3000)) {
 		t.Errorf("the copied row lacks its value: %s", body)
 	}
 }
@@ -29,7 +30,7 @@ func TestTableCopyResumesWithinAChunk(t *testing.T) {
 	testkit.Long(t)
 	s := newTableLife(t)
 	limit := func(messages int64) {
-		_, err := s.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+		_, err := s.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
 			Name: "OUTBOX", Subjects: []string{"table.>"}, MaxMsgs: messages, Discard: jetstream.DiscardNew, Duplicates: 100 * time.Millisecond,
 		})
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -35,7 +36,7 @@ http: {listen: "127.0.0.1:0"}
 
 // tableLife is a source with an outbox and two plain tables.
 type tableLife struct {
-	bridgeEnv
+	inprocess.System
 	t       *testing.T
 	natsURL string
 	relay   *relay.Relay
@@ -46,18 +47,18 @@ func newTableLife(t *testing.T) *tableLife {
 	t.Helper()
 	nats := testkit.NATS(t)
 	s := &tableLife{t: t, natsURL: nats.URL()}
-	s.url, s.js = testkit.SharedPostgres(t).PlainDatabase(t), nats.JetStream(t)
-	s.exec(outboxTable + ";" + makePiers + "CREATE TABLE buoys (LIKE piers INCLUDING ALL)")
+	s.URL, s.JS = testkit.SharedPostgres(t).PlainDatabase(t), nats.JetStream(t)
+	s.exec(inprocess.OutboxTable + ";" + makePiers + "CREATE TABLE buoys (LIKE piers INCLUDING ALL)")
 	return s
 }
 
 func (s *tableLife) exec(sql string) {
 	s.t.Helper()
-	testkit.Exec(s.t, s.url, sql)
+	testkit.Exec(s.t, s.URL, sql)
 }
 
 func (s *tableLife) config(text string) *config.Config {
-	return load(s.t, lifeConfig+text, map[string]string{"PG": s.url, "NATS": s.natsURL})
+	return inprocess.Load(s.t, lifeConfig+text, map[string]string{"PG": s.URL, "NATS": s.natsURL})
 }
 
 // run starts a bridge, and waits until it streams. stop requires a clean end.
@@ -69,15 +70,15 @@ func (s *tableLife) run(text string) (stop func()) {
 	}
 	b.SetReplay(s.replay)
 	ctx, cancel := context.WithCancel(context.Background())
-	running := &bridge{stop: cancel, done: make(chan error, 1)}
-	go func() { running.done <- b.RunSessions(ctx) }()
+	running := &inprocess.Bridge{Cancel: cancel, Done: make(chan error, 1)}
+	go func() { running.Done <- b.RunSessions(ctx) }()
 	s.relay, stop = b, func() {
-		if err := running.end(s.t); err != nil {
+		if err := running.End(s.t); err != nil {
 			s.t.Fatal(err)
 		}
 	}
 	s.t.Cleanup(stop)
-	testkit.Eventually(s.t, time.Minute, func() bool { return b.Status().Bridge.Role == "active" && s.isSetUp() || ended(running) }, "the bridge streams")
+	testkit.Eventually(s.t, time.Minute, func() bool { return b.Status().Bridge.Role == "active" && s.isSetUp() || running.Ended() }, "the bridge streams")
 	return stop
 }
 
@@ -90,7 +91,7 @@ func (s *tableLife) isSetUp() bool {
 // events returns type and key of the messages under a subject.
 func (s *tableLife) events(subject string) string {
 	var all []string
-	for _, m := range stored(s.t, s.js, subject) {
+	for _, m := range inprocess.Stored(s.t, s.JS, subject) {
 		all = append(all, strings.TrimSuffix(m.Headers().Get(event.HeaderEventType)+" "+m.Headers().Get(event.HeaderAggregateID), " $all"))
 	}
 	return strings.Join(all, ", ")
@@ -117,7 +118,7 @@ func (s *tableLife) awaitDegraded(want string) {
 }
 
 func (s *tableLife) checkpoints() jetstream.KeyValue {
-	kv, err := s.js.KeyValue(s.t.Context(), publish.Bucket)
+	kv, err := s.JS.KeyValue(s.t.Context(), publish.Bucket)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -133,7 +134,7 @@ func (s *tableLife) awaitCheckpoint(want string) {
 }
 
 func (s *tableLife) dropSlot() {
-	testkit.Eventually(s.t, time.Minute, func() bool { return slots(s.t, s.url, "active") == 0 }, "the slot is free")
+	testkit.Eventually(s.t, time.Minute, func() bool { return inprocess.Slots(s.t, s.URL, "active") == 0 }, "the slot is free")
 	s.exec("SELECT pg_drop_replication_slot('tidegate')")
 }
 
@@ -155,7 +156,7 @@ const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
 func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
 	s := newTableLife(t)
 	s.run("")()
-	if err := start(t, s.config(lifePiers)).wait(t, time.Minute); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "outboxes: []") {
+	if err := inprocess.Start(t, s.config(lifePiers)).Wait(t, time.Minute); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "outboxes: []") {
 		t.Fatalf("ended with %v, hint %q", err, exitcode.Hint(err))
 	}
 	s.run("outboxes: []\n" + lifePiers)
@@ -166,14 +167,14 @@ func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
 	s := newTableLife(t)
 	s.exec("INSERT INTO piers VALUES (1, 'a')")
 	refused := func(code int, hint string) {
-		if err := start(t, s.config(lifeBoth)).wait(t, time.Minute); exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), hint) {
+		if err := inprocess.Start(t, s.config(lifeBoth)).Wait(t, time.Minute); exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), hint) {
 			t.Errorf("ended with %v, hint %q", err, exitcode.Hint(err))
 		}
 	}
 	refused(exitcode.Usage, "slot.snapshot")
 	s.exec("ALTER TABLE buoys REPLICA IDENTITY NOTHING")
 	refused(exitcode.Postgres, "REPLICA IDENTITY FULL")
-	if n := testkit.Value[int](t, s.url, "SELECT count(*)::int FROM pg_publication") + slots(t, s.url, "true"); n != 0 {
+	if n := testkit.Value[int](t, s.URL, "SELECT count(*)::int FROM pg_publication") + inprocess.Slots(t, s.URL, "true"); n != 0 {
 		t.Errorf("%d publications and slots were created", n)
 	}
 }
@@ -198,13 +199,13 @@ func TestTableLifeKeepsPositionsWhenTheTableIsRemoved(t *testing.T) {
 			s.exec(tx)
 			s.run(lifeOutbox)
 			s.awaitCheckpoint(`"version":2`)
-			rows := stored(t, s.js, "outbox.>")
+			rows := inprocess.Stored(t, s.JS, "outbox.>")
 			for _, m := range rows {
 				if at := m.Headers().Get(event.HeaderPosition); !strings.HasSuffix(at, "00000005") {
 					t.Errorf("position %s, want index 5", at)
 				}
 			}
-			if n := messages(t, s.js, "OUTBOX"); len(rows) != 2 || n != 6 {
+			if n := inprocess.Messages(t, s.JS, "OUTBOX"); len(rows) != 2 || n != 6 {
 				t.Errorf("%d outbox rows among %d messages", len(rows), n)
 			}
 		})
@@ -219,7 +220,7 @@ func TestTableLifeWaitsForTransactionsThatAreOlderThanItsPublication(t *testing.
 			if s.t = t; added[0] == "buoys" {
 				testkit.Long(t)
 			}
-			commit := openTransaction(t, s.url, "INSERT INTO "+added[0]+" VALUES (1, 'a')")
+			commit := openTransaction(t, s.URL, "INSERT INTO "+added[0]+" VALUES (1, 'a')")
 			s.run(lifeOutbox + added[1])
 			s.awaitDegraded("open transactions have ended: pid")
 			commit()
@@ -264,7 +265,7 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 			s.awaitDegraded(c.report)
 			s.exec("VACUUM FULL buoys")
 			s.exec("INSERT INTO buoys VALUES (1, 'a')")
-			s.waitConfirmed(t)
+			s.WaitConfirmed(t)
 			s.exec(c.fix)
 			s.await("piers", copyOfOne)
 			s.exec("DELETE FROM piers")
@@ -285,7 +286,7 @@ func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
 	stop := s.run(lifeOutbox + lifeBoth)
 	s.exec("TRUNCATE buoys;" + insertRow + "; INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a')")
 	s.await("piers", "created 1")
-	s.waitConfirmed(t)
+	s.WaitConfirmed(t)
 	stop()
 	s.exec("CREATE TABLE p2 PARTITION OF piers DEFAULT; INSERT INTO piers VALUES (2, 'a'); DROP TABLE p2")
 	s.run(lifeOutbox + lifeBoth)
@@ -303,13 +304,13 @@ func TestTableLifeSurvivesADroppedPublication(t *testing.T) {
 	stop := s.run(lifeOutbox + lifePiers + "publish: {max_in_flight: 4}")
 	s.exec(fmt.Sprintf(`INSERT INTO piers SELECT generate_series(1, 500); INSERT INTO outbox (aggregate_type, aggregate_id, event_type)
 		SELECT 'order', i %% 100, 'placed' FROM generate_series(1, %d) i`, rows))
-	testkit.Eventually(t, time.Minute, func() bool { return messages(t, s.js, "OUTBOX") > 1000 }, "some rows are stored")
+	testkit.Eventually(t, time.Minute, func() bool { return inprocess.Messages(t, s.JS, "OUTBOX") > 1000 }, "some rows are stored")
 	stop()
 	s.exec("DROP PUBLICATION tidegate_tables")
 	s.exec("DELETE FROM piers WHERE id > 1")
 	s.run(lifeOutbox + lifePiers)
 	s.await("piers", copyOfOne)
-	ids, all := map[string]bool{}, stored(t, s.js, "outbox.>")
+	ids, all := map[string]bool{}, inprocess.Stored(t, s.JS, "outbox.>")
 	for _, m := range all {
 		ids[m.Headers().Get(event.HeaderID)] = true
 	}
@@ -326,7 +327,7 @@ func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 			s.replay = &oldrows.ReplayOptions{Follow: true}
 			return nil
 		},
-		"stream":     func(s *tableLife) error { return s.js.DeleteStream(s.t.Context(), "OUTBOX") },
+		"stream":     func(s *tableLife) error { return s.JS.DeleteStream(s.t.Context(), "OUTBOX") },
 		"checkpoint": func(s *tableLife) error { return s.checkpoints().Purge(s.t.Context(), "app") },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -334,13 +335,13 @@ func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 			stop := s.run(lifePiers)
 			s.exec("INSERT INTO piers VALUES (1, 'a')")
 			s.await("piers", "created 1")
-			s.waitConfirmed(t)
+			s.WaitConfirmed(t)
 			stop()
 			if err := lose(s); err != nil {
 				t.Fatal(err)
 			}
 			if s.replay == nil {
-				acceptAll(t, s.config(lifePiers), "public.piers")
+				inprocess.AcceptAll(t, s.config(lifePiers), "public.piers")
 			}
 			s.run(lifePiers)
 			s.await("piers", copyOfOne)
@@ -354,12 +355,12 @@ func TestTableLifeOfAFeaturesTable(t *testing.T) {
 	b := s.run(t)
 	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1); SELECT emit('a', 2); SELECT edit('a', 2, at(2)); DELETE FROM features")
 	testkit.Eventually(t, time.Minute, func() bool {
-		return len(stored(t, s.js, "geo.features.removed.>")) == 1 && len(stored(t, s.js, "outbox.>")) == 2
+		return len(inprocess.Stored(t, s.js, "geo.features.removed.>")) == 1 && len(inprocess.Stored(t, s.js, "outbox.>")) == 2
 	}, "both arrive")
 	if got := s.eventsByFeature(t)["a"]; got != " v1 at 1 v2 at 2" {
 		t.Errorf("the outbox has%s", got)
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -370,15 +371,15 @@ func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 	s.exec("CREATE EXTENSION postgis;" + partitionedFeatures)
 	const text = "slot: {snapshot: skip}\noutboxes:\n" + walOutbox
 	s.run(strings.Replace(text, "wal", "lookup", 1))()
-	commit := openTransaction(t, s.url, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
+	commit := openTransaction(t, s.URL, "INSERT INTO features VALUES ('a', 1, 1, at(1)); SELECT emit('a', 1)")
 	s.exec("CREATE PUBLICATION tidegate_features FOR TABLE features WITH (publish_via_partition_root)")
 	stop := s.run(text)
 	s.exec("INSERT INTO features VALUES ('b', 1, 1, at(2)); SELECT emit('b', 1)")
-	s.waitConfirmed(t)
+	s.WaitConfirmed(t)
 	stop() // its walsender has cached the publication
 	s.run(text)
 	commit()
-	if got := (&featureEnv{url: s.url, js: s.js}).eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
+	if got := (&featureEnv{url: s.URL, js: s.JS}).eventsByFeature(t); got["a"] != " v1 at 1" || got["b"] != " v1 at 2" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -386,11 +387,11 @@ func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 func TestTableLifeContinuesOnAStandbyWithoutADroppedTable(t *testing.T) {
 	testkit.Long(t)
 	s := newTableLife(t)
-	if _, err := s.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"geo.>"}}); err != nil {
+	if _, err := s.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"geo.>"}}); err != nil {
 		t.Fatal(err)
 	}
 	stop := s.run(lifeBoth)
-	standby := start(t, s.config(lifeBoth))
+	standby := inprocess.Start(t, s.config(lifeBoth))
 	s.exec("INSERT INTO buoys VALUES (1, 'a')")
 	s.await("buoys", "created 1")
 	s.exec("DROP TABLE piers")
@@ -399,7 +400,7 @@ func TestTableLifeContinuesOnAStandbyWithoutADroppedTable(t *testing.T) {
 	s.await("buoys", "created 1, removed 1")
 	s.exec(makePiers + "INSERT INTO piers VALUES (1, 'a')")
 	s.await("piers", copyOfOne)
-	if err := standby.end(t); err != nil {
+	if err := standby.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -422,7 +423,7 @@ func TestTableLifeIsLeftOutOfVerifyAndReplay(t *testing.T) {
 				stop()
 				s.dropSlot()
 			}
-			text := testkit.ConfigText(t, lifeConfig+c.text, map[string]string{"PG": s.url, "NATS": s.natsURL})
+			text := testkit.ConfigText(t, lifeConfig+c.text, map[string]string{"PG": s.URL, "NATS": s.natsURL})
 			if code, got := testkit.Binary(t).Run(t, time.Minute, testkit.Call{Args: c.args, Config: text}); code != 0 || !strings.Contains(got, "left out: public.piers") {
 				t.Fatalf("exit %d: %s", code, got)
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 func TestEnumValueCausesACopyOnlyIfItIsRenamed(t *testing.T) {
@@ -42,11 +43,11 @@ func TestLockedTableHoldsUpNoOther(t *testing.T) {
 			s.exec(partedPiers + "; CREATE TABLE other (id int);" + prepare)
 			s.run(lifeOutbox + lifeBoth)()
 			s.exec("CREATE TABLE p3 PARTITION OF piers DEFAULT")
-			commit := openTransaction(t, s.url, "ALTER TABLE piers ADD remark text; LOCK other")
+			commit := openTransaction(t, s.URL, "ALTER TABLE piers ADD remark text; LOCK other")
 			s.run(lifeOutbox + lifeBoth)
 			s.exec("INSERT INTO buoys VALUES (1, 'a');" + insertRow)
 			s.await("buoys", "created 1")
-			testkit.Eventually(t, time.Minute, func() bool { return len(stored(t, s.js, "outbox.>")) == 1 }, "the outbox is published")
+			testkit.Eventually(t, time.Minute, func() bool { return len(inprocess.Stored(t, s.JS, "outbox.>")) == 1 }, "the outbox is published")
 			commit()
 			s.exec("INSERT INTO piers VALUES (1, 'a')")
 			s.awaitCompared()
@@ -91,7 +92,7 @@ func TestPublicationsThatDisagreeStopNoOutbox(t *testing.T) {
 	testkit.Long(t)
 	s := newTableLife(t)
 	disagree := "ALTER TABLE piers ADD letters int GENERATED ALWAYS AS (length(name)) STORED"
-	switch version := testkit.Value[int](t, s.url, "SELECT current_setting('server_version_num')::int / 10000"); {
+	switch version := testkit.Value[int](t, s.URL, "SELECT current_setting('server_version_num')::int / 10000"); {
 	case version < 15: // its publications cannot differ in columns
 		return
 	case version < 18:
@@ -101,7 +102,7 @@ func TestPublicationsThatDisagreeStopNoOutbox(t *testing.T) {
 	s.run(lifeOutbox + lifeBoth)
 	s.exec(disagree)
 	s.exec("INSERT INTO piers VALUES (1, 'a'); INSERT INTO buoys VALUES (1, 'a');" + insertRow)
-	testkit.Eventually(t, time.Minute, func() bool { return len(stored(t, s.js, "outbox.>")) == 1 }, "the outbox is published")
+	testkit.Eventually(t, time.Minute, func() bool { return len(inprocess.Stored(t, s.JS, "outbox.>")) == 1 }, "the outbox is published")
 	s.awaitDegraded("public.piers: publication tidegate has it too")
 	s.exec("ALTER PUBLICATION tidegate DROP TABLE piers")
 	s.await("piers", copyOfOne)

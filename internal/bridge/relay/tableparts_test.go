@@ -18,7 +18,7 @@ const partedPiers = `DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, n
 func (s *tableLife) awaitCompared() {
 	s.t.Helper()
 	for range 2 { // the second comparison follows what the stream has shown meanwhile
-		now := testkit.Value[int64](s.t, s.url, "SELECT pg_current_xact_id()::text::int8")
+		now := testkit.Value[int64](s.t, s.URL, "SELECT pg_current_xact_id()::text::int8")
 		testkit.Eventually(s.t, time.Minute, func() bool {
 			var cp struct{ Tables changes.Ledger }
 			e, err := s.checkpoints().Get(s.t.Context(), "app")
@@ -106,7 +106,7 @@ func TestPartitionWithoutFullIdentitySuspendsALayerOnlyWithRows(t *testing.T) {
 	s.exec("INSERT INTO piers VALUES (3, 'c'); DELETE FROM p3")
 	s.awaitDegraded("p3 has a geometry and not REPLICA IDENTITY FULL")
 	s.exec("UPDATE piers SET name = 'while it is suspended'")
-	s.waitConfirmed(t)
+	s.WaitConfirmed(t)
 	if got := s.events("geo.>"); got != "created 1" {
 		t.Fatalf("got %s", got)
 	}

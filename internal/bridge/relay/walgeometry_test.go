@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // partitionedFeatures is a partitioned table of features with its outbox. Only the partition of region 3 has replica identity full.
@@ -59,18 +60,18 @@ const walOutbox = `- {table: public.feature_outbox, kind: feature, subject: "out
 func newFeatureEnv(t *testing.T, tables, outboxes string) *featureEnv {
 	t.Helper()
 	pg := testkit.SharedPostgres(t)
-	s := &featureEnv{url: pg.Database(t), nats: leastPrivilegeNATS(t)}
+	s := &featureEnv{url: pg.Database(t), nats: inprocess.LeastPrivilegeNATS(t)}
 	testkit.Exec(t, s.url, tables)
 	s.js = s.nats.JetStream(t)
 	name := testkit.Value[string](t, s.url, "SELECT current_database()::text")
-	s.cfg = leastPrivilegeConfig(t, pg, s.url, s.nats, strings.Replace(featureEnvConfig, "SLOT", name, 1)+outboxes)
+	s.cfg = inprocess.LeastPrivilegeConfig(t, pg, s.url, s.nats, strings.Replace(featureEnvConfig, "SLOT", name, 1)+outboxes)
 	return s
 }
 
-func (s *featureEnv) run(t *testing.T) *bridge {
+func (s *featureEnv) run(t *testing.T) *inprocess.Bridge {
 	t.Helper()
 	streaming := make(chan bool, 8)
-	b := startWithLogHook(t, s.cfg, func(message string) {
+	b := inprocess.StartWithLogHook(t, s.cfg, func(message string) {
 		if message == "streaming" {
 			streaming <- true
 		}
@@ -84,9 +85,9 @@ func (s *featureEnv) run(t *testing.T) *bridge {
 func (s *featureEnv) eventsByFeature(t *testing.T) map[string]string {
 	t.Helper()
 	rows := testkit.Value[int](t, s.url, "SELECT count(*)::int FROM feature_outbox")
-	testkit.Eventually(t, 30*time.Second, func() bool { return messages(t, s.js, "OUTBOX") >= uint64(rows) }, "%d events arrive", rows)
+	testkit.Eventually(t, 30*time.Second, func() bool { return inprocess.Messages(t, s.js, "OUTBOX") >= uint64(rows) }, "%d events arrive", rows)
 	all := map[string]string{}
-	for _, m := range stored(t, s.js, ">") {
+	for _, m := range inprocess.Stored(t, s.js, ">") {
 		var body struct {
 			Version json.Number `json:"event_version"`
 			Shown   json.Number `json:"geometry_version"`
@@ -136,7 +137,7 @@ func TestEventHasTheGeometryOfItsOwnTransaction(t *testing.T) {
 		{"large, unknown", "SELECT edit(F, 1, large(2)); COMMIT; BEGIN; UPDATE features SET version = 2 WHERE id = F; SELECT emit(F, 2)", " v2 newer v90"},
 	}
 	s := newFeatureEnv(t, partitionedFeatures, walOutbox)
-	if err := s.run(t).end(t); err != nil {
+	if err := s.run(t).End(t); err != nil {
 		t.Fatal(err)
 	}
 	for _, tc := range cases {
@@ -154,7 +155,7 @@ func TestEventHasTheGeometryOfItsOwnTransaction(t *testing.T) {
 	if got["new"] != " v1 at 1" || got["new name"] != " v3 at 2" {
 		t.Errorf("new%s, new name%s", got["new"], got["new name"])
 	}
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -164,8 +165,8 @@ func TestTableWithoutReplicaIdentityIsRefusedAndStaysWritable(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url, nats := pg.Database(t), testkit.NATS(t)
 	testkit.Exec(t, url, partitionedFeatures+"ALTER TABLE features_2 REPLICA IDENTITY NOTHING")
-	cfg := load(t, strings.Replace(featureEnvConfig, "SLOT", testkit.Value[string](t, url, "SELECT current_database()::text"), 1)+walOutbox, map[string]string{"PG": url, "NATS": nats.URL()})
-	err := start(t, cfg).wait(t, 20*time.Second)
+	cfg := inprocess.Load(t, strings.Replace(featureEnvConfig, "SLOT", testkit.Value[string](t, url, "SELECT current_database()::text"), 1)+walOutbox, map[string]string{"PG": url, "NATS": nats.URL()})
+	err := inprocess.Start(t, cfg).Wait(t, 20*time.Second)
 	if exitcode.Code(err) != exitcode.Postgres || !strings.Contains(err.Error(), "table public.features_2: it has no replica identity") {
 		t.Errorf("ended with code %d: %v", exitcode.Code(err), err)
 	}
@@ -180,12 +181,12 @@ func TestSlotOlderThanTheFeaturesPublicationCanBeRead(t *testing.T) {
 	testkit.Exec(t, s.url, "DROP PUBLICATION tidegate_features")
 	exact := s.cfg.Outboxes[0].Geometry
 	s.cfg.Outboxes[0].Geometry = "lookup"
-	if err := s.run(t).end(t); err != nil {
+	if err := s.run(t).End(t); err != nil {
 		t.Fatal(err)
 	}
 	s.cfg.Outboxes[0].Geometry = exact
 	testkit.Exec(t, s.url, "INSERT INTO features VALUES ('old', 1, 1, at(1)); SELECT emit('old', 1)")
-	err := start(t, s.cfg).wait(t, 20*time.Second)
+	err := inprocess.Start(t, s.cfg).Wait(t, 20*time.Second)
 	if exitcode.Code(err) != exitcode.Drift || !strings.HasPrefix(exitcode.Hint(err), "CREATE PUBLICATION") {
 		t.Fatalf("without the publication: ended with code %d: %v\n%s", exitcode.Code(err), err, exitcode.Hint(err))
 	}
@@ -198,7 +199,7 @@ func TestSlotOlderThanTheFeaturesPublicationCanBeRead(t *testing.T) {
 		testkit.Exec(t, s.url, "SELECT edit('old', 2, at(2)), emit('old', 2); SELECT edit('old', 3, at(3))")
 		return strings.HasSuffix(s.eventsByFeature(t)["old"], " v2 at 2")
 	}, "geometry comes from the WAL again")
-	if err := b.end(t); err != nil {
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -212,7 +213,7 @@ func TestUnsuitableFeaturesPublicationStopsTheBridgeWithAFix(t *testing.T) {
 		s := newFeatureEnv(t, partitionedFeatures, walOutbox)
 		b := s.run(t)
 		testkit.Exec(t, s.url, change)
-		err := b.wait(t, 20*time.Second)
+		err := b.Wait(t, 20*time.Second)
 		if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), name) || strings.Contains(exitcode.Hint(err), "accept") || exitcode.Hint(err) == "" {
 			t.Errorf("%s: ended with code %d: %v\n%s", name, exitcode.Code(err), err, exitcode.Hint(err))
 		}

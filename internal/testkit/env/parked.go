@@ -17,7 +17,11 @@ func Parked(t testing.TB, natsURL, source string) []*parking.Row {
 	t.Helper()
 	conn := operator(t, natsURL)
 	defer conn.Close()
-	var rows []*parking.Row
+	return listParked(t, conn, source)
+}
+
+func listParked(t testing.TB, conn *publish.Conn, source string) (rows []*parking.Row) {
+	t.Helper()
 	testkit.Eventually(t, 30*time.Second, func() bool {
 		var err error
 		rows, err = parking.List(t.Context(), conn, source)

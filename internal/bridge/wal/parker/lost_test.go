@@ -1,4 +1,4 @@
-package relay_test
+package parker_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // A parked row may exist nowhere else: the application may have deleted it, and the slot does not send it again.
@@ -45,29 +46,29 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := newParkingEnv(t, "{}")
-			b := e.startStreaming(t)
-			e.insert(t, "a", 1, 2000)
-			e.insert(t, "a", 2, 10)
-			e.insert(t, "b", 3, 10)
-			e.wantStates(t, "parked 1, waiting 2")
-			e.wantEvents(t, "b", " 3")
-			if err := b.end(t); err != nil {
+			e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+			b := e.StartStreaming(t)
+			e.Insert("a", 1, 2000)
+			e.Insert("a", 2, 10)
+			e.Insert("b", 3, 10)
+			e.WantStates("parked 1, waiting 2")
+			e.WantEvents("b", "3")
+			if err := b.End(t); err != nil {
 				t.Fatal(err)
 			}
-			kv, err := e.js.KeyValue(t.Context(), "tidegate_parked")
+			kv, err := e.JS.KeyValue(t.Context(), "tidegate_parked")
 			if err == nil {
-				err = lose(t.Context(), e.js, kv)
+				err = lose(t.Context(), e.JS, kv)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			wantExit(t, start(t, e.cfg), 30*time.Second, exitcode.NATS, "KV_tidegate_parked")
-			acceptAll(t, e.cfg, "KV_tidegate_parked")
-			b = e.startStreaming(t)
-			e.insert(t, "b", 4, 10)
-			e.wantEvents(t, "b", " 3 4")
-			if err := b.end(t); err != nil {
+			inprocess.WantExit(t, inprocess.Start(t, e.Config), 30*time.Second, exitcode.NATS, "KV_tidegate_parked")
+			inprocess.AcceptAll(t, e.Config, "KV_tidegate_parked")
+			b = e.StartStreaming(t)
+			e.Insert("b", 4, 10)
+			e.WantEvents("b", "3 4")
+			if err := b.End(t); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -78,31 +79,31 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 func TestParkedRowMissingAfterFailoverIsNotPublished(t *testing.T) {
 	t.Parallel()
 	pg := testkit.Postgres(t)
-	e := newParkingEnvOn(t, pg, "{}")
-	b := e.startStreaming(t)
-	e.insert(t, "b", 1, 10)
-	e.insert(t, "c", 1, 2000)
-	e.wantStates(t, "parked 1")
-	if err := b.end(t); err != nil {
+	e := inprocess.NewParking(t, pg)
+	b := e.StartStreaming(t)
+	e.Insert("b", 1, 10)
+	e.Insert("c", 1, 2000)
+	e.WantStates("parked 1")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	pg.Backup(t)
-	b = e.startStreaming(t)
-	e.insert(t, "a", 2, 2000)
-	e.insert(t, "a", 3, 10)
-	e.wantStates(t, "parked 1, parked 2, waiting 3")
-	if err := b.end(t); err != nil {
+	b = e.StartStreaming(t)
+	e.Insert("a", 2, 2000)
+	e.Insert("a", 3, 10)
+	e.WantStates("parked 1, parked 2, waiting 3")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 	pg.FailOver(t)
-	wantExit(t, start(t, e.cfg), 30*time.Second, exitcode.Drift, "this server does not have those")
-	acceptAll(t, e.cfg, "2 parked rows belong to transactions that this server does not have")
-	e.setMaxMsgSize(t, 10_000)
-	b = e.startStreaming(t)
-	e.wantStates(t, "parked 1, discarded 2, discarded 3")
-	e.insert(t, "a", 4, 10)
-	e.wantEvents(t, "a", " 4")
-	if err := b.end(t); err != nil {
+	inprocess.WantExit(t, inprocess.Start(t, e.Config), 30*time.Second, exitcode.Drift, "this server does not have those")
+	inprocess.AcceptAll(t, e.Config, "2 parked rows belong to transactions that this server does not have")
+	e.SetMaxMsgSize(10_000)
+	b = e.StartStreaming(t)
+	e.WantStates("parked 1, discarded 2, discarded 3")
+	e.Insert("a", 4, 10)
+	e.WantEvents("a", "4")
+	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -118,31 +119,31 @@ func TestBridgeResumesIfNoCheckpointCoversTheDiscardOfALostRow(t *testing.T) {
 		}
 	}
 	pg := testkit.Postgres(t)
-	e := newParkingEnvOn(t, pg, "{}")
-	b := e.startStreaming(t)
-	e.insert(t, "c", 1, 2000)
-	e.wantStates(t, "parked 1")
-	must(b.end(t))
-	kv, err := e.js.KeyValue(t.Context(), "tidegate")
+	e := inprocess.NewParking(t, pg)
+	b := e.StartStreaming(t)
+	e.Insert("c", 1, 2000)
+	e.WantStates("parked 1")
+	must(b.End(t))
+	kv, err := e.JS.KeyValue(t.Context(), "tidegate")
 	must(err)
 	// unsaved runs a bridge, and then takes back its checkpoints and what it has confirmed.
 	unsaved := func(do func(), back func(testing.TB)) {
-		before, err := kv.Get(t.Context(), e.cfg.Source.Name)
+		before, err := kv.Get(t.Context(), e.Config.Source.Name)
 		must(err)
 		pg.Backup(t)
-		b := e.startStreaming(t)
+		b := e.StartStreaming(t)
 		do()
-		must(b.end(t))
+		must(b.End(t))
 		back(t)
 		_, err = kv.Put(t.Context(), before.Key(), before.Value())
 		must(err)
 	}
-	unsaved(func() { e.insert(t, "a", 2, 2000); e.wantStates(t, "parked 1, parked 2") }, pg.FailOver)
-	wantExit(t, start(t, e.cfg), 30*time.Second, exitcode.Drift, "this server does not have those")
-	acceptAll(t, e.cfg, "1 parked rows belong to transactions that this server does not have")
-	unsaved(func() { e.wantStates(t, "parked 1, discarded 2") }, pg.Restore)
-	b = e.startStreaming(t)
-	e.insert(t, "a", 3, 10)
-	e.wantEvents(t, "a", " 3")
-	must(b.end(t))
+	unsaved(func() { e.Insert("a", 2, 2000); e.WantStates("parked 1, parked 2") }, pg.FailOver)
+	inprocess.WantExit(t, inprocess.Start(t, e.Config), 30*time.Second, exitcode.Drift, "this server does not have those")
+	inprocess.AcceptAll(t, e.Config, "1 parked rows belong to transactions that this server does not have")
+	unsaved(func() { e.WantStates("parked 1, discarded 2") }, pg.Restore)
+	b = e.StartStreaming(t)
+	e.Insert("a", 3, 10)
+	e.WantEvents("a", "3")
+	must(b.End(t))
 }

@@ -1,4 +1,4 @@
-package relay_test
+package parker_test
 
 import (
 	"strings"
@@ -9,12 +9,13 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
 
 func (e *parkedChanges) limitMessages(t *testing.T, size int32) {
 	t.Helper()
-	_, err := e.js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
+	_, err := e.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"table.>", "geo.>"}, MaxMsgSize: size, Discard: jetstream.DiscardNew,
 	})
 	if err != nil {
@@ -26,14 +27,14 @@ func TestRetryPublishesAShortenedRowAndEndsTheCopy(t *testing.T) {
 	t.Parallel()
 	e := newParkedChanges(t, `CREATE TABLE piers (id int PRIMARY KEY, name text); INSERT INTO piers VALUES (1, repeat('x', 3000))`)
 	e.limitMessages(t, 2000)
-	defer start(t, e.cfg).end(t)
+	defer inprocess.Start(t, e.Config).End(t)
 	e.next(t, "snapshot_begin $all")
-	e.wantStates(t, "parked existing")
-	if why := e.requestAndWait(t, parking.Retry, "existing")["existing"]; !strings.Contains(why, "max_msg_size") {
+	e.WantStates("parked existing")
+	if why := e.RequestAndWait(parking.Retry, "existing"); !strings.Contains(why, "max_msg_size") {
 		t.Fatalf("the retry of a row that is still too large answers %q", why)
 	}
-	testkit.Exec(t, e.url, `UPDATE piers SET name = repeat('y', 3000); UPDATE piers SET name = repeat('z', 9000); UPDATE piers SET name = 'short'`)
-	e.wantStates(t, "parked existing, parked changed, parked changed, waiting changed")
+	testkit.Exec(t, e.URL, `UPDATE piers SET name = repeat('y', 3000); UPDATE piers SET name = repeat('z', 9000); UPDATE piers SET name = 'short'`)
+	e.WantStates("parked existing, parked changed, parked changed, waiting changed")
 	e.retry(t, "existing")
 	for _, m := range e.next(t, "existing 1 repair", "changed 1 repair", "changed 1 repair", "changed 1 parked", "snapshot_end $all")[:4] {
 		if !strings.Contains(string(m.Data), `"name":"short"`) {
@@ -42,8 +43,8 @@ func TestRetryPublishesAShortenedRowAndEndsTheCopy(t *testing.T) {
 	}
 
 	// A change that fits by the time of its retry is published as it was.
-	testkit.Exec(t, e.url, `INSERT INTO piers VALUES (2, repeat('x', 3000)); DELETE FROM piers WHERE id = 2`)
-	e.wantStates(t, "parked created, waiting removed")
+	testkit.Exec(t, e.URL, `INSERT INTO piers VALUES (2, repeat('x', 3000)); DELETE FROM piers WHERE id = 2`)
+	e.WantStates("parked created, waiting removed")
 	e.limitMessages(t, 8000)
 	e.retry(t, "created")
 	e.next(t, "created 2 parked", "removed 2 parked")
@@ -54,17 +55,17 @@ func TestRepairsOfAMovingRowLeaveNoAreaBehind(t *testing.T) {
 	e := newParkedChanges(t, `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, name text, geom geometry(Point, 4326));
 		ALTER TABLE piers REPLICA IDENTITY FULL`)
 	e.limitMessages(t, 3000)
-	defer start(t, e.cfg).end(t)
+	defer inprocess.Start(t, e.Config).End(t)
 	e.next(t, "snapshot_begin $all", "snapshot_end $all")
-	testkit.Exec(t, e.url, `INSERT INTO piers VALUES (1, 'small', 'POINT(10 53)');
+	testkit.Exec(t, e.URL, `INSERT INTO piers VALUES (1, 'small', 'POINT(10 53)');
 		UPDATE piers SET name = repeat('x', 3500), geom = 'POINT(-70 40)'; UPDATE piers SET geom = 'POINT(100 10)';
 		UPDATE piers SET name = 'short', geom = 'POINT(20 -30)'; UPDATE piers SET geom = 'POINT(-60 -30)'`)
-	e.wantStates(t, "parked changed, parked changed, waiting changed, waiting changed")
+	e.WantStates("parked changed, parked changed, waiting changed, waiting changed")
 	first := true
-	e.request(t, parking.Retry, func(*parking.Row) (chosen bool) { chosen, first = first, false; return chosen })
-	e.wantStates(t, "")
+	e.Request(parking.Retry, func(*parking.Row) (chosen bool) { chosen, first = first, false; return chosen })
+	e.WantStates("")
 
-	all, areas := mirror.NewStream(e.js, "OUTBOX").Of(t, "public.piers"), map[string][]*mirror.Message{}
+	all, areas := mirror.NewStream(e.JS, "OUTBOX").Of(t, "public.piers"), map[string][]*mirror.Message{}
 	areaOf := func(m *mirror.Message) string { return strings.SplitN(m.Subject, ".", 4)[3] }
 	for _, m := range all[2:] {
 		areas[areaOf(m)] = append(areas[areaOf(m)], m)
@@ -72,7 +73,7 @@ func TestRepairsOfAMovingRowLeaveNoAreaBehind(t *testing.T) {
 	for area, messages := range areas {
 		want := map[string]mirror.Row{}
 		if area == areaOf(all[len(all)-1]) {
-			want = mirror.Select(t, e.url, "SELECT id AS key, ST_AsGeoJSON(geom)::json AS geometry, name FROM piers")
+			want = mirror.Select(t, e.URL, "SELECT id AS key, ST_AsGeoJSON(geom)::json AS geometry, name FROM piers")
 		}
 		mirror.Await(t, time.Duration(0), area, want, func() []*mirror.Message { return messages }, nil)
 	}

@@ -1,0 +1,137 @@
+package parker_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+)
+
+// renamedColumnConfig is inprocess.FeatureConfig for a payload column that was renamed to body.
+var renamedColumnConfig = strings.Replace(inprocess.FeatureConfig, "table: public.outbox,", "table: public.outbox, columns: {id: id, aggregate_type: aggregate_type, aggregate_id: aggregate_id, event_type: event_type, payload: body, created_at: created_at},", 1)
+
+// A column was renamed, so no row of the outbox can be read until the configuration is changed. Then all rows are published in order.
+func TestUnreadableTableIsParkedWithoutStoppingOtherTables(t *testing.T) {
+	t.Parallel()
+	e := newFullParkingEnv(t, inprocess.FeatureConfig+"publish: {max_row: 1MiB}\n", func(*inprocess.Parking) {})
+	insert := func(aggregate string, n, size int) {
+		t.Helper()
+		testkit.Exec(t, e.URL, fmt.Sprintf("INSERT INTO outbox (aggregate_type, aggregate_id, event_type, body) VALUES ('order', '%s', '%d', jsonb_build_object('pad', repeat('x', %d)))", aggregate, n, size))
+	}
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, e.URL, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "it is streaming")
+	e.Insert("a", 1, 10)
+	e.WantEvents("a", "1")
+	testkit.Exec(t, e.URL, "ALTER TABLE outbox RENAME payload TO body")
+	insert("a", 2, 10)
+	insert("b", 3, 2000) // too large for the stream
+	insert("b", 4, 10)
+	insert("a", 5, 10)
+	insert("c", 6, 2<<20) // larger than publish.max_row
+	insert("a", 7, 10)
+	e.WantStates("parked 2, waiting 3, waiting 4, waiting 5, waiting 6, waiting 7")
+	testkit.Exec(t, e.URL, `INSERT INTO features (id, geom) VALUES (7, 'SRID=4326;POINT(13.405 52.525)');
+		INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES (7, 1, 'moved')`)
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, e.JS, "GEO") == 1 }, "the other outbox is published")
+	if d := e.relay.Status().Bridge.Degraded; len(d) != 1 || !strings.Contains(d[0].Why, "public.outbox") {
+		t.Errorf("the status does not name the table: %+v", d)
+	}
+	standingBy := make(chan struct{}, 1)
+	standby := inprocess.StartWithLogHook(t, e.Config, func(message string) {
+		if strings.HasPrefix(message, "standing by") {
+			standingBy <- struct{}{}
+		}
+	})
+	select {
+	case <-standingBy:
+	case err := <-standby.Done:
+		t.Fatalf("another instance ended instead of standing by: %v", err)
+	}
+	if err := standby.End(t); err != nil {
+		t.Fatal(err)
+	}
+	e.end(t)
+
+	e.Config = inprocess.LeastPrivilegeConfig(t, testkit.SharedPostgres(t), e.URL, e.NATS, renamedColumnConfig+"slot: {name: "+e.Slot+"}\npublish: {max_row: 8MiB}\n")
+	b := e.StartStreaming(t)
+	insert("a", 8, 10)
+	e.WantEvents("a", "1 2* 5* 7* 8")
+	e.WantStates("parked 3, waiting 4, parked 6")
+	e.RequestAndWait(parking.Discard, "3")
+	insert("b", 9, 10)
+	e.WantEvents("b", "4* 9")
+	if refused := e.RequestAndWait(parking.Retry, "6"); !strings.Contains(refused, "the limit is 1") {
+		t.Errorf("refused: %v", refused)
+	}
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The row is larger than max_payload, and it is deleted from its table before it is retried.
+func TestRowLargerThanAMessageIsParkedWhole(t *testing.T) {
+	t.Parallel()
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.SetMaxMsgSize(-1)
+	b := e.StartStreaming(t)
+	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
+		SELECT 'order', 'a', '1', to_jsonb(string_agg(i || '<"ü\', '')) FROM generate_series(1, 300000) i`)
+	e.Insert("a", 2, 10)
+	e.WantStates("parked 1, waiting 2")
+	want := testkit.Value[string](t, e.URL, "SELECT payload::text FROM outbox WHERE event_type = '1'")
+	testkit.Exec(t, e.URL, "DELETE FROM outbox")
+	if refused := e.RequestAndWait(parking.Retry, "1"); !strings.Contains(refused, "the limit is 1048576") { // stays parked, with its whole payload
+		t.Errorf("refused: %v", refused)
+	}
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+	e.NATS.Reconfigure(t, leastprivilege.NATS(t, inprocess.Config), testkit.NATSMaxPayload(8<<20))
+	b = e.StartStreaming(t)
+	e.RequestAndWait(parking.Retry, "1")
+	e.WantEvents("a", "1* 2*")
+	st, err := e.JS.Stream(t.Context(), "OUTBOX")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m, err := st.GetMsg(t.Context(), 1); err != nil || string(m.Data) != want {
+		t.Errorf("error %v, or the stored payload is not that of the row", err)
+	}
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Only the id of such a row is parked, and another row may have reused the id.
+func TestRetryReadsARowAboveMaxRowFromItsTable(t *testing.T) {
+	t.Parallel()
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.SetMaxMsgSize(-1)
+	testkit.Exec(t, e.URL, `DROP TABLE outbox; CREATE TABLE outbox (id bigint GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY, aggregate_type text NOT NULL,
+		aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb, created_at timestamptz NOT NULL DEFAULT now())`)
+	config := inprocess.Config + "slot: {name: " + e.Slot + "}\npublish: {max_row: "
+	e.Config = inprocess.LeastPrivilegeConfig(t, testkit.SharedPostgres(t), e.URL, e.NATS, config+"64KiB}\n")
+	b := e.StartStreaming(t)
+	e.Insert("a", 1, 100_000)
+	e.Insert("b", 2, 100_000)
+	e.Insert("a", 3, 10)
+	e.WantStates("parked 1, parked 2, waiting 3")
+	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE id = 2; INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type) VALUES (2, 'order', 'b', '4')")
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+	e.Config = inprocess.Load(t, config+"1MiB}\n", map[string]string{"PG": e.Config.Postgres.URL, "NATS": e.Config.NATS.URL})
+	b = e.StartStreaming(t)
+	e.RequestAndWait(parking.Retry, "1")
+	e.WantEvents("a", "1* 3*")
+	if refused := e.RequestAndWait(parking.Retry, "2"); !strings.Contains(refused, "is no longer in table public.outbox") {
+		t.Errorf("refused: %v", refused)
+	}
+	if err := b.End(t); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,105 @@
+// Package inprocess runs a bridge with a slot in the test's own process, so that the test can read its errors and its status. Package env
+// runs the built program instead.
+package inprocess
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// Bridge is a running bridge.
+type Bridge struct {
+	Cancel context.CancelFunc
+	Done   chan error // receives the result of Run
+}
+
+// Start runs a bridge until the test ends.
+func Start(t *testing.T, cfg *config.Config) *Bridge {
+	t.Helper()
+	return StartWithLogHook(t, cfg, func(string) {})
+}
+
+// StartWithLogHook starts a bridge that calls onMessage before it writes a log message, and waits until onMessage returns.
+func StartWithLogHook(t *testing.T, cfg *config.Config, onMessage func(message string)) *Bridge {
+	t.Helper()
+	log := slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})
+	b, err := relay.New(cfg, slog.New(logHook{log, onMessage}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Bridge{Cancel: cancel, Done: make(chan error, 1)}
+	go func() { r.Done <- b.Run(ctx) }()
+	t.Cleanup(cancel)
+	return r
+}
+
+// logHook is a slog.Handler that calls onMessage before it writes a record.
+type logHook struct {
+	slog.Handler
+	onMessage func(message string)
+}
+
+func (a logHook) Handle(ctx context.Context, r slog.Record) error {
+	a.onMessage(r.Message)
+	return a.Handler.Handle(ctx, r)
+}
+
+func (a logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return logHook{a.Handler.WithAttrs(attrs), a.onMessage}
+}
+
+// End stops the bridge and returns its error.
+func (b *Bridge) End(t *testing.T) error {
+	t.Helper()
+	b.Cancel()
+	return b.Wait(t, 20*time.Second)
+}
+
+// Wait waits until the bridge ends, and returns its error.
+func (b *Bridge) Wait(t *testing.T, timeout time.Duration) error {
+	t.Helper()
+	select {
+	case err := <-b.Done:
+		b.Done <- err
+		return err
+	case <-time.After(timeout):
+		t.Fatal("the bridge does not end")
+		return nil
+	}
+}
+
+// Ended reports whether the bridge has ended.
+func (b *Bridge) Ended() bool {
+	select {
+	case err := <-b.Done:
+		b.Done <- err
+		return true
+	default:
+		return false
+	}
+}
+
+// WantExit waits until the bridge ends, and checks the exit code, the error, and that the hint names tidegate recover.
+func WantExit(t *testing.T, b *Bridge, within time.Duration, code int, wantText ...string) {
+	t.Helper()
+	began := time.Now()
+	err := b.Wait(t, within)
+	t.Logf("after %s: %v", time.Since(began).Round(time.Millisecond), err)
+	t.Log(exitcode.Hint(err))
+	if exitcode.Code(err) != code || !strings.Contains(exitcode.Hint(err), "tidegate recover") {
+		t.Fatalf("ended with exit %d and hint %q, want %d", exitcode.Code(err), exitcode.Hint(err), code)
+	}
+	for _, text := range wantText {
+		if !strings.Contains(err.Error(), text) {
+			t.Fatalf("the error does not contain %q", text)
+		}
+	}
+}
