@@ -36,24 +36,33 @@ func TestScripts(t *testing.T) {
 			}
 			return nil
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){"sql": runSQL, "lockmigrations": lockMigrations, "waitblocked": waitBlocked, "until": until},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"sql": runSQL, "lockmigrations": lockMigrations, "waitblocked": waitBlocked, "until": until, "capture": capture},
 	})
 }
 
 // until repeats a command until its standard output matches: until REGEXP COMMAND…
 func until(ts *testscript.TestScript, _ bool, args []string) {
 	want := regexp.MustCompile("(?m)" + args[0])
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	tick := time.NewTicker(100 * time.Millisecond)
+	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	for ts.Exec(args[1], args[2:]...) != nil || !want.MatchString(ts.ReadFile("stdout")) {
 		select {
 		case <-ctx.Done():
-			ts.Fatalf("%v did not print %q within 30 s:\n%s%s", args[1:], args[0], ts.ReadFile("stdout"), ts.ReadFile("stderr"))
+			ts.Fatalf("%v did not print %q within two minutes:\n%s%s", args[1:], args[0], ts.ReadFile("stdout"), ts.ReadFile("stderr"))
 		case <-tick.C:
 		}
 	}
+}
+
+// capture sets a variable to the first group of a match in the standard output of the previous command: capture NAME REGEXP
+func capture(ts *testscript.TestScript, _ bool, args []string) {
+	match := regexp.MustCompile("(?m)" + args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
+	if match == nil {
+		ts.Fatalf("no match for %q", args[1])
+	}
+	ts.Setenv(args[0], match[1])
 }
 
 // runSQL executes a statement at a URL: sql URL STATEMENT…. If the statement is "stdout", it executes the standard

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/state"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
@@ -34,7 +35,7 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		return fmt.Sprintf(refusalConfig, source, url, server.URL(), outboxes)
 	}
 	app := configOf("app", "")
-	parkRows(t, url, app)
+	parked, discarded := parkRows(t, url, server.URL(), app)
 	testkit.Exec(t, url, `CREATE TABLE orders (id int PRIMARY KEY, total int);
 		DO $$ BEGIN EXECUTE 'DROP TABLE ' || (SELECT string_agg(tablename, ', ') FROM pg_tables
 			WHERE tablename ~ '^outbox_p' AND tablename > to_char(now() + interval '2 days', '"outbox_p"YYYYMMDD')); END $$`) // maintain has work
@@ -45,7 +46,7 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 	if err := os.WriteFile(existing, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	words := strings.NewReplacer("$URL", url, "$EMPTY", empty, "$DIR", dir)
+	words := strings.NewReplacer("$URL", url, "$EMPTY", empty, "$DIR", dir, "$PARKED", parked, "$DISCARDED", discarded)
 	all := func(t *testing.T) string {
 		files, _ := filepath.Glob(filepath.Join(dir, "*")) // the pattern is valid
 		return strings.Join(append(files, state.Of(t, url, js), state.Of(t, empty, nil)), "\n")
@@ -66,13 +67,13 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		{"migrate capture orders --url $URL --columns total --outbox missing", "", exitcode.Usage, "missing"},
 		{"migrate capture missing --url $URL --remove", "", exitcode.Usage, "missing"},
 		{"maintain --every 1m --dry-run", app, exitcode.Usage, "--every"},
-		{"parked retry 1 77", app, exitcode.Usage, "not found"},
-		{"parked retry 1 2 --timeout 0", app, exitcode.Found, "it is discarded already"},
+		{"parked retry $PARKED 77", app, exitcode.Usage, "not found"},
+		{"parked retry $PARKED $DISCARDED --timeout 0", app, exitcode.Found, "it is discarded already"},
 		{"parked retry --all", configOf("other", ""), exitcode.Usage, "no such row"},
-		{"parked discard 1", app, exitcode.Usage, "without --yes"},
-		{"parked discard 1 77 --yes", app, exitcode.Usage, "not found"},
-		{"parked forget 2", app, exitcode.Usage, "without --yes"},
-		{"parked forget 2 1 --yes --timeout 0", app, exitcode.Found, "it is parked, not discarded"},
+		{"parked discard $PARKED", app, exitcode.Usage, "without --yes"},
+		{"parked discard $PARKED 77 --yes", app, exitcode.Usage, "not found"},
+		{"parked forget $DISCARDED", app, exitcode.Usage, "without --yes"},
+		{"parked forget $DISCARDED $PARKED --yes --timeout 0", app, exitcode.Found, "it is parked, not discarded"},
 		{"snapshot orders", app, exitcode.Usage, "the configuration has only"},
 		{"snapshot orders", configOf("other", "") + "tables: [{table: public.orders, columns: [total]}]", exitcode.Found, "no bridge has run"},
 		{"doctor", configOf("other", ", {table: public.missing, kind: event}"), exitcode.Found, "does not exist"},
@@ -95,20 +96,23 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 	}
 }
 
-// parkRows runs a bridge until row 1 is parked and row 2 is discarded.
-func parkRows(t *testing.T, url, config string) {
+// parkRows runs a bridge until one row is parked and another is discarded, and returns their numbers.
+func parkRows(t *testing.T, url, natsURL, config string) (parked, discarded string) {
 	t.Helper()
 	testkit.Exec(t, url, "ALTER TABLE outbox ALTER event_type DROP NOT NULL")
 	bridge := testkit.Binary(t).Start(t, testkit.Call{Args: []string{"run"}, Config: config})
 	bridge.WaitReady(t, 30*time.Second)
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id) VALUES ('order', '1'), ('order', '2')")
-	testkit.Eventually(t, 30*time.Second, func() bool {
-		code, _ := testkit.Binary(t).Run(t, time.Minute, testkit.Call{Args: []string{"parked", "discard", "2", "--yes"}, Config: config})
-		return code == 0
-	}, "row 2 is discarded")
+	testkit.Eventually(t, 30*time.Second, func() bool { return len(env.Parked(t, natsURL, "app")) == 2 }, "two rows are parked")
+	rows := env.Parked(t, natsURL, "app")
+	parked, discarded = fmt.Sprint(rows[0].Queue), fmt.Sprint(rows[1].Queue)
+	if code, output := testkit.Binary(t).Run(t, time.Minute, testkit.Call{Args: []string{"parked", "discard", discarded, "--yes"}, Config: config}); code != 0 {
+		t.Fatalf("exit code %d:\n%s", code, output)
+	}
 	bridge.Signal(t, syscall.SIGTERM)
 	bridge.Wait(t, 30*time.Second)
 	testkit.Eventually(t, 30*time.Second, func() bool {
 		return testkit.Value[bool](t, url, "SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'refusals'")
 	}, "the walsender has ended")
+	return parked, discarded
 }
