@@ -92,7 +92,7 @@ var sharedPG = sync.OnceValues(func() (*PG, error) {
 })
 
 func startPG(options []PGOption) (*PG, error) {
-	o := pgcluster.Options{Conf: map[string]string{}}
+	o := pgcluster.Options{Conf: map[string]string{"log_checkpoints": "off"}} // every new database causes two
 	for _, option := range options {
 		option(&o)
 	}

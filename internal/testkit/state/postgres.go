@@ -32,6 +32,7 @@ FROM pg_tables WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'
 
 func ofPostgres(t testing.TB, url string) []string {
 	t.Helper()
+	url += "&jit=off" // compiling catalogSQL takes far longer than running it
 	lines := testkit.Column[string](t, url, catalogSQL)
 	for _, query := range testkit.Column[string](t, url, rowQueriesSQL) {
 		lines = append(lines, testkit.Value[string](t, url, query))
