@@ -19,12 +19,11 @@ const movedFeatures = 5
 
 // TestFeatureIsPublishedWhenItsCommitIsVisible: the walsender sends a commit before other sessions can see it, and long before if
 // the commit waits for a synchronous standby that does not exist. The event must wait until the commit is visible, without
-// delaying a shutdown of PostgreSQL. `make faults` lets it wait for 30 s.
+// delaying a shutdown of PostgreSQL. `make faults` lets it wait for 30 s. The test bounds elapsed time, so it does not run beside
+// other tests of the package.
 func TestFeatureIsPublishedWhenItsCommitIsVisible(t *testing.T) {
-	t.Parallel()
 	for _, geometry := range []string{"lookup", "wal"} {
 		t.Run(geometry, func(t *testing.T) {
-			t.Parallel()
 			publishedWhenVisible(t, geometry)
 		})
 	}

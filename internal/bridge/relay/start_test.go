@@ -281,9 +281,11 @@ func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 }
 
 func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {
+	t.Parallel()
 	for _, denied := range []string{"$JS.API.STREAM.INFO.>", "$JS.API.STREAM.MSG.GET.>", "$KV.>"} {
 		t.Run(denied, func(t *testing.T) {
-			url := testkit.SharedPostgres(t).Database(t)
+			t.Parallel()
+			url := testkit.Postgres(t).PlainDatabase(t)
 			nats := testkit.NATS(t, testkit.NATSConf(`authorization: {users: [{user: a, password: b, permissions: {publish: {deny: ["`+denied+`"]}}}]}`))
 			testkit.Exec(t, url, inprocess.OutboxTable)
 			b := inprocess.Start(t, inprocess.Load(t, inprocess.Config, map[string]string{"PG": url, "NATS": "nats://a:b@" + nats.Address()}))

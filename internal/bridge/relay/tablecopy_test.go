@@ -15,6 +15,7 @@ import (
 const copyBoth = "slot: {snapshot: publish}\n" + lifeBoth
 
 func TestTableCopyCompletesRowsWithChangedKeys(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec("ALTER TABLE piers ALTER name SET STORAGE EXTERNAL; INSERT INTO piers VALUES (1, repeat('x', 3000))")
 	s.run(copyBoth)
@@ -28,6 +29,7 @@ func TestTableCopyCompletesRowsWithChangedKeys(t *testing.T) {
 
 func TestTableCopyResumesWithinAChunk(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	s := newTableLife(t)
 	limit := func(messages int64) {
 		_, err := s.JS.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{

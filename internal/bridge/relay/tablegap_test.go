@@ -11,6 +11,7 @@ import (
 
 func TestTableThatIsUnfitAtAStartReportsItsGap(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	for name, c := range map[string]struct{ drift, report, fix string }{
 		"dropped": {"DROP TABLE piers", "does not exist", makePiers + "INSERT INTO piers VALUES (1, 'b')"},
 		"unfit":   {"ALTER TABLE piers RENAME name TO n", "no column name", "ALTER TABLE piers RENAME n TO name"},
@@ -35,6 +36,7 @@ func TestTableThatIsUnfitAtAStartReportsItsGap(t *testing.T) {
 }
 
 func TestTablesWithDefaultSubjectsInTwoStreams(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	cfg := inprocess.Load(t, strings.Replace(lifeConfig, "streams: [", "streams: [{name: BUOYS}, ", 1)+`tables:
 - {table: public.piers, columns: [name], stream: OUTBOX}

@@ -34,7 +34,7 @@ http: {listen: "127.0.0.1:0"}
 	makePiers  = "CREATE TABLE piers (id int PRIMARY KEY, name text);"
 )
 
-// tableLife is a source with an outbox and two plain tables.
+// tableLife is a source with an outbox and two plain tables. It has a cluster of its own, because it uses the default slot.
 type tableLife struct {
 	inprocess.System
 	t       *testing.T
@@ -47,7 +47,7 @@ func newTableLife(t *testing.T) *tableLife {
 	t.Helper()
 	nats := testkit.NATS(t)
 	s := &tableLife{t: t, natsURL: nats.URL()}
-	s.URL, s.JS = testkit.SharedPostgres(t).PlainDatabase(t), nats.JetStream(t)
+	s.URL, s.JS = testkit.Postgres(t).PlainDatabase(t), nats.JetStream(t)
 	s.exec(inprocess.OutboxTable + ";" + makePiers + "CREATE TABLE buoys (LIKE piers INCLUDING ALL)")
 	return s
 }
@@ -154,6 +154,7 @@ func openTransaction(t *testing.T, url, sql string) (commit func()) {
 const copyOfOne = "snapshot_begin, existing 1, snapshot_end"
 
 func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.run("")()
 	if err := inprocess.Start(t, s.config(lifePiers)).Wait(t, time.Minute); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "outboxes: []") {
@@ -164,6 +165,7 @@ func TestTablesDoNotDisplaceTheDefaultOutbox(t *testing.T) {
 }
 
 func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec("INSERT INTO piers VALUES (1, 'a')")
 	refused := func(code int, hint string) {
@@ -180,6 +182,7 @@ func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
 }
 
 func TestTableLifeKeepsPositionsWhenTheTableIsRemoved(t *testing.T) {
+	t.Parallel()
 	for name, prepare := range map[string]string{
 		"own publications": "SELECT",
 		"for all tables":   "CREATE PUBLICATION tidegate FOR ALL TABLES; CREATE PUBLICATION tidegate_tables FOR ALL TABLES",
@@ -213,6 +216,7 @@ func TestTableLifeKeepsPositionsWhenTheTableIsRemoved(t *testing.T) {
 }
 
 func TestTableLifeWaitsForTransactionsThatAreOlderThanItsPublication(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.run(lifeOutbox + "slot: {snapshot: skip}")()
 	for _, added := range [][2]string{{"piers", lifePiers}, {"buoys", lifeBoth}} {
@@ -234,6 +238,7 @@ func TestTableLifeWaitsForTransactionsThatAreOlderThanItsPublication(t *testing.
 
 func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	const partitioned = `DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
 		CREATE TABLE p1 PARTITION OF piers FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF piers DEFAULT`
 	const drop, add = "ALTER PUBLICATION tidegate_tables DROP TABLE piers;", "ALTER PUBLICATION tidegate_tables ADD TABLE piers;"
@@ -280,6 +285,7 @@ func TestTableLifeGoesOnAfterDrift(t *testing.T) {
 
 // Only the stream shows a partition that was created and dropped between two reads of the catalog.
 func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec(`DROP TABLE piers; CREATE TABLE piers (id int PRIMARY KEY, name text) PARTITION BY LIST (id);
 		CREATE TABLE p1 PARTITION OF piers FOR VALUES IN (1)`)
@@ -299,6 +305,7 @@ func TestTableIsCopiedOnlyAfterChangesOfAnUnknownPartition(t *testing.T) {
 // The rest of a half-published transaction arrives without the changes of tables, and so at other positions.
 func TestTableLifeSurvivesADroppedPublication(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	const rows = 20000
 	s := newTableLife(t)
 	stop := s.run(lifeOutbox + lifePiers + "publish: {max_in_flight: 4}")
@@ -321,6 +328,7 @@ func TestTableLifeSurvivesADroppedPublication(t *testing.T) {
 
 func TestTableLifeIsCopiedAfterALoss(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	for name, lose := range map[string]func(*tableLife) error{
 		"slot": func(s *tableLife) error {
 			s.dropSlot()
@@ -367,6 +375,7 @@ func TestTableLifeOfAFeaturesTable(t *testing.T) {
 
 func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec("CREATE EXTENSION postgis;" + partitionedFeatures)
 	const text = "slot: {snapshot: skip}\noutboxes:\n" + walOutbox
@@ -386,6 +395,7 @@ func TestTransactionOpenAcrossTheFeaturesPublicationIsPublished(t *testing.T) {
 
 func TestTableLifeContinuesOnAStandbyWithoutADroppedTable(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	s := newTableLife(t)
 	if _, err := s.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"geo.>"}}); err != nil {
 		t.Fatal(err)
@@ -407,6 +417,7 @@ func TestTableLifeContinuesOnAStandbyWithoutADroppedTable(t *testing.T) {
 
 func TestTableLifeIsLeftOutOfVerifyAndReplay(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		text string
 		args []string

@@ -9,6 +9,7 @@ import (
 )
 
 func TestChangesUnderAnotherNameAreNotTheTables(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.run(lifeBoth)
 	s.exec("INSERT INTO piers VALUES (1, 'a')")
@@ -25,6 +26,7 @@ func TestChangesUnderAnotherNameAreNotTheTables(t *testing.T) {
 }
 
 func TestEditedRoutingStartsACopy(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	stop := s.run(lifePiers)
 	s.exec("INSERT INTO piers VALUES (1, 'a')")
@@ -39,6 +41,7 @@ func TestEditedRoutingStartsACopy(t *testing.T) {
 }
 
 func TestAddedGeometryIsPublishedOnlyIfItIsNamed(t *testing.T) {
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec("CREATE EXTENSION postgis; ALTER TABLE piers REPLICA IDENTITY FULL")
 	stop := s.run(lifePiers)

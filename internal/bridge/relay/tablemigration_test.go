@@ -11,6 +11,7 @@ import (
 )
 
 func TestEnumValueCausesACopyOnlyIfItIsRenamed(t *testing.T) {
+	t.Parallel()
 	for column, value := range map[string]string{"label": "%s", "label[]": "{a,%s}", "pairs": `{"(x,%s)"}`} {
 		t.Run(column, func(t *testing.T) {
 			if column != "pairs" {
@@ -33,6 +34,7 @@ func TestEnumValueCausesACopyOnlyIfItIsRenamed(t *testing.T) {
 }
 
 func TestLockedTableHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	for name, prepare := range map[string]string{
 		"own publications": "SELECT",
 		"for all tables":   "CREATE PUBLICATION tidegate FOR ALL TABLES WITH (publish = 'insert'); CREATE PUBLICATION theirs FOR ALL TABLES",
@@ -60,6 +62,7 @@ func TestLockedTableHoldsUpNoOther(t *testing.T) {
 
 // These are the steps of pg_restore --clean.
 func TestSourceWithoutOutboxesSurvivesARestore(t *testing.T) {
+	t.Parallel()
 	for _, while := range []string{"streaming", "stopped"} {
 		t.Run(while, func(t *testing.T) {
 			testkit.Long(t)
@@ -90,6 +93,7 @@ func TestSourceWithoutOutboxesSurvivesARestore(t *testing.T) {
 
 func TestPublicationsThatDisagreeStopNoOutbox(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	s := newTableLife(t)
 	disagree := "ALTER TABLE piers ADD letters int GENERATED ALWAYS AS (length(name)) STORED"
 	switch version := testkit.Value[int](t, s.URL, "SELECT current_setting('server_version_num')::int / 10000"); {

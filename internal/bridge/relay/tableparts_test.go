@@ -29,6 +29,7 @@ func (s *tableLife) awaitCompared() {
 }
 
 func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
+	t.Parallel()
 	const like, attach = "CREATE TABLE p3 (LIKE piers INCLUDING ALL);", "ALTER TABLE piers ATTACH PARTITION p3 FOR VALUES IN (3);"
 	const born, row = "CREATE TABLE p3 PARTITION OF piers FOR VALUES IN (3);", "INSERT INTO p3 VALUES (3, 'c');"
 	for name, c := range map[string]struct {
@@ -97,6 +98,7 @@ func TestPartitionsCauseACopyOnlyIfRowsCameOrWent(t *testing.T) {
 
 func TestPartitionWithoutFullIdentitySuspendsALayerOnlyWithRows(t *testing.T) {
 	testkit.Long(t)
+	t.Parallel()
 	s := newTableLife(t)
 	s.exec("CREATE EXTENSION postgis;" + partedPiers + "; ALTER TABLE piers ADD at geography DEFAULT 'POINT(9 54)'")
 	s.run(lifePiers)
