@@ -43,33 +43,87 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 
 # Tests are never taken from Go's cache, which sees neither the servers nor their versions. Several packages run at once, and tests
 # of each. `make lint` vets.
-GOTEST = TEST_PROGRAMS=$(CURDIR)/bin/test go test $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
-packages = $$(go list ./... | grep -v /examples$$ | grep $(1) '/($(2))$$')
-# `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own.
-SLOW := cmd/tidegate|deploy|migrations|test/(acceptance|faults|incidents|names|outboxes|owner|recoveries|repair|retention|upgrade)|internal/(slotmonitor|geo/lookup|bridge/unsent|testkit.*|sandbox/(demo|pgcluster)|bridge/(relay|poller|wal/drift|wal/format1)|operate/(doctor|console|maintain))
+GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 5 -parallel 3 -timeout 15m
+# Packages without tests are not compiled.
+PACKAGES = $(filter-out ./examples,$(patsubst $(shell go list -m)%,.%,$(shell go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)))
+# `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own. They start in
+# this order. The longest come first, so that none runs alone at the end.
+SLOW := \
+	./internal/bridge/relay \
+	./test/acceptance \
+	./internal/bridge/poller \
+	./cmd/tidegate \
+	./test/faults \
+	./test/incidents \
+	./test/repair \
+	./test/recoveries \
+	./test/retention \
+	./test/owner \
+	./test/outboxes \
+	./test/names \
+	./test/upgrade \
+	./internal/bridge/wal/parker \
+	./internal/operate/accept \
+	./internal/bridge/unsent \
+	./internal/operate/maintain \
+	./internal/operate/doctor \
+	./internal/operate/console \
+	./internal/bridge/wal/format1 \
+	./internal/bridge/wal/drift \
+	./internal/sandbox/demo \
+	./internal/sandbox/pgcluster \
+	./internal/slotmonitor \
+	./internal/geo/lookup \
+	./internal/testkit \
+	./internal/testkit/leastprivilege \
+	./internal/testkit/state \
+	./migrations \
+	./deploy
 # The race detector watches the packages whose goroutines share memory.
-CONCURRENT := inbox|slot|publish|publish/ordered|internal/(bridge/(wal/sim|wal/pipeline|bucket|inflight|liveness)|slotmonitor|geo/lookup|sandbox/reaper|process/health)
+CONCURRENT := \
+	./inbox \
+	./slot \
+	./publish \
+	./publish/ordered \
+	./internal/bridge/wal/sim \
+	./internal/bridge/wal/pipeline \
+	./internal/bridge/bucket \
+	./internal/bridge/inflight \
+	./internal/bridge/liveness \
+	./internal/slotmonitor \
+	./internal/geo/lookup \
+	./internal/sandbox/reaper \
+	./internal/process/health
+# `make test-long` also watches these, which run a bridge in their own process.
+IN_PROCESS := ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept
 # It compiles the bridge a second time.
 MUTANTS := TestTheSimulationNeedsEveryRule
 
 test test-all: FORM := -short
 
 test: programs ## run the quick tests, and publish from end to end with a slot and with polling (FLAGS='-run Name -v')
-	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(call packages,-vE,$(SLOW))
+	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(filter-out $(SLOW),$(PACKAGES))
 	$(GOTEST) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance
 
-test-all: programs $(PROMTOOL) ## run the tests that make test leaves out, and the race detector
-	$(GOTEST) -race -skip $(MUTANTS) $(FLAGS) $(call packages,-E,$(CONCURRENT))
-	$(GOTEST) $(FLAGS) ./internal/bridge/relay ./test/acceptance $$(echo "$(call packages,-E,$(SLOW))" | grep -vE '/($(CONCURRENT))$$')
-	$(GOTEST) -run $(MUTANTS) ./internal/bridge/wal/sim
+# Each package runs once. Those with the race detector run beside the others, which mostly wait.
+test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt
+test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the race detector, and print the twenty slowest
+	@rm -f $(TEST_TIMES)
+	@status=0; \
+	$(GOTEST) $(FLAGS) $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES))) & plain=$$!; \
+	$(GOTEST) -race -p 1 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
+	$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
+	wait $$plain || status=1; \
+	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
+	exit $$status
 
 test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 simulated histories
-	$(GOTEST) -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) ./internal/bridge/relay $(call packages,-E,$(CONCURRENT))
-	$(GOTEST) $(FLAGS) ./internal/bridge/wal/sim ./test/acceptance ./internal/bridge/relay $(call packages,-vE,$(CONCURRENT))
+	$(GOTEST) -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
+	$(GOTEST) $(FLAGS) ./internal/bridge/wal/sim $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES)))
 
 # Without these, each package's tests would link their own.
 programs: setup
-	go build -ldflags=-s -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd
+	go build -ldflags=-s -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd ./internal/testkit/gotest
 
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
 	go -C test/chart mod tidy -diff
@@ -132,7 +186,7 @@ lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
-	shellcheck bench/stages scripts/bundle.sh test/upgrade/build.sh
+	shellcheck bench/stages scripts/bundle.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill
