@@ -73,7 +73,7 @@ func withoutCancels(t testing.TB, target string, certs *Certs) string {
 	return listener.Addr().String()
 }
 
-// The first eight bytes of a connection are a length and one of these codes, or the version of the protocol.
+// A connection's first packet begins with its length and one of these codes, or the version of the protocol.
 const (
 	cancelCode = 80877102
 	tlsCode    = 80877103
@@ -81,21 +81,21 @@ const (
 
 func passUnlessCancel(client net.Conn, target string, secure *tls.Config) {
 	defer client.Close()
-	head := make([]byte, 8)
-	if _, err := io.ReadFull(client, head); err != nil {
+	first, err := startupPacket(client)
+	if err != nil {
 		return
 	}
-	encrypted := secure != nil && binary.BigEndian.Uint32(head[4:]) == tlsCode
+	encrypted := secure != nil && binary.BigEndian.Uint32(first[4:]) == tlsCode
 	if encrypted {
 		if _, err := client.Write([]byte{'S'}); err != nil {
 			return
 		}
 		client = tls.Server(client, secure)
-		if _, err := io.ReadFull(client, head); err != nil {
+		if first, err = startupPacket(client); err != nil {
 			return
 		}
 	}
-	if binary.BigEndian.Uint32(head[4:]) == cancelCode {
+	if binary.BigEndian.Uint32(first[4:]) == cancelCode {
 		return
 	}
 	server, err := net.Dial("tcp", target)
@@ -113,10 +113,25 @@ func passUnlessCancel(client net.Conn, target string, secure *tls.Config) {
 		server = tls.Client(server, &tls.Config{RootCAs: secure.RootCAs, ServerName: "localhost"})
 	}
 	go func() {
-		_, _ = io.Copy(server, io.MultiReader(bytes.NewReader(head), client))
+		_, _ = io.Copy(server, io.MultiReader(bytes.NewReader(first), client))
 		server.Close()
 	}()
 	_, _ = io.Copy(client, server)
+}
+
+// startupPacket reads a connection's first packet whole, because PgBouncer refuses one that arrives in parts.
+func startupPacket(client io.Reader) ([]byte, error) {
+	const longest = 10_000 // as in PostgreSQL
+	packet := make([]byte, longest)
+	if _, err := io.ReadFull(client, packet[:8]); err != nil {
+		return nil, err
+	}
+	length := binary.BigEndian.Uint32(packet)
+	if length < 8 || length > longest {
+		return nil, fmt.Errorf("read startup packet: length %d", length)
+	}
+	_, err := io.ReadFull(client, packet[8:length])
+	return packet[:length], err
 }
 
 func parsePGURL(t testing.TB, database string) *url.URL {
