@@ -207,7 +207,10 @@ func TestRowsThatAWiderFilterSelectsAreKept(t *testing.T) {
 func TestRowOfATransactionThatWasOpenWhenItsOutboxWasAddedIsCounted(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Setup: "CREATE TABLE second (LIKE outbox INCLUDING ALL)"})
-	env.Stop(t, s.Start(t))
+	first := s.Start(t)
+	testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'made')")
+	s.AwaitConfirmed(t, timeout) // an unfinished first start would create the slot again, and wait for the transaction
+	env.Stop(t, first)
 	tx, err := testkit.Connect(t, s.URL).Begin(t.Context())
 	if err == nil {
 		_, err = tx.Exec(t.Context(), "INSERT INTO second (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'made')")
