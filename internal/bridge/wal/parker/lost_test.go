@@ -2,12 +2,15 @@ package parker_test
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
@@ -15,12 +18,12 @@ import (
 // A parked row may exist nowhere else: the application may have deleted it, and the slot does not send it again.
 func TestLostParkedRowsStopTheBridge(t *testing.T) {
 	t.Parallel()
-	firstKey := func(ctx context.Context, kv jetstream.KeyValue) string {
+	firstRowKey := func(ctx context.Context, kv jetstream.KeyValue) string {
 		keys, err := kv.Keys(ctx)
 		if err != nil {
 			return ""
 		}
-		return keys[0]
+		return keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasPrefix(key, parking.BucketKey("app", "")) })]
 	}
 	for name, lose := range map[string]func(context.Context, jetstream.JetStream, jetstream.KeyValue) error{
 		"bucket deleted": func(ctx context.Context, js jetstream.JetStream, _ jetstream.KeyValue) error {
@@ -34,13 +37,13 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 			return st.Purge(ctx)
 		},
 		"key deleted": func(ctx context.Context, _ jetstream.JetStream, kv jetstream.KeyValue) error {
-			return kv.Delete(ctx, firstKey(ctx, kv))
+			return kv.Delete(ctx, firstRowKey(ctx, kv))
 		},
 		"key purged": func(ctx context.Context, _ jetstream.JetStream, kv jetstream.KeyValue) error {
-			return kv.Purge(ctx, firstKey(ctx, kv))
+			return kv.Purge(ctx, firstRowKey(ctx, kv))
 		},
 		"key overwritten": func(ctx context.Context, _ jetstream.JetStream, kv jetstream.KeyValue) error {
-			_, err := kv.PutString(ctx, firstKey(ctx, kv), "{}")
+			_, err := kv.PutString(ctx, firstRowKey(ctx, kv), "{}")
 			return err
 		},
 	} {
