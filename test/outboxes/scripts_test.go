@@ -2,6 +2,7 @@ package outboxes_test
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -12,7 +13,9 @@ func TestPostgresURLTakesNoJobQueue(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "symfony-messenger")
 	s.wantText("init", s.command("init", "--postgres-url", s.url, "-o", s.file), "job queue")
-	if file := read(t, s.file); !strings.Contains(file, "table: public.outbox") || strings.Contains(file, "messenger") {
+	file := read(t, s.file)
+	keys := regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(file, "") // a note names the queue
+	if !strings.Contains(keys, "table: public.outbox") || strings.Contains(keys, "messenger") {
 		t.Errorf("the file is:\n%s", file)
 	}
 }
