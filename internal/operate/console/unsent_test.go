@@ -10,7 +10,8 @@ import (
 func TestConsoleShowsRequeuedRows(t *testing.T) {
 	t.Parallel()
 	db := testkit.Postgres(t).PlainDatabase(t)
-	testkit.Exec(t, db, `CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb, status text);
+	testkit.Exec(t, db, `CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb, status text,
+		created_at timestamptz NOT NULL DEFAULT now());
 		INSERT INTO outbox VALUES (1, 'order', '1', 'made', '{}', 'FAILED')`)
 	const settings = `
 postgres: {url: "{{.postgres}}"}
