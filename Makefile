@@ -49,16 +49,17 @@ PACKAGES = $(filter-out ./examples,$(patsubst $(shell go list -m)%,.%,$(shell go
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own. They start in
 # this order. The longest come first, so that none runs alone at the end.
 SLOW := \
+	./internal/bridge/poller \
 	./internal/bridge/relay \
 	./test/acceptance \
-	./internal/bridge/poller \
 	./cmd/tidegate \
+	./internal/operate/doctor \
+	./test/owner \
 	./test/faults \
 	./test/incidents \
 	./test/repair \
 	./test/recoveries \
 	./test/retention \
-	./test/owner \
 	./test/outboxes \
 	./test/names \
 	./test/upgrade \
@@ -66,7 +67,6 @@ SLOW := \
 	./internal/operate/accept \
 	./internal/bridge/unsent \
 	./internal/operate/maintain \
-	./internal/operate/doctor \
 	./internal/operate/console \
 	./internal/bridge/wal/format1 \
 	./internal/bridge/wal/drift \
