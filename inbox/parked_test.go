@@ -161,8 +161,7 @@ func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 			select {
 			case <-done:
 			case <-release:
-			case <-ctx.Done():
-				return ctx.Err()
+			case <-t.Context().Done(): // the test has failed
 			}
 		}
 		return record(ctx, tx, event)
