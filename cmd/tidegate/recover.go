@@ -28,7 +28,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			"\n" +
 			"With --yes it carries out that plan, and then compares the outboxes with their streams. If it is interrupted, run it again. If a step\n" +
 			"needs a right that the role lacks, it prints the SQL, changes nothing, and exits with code 3. It also exits with code 3 if rows are\n" +
-			"still missing at the end. Afterwards, start the bridge unless it is running.\n" +
+			"still missing at the end, or if the gap stays open. Afterwards, start the bridge unless it is running.\n" +
 			"\n" +
 			"Sometimes a stream cannot show whether a row was published, because it has removed the messages of that time. Such rows are counted\n" +
 			"and published, so that none is lost. With --dismiss they are left out, so that none arrives twice.",
@@ -179,6 +179,9 @@ func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 			return found(fmt.Errorf("recover: stream %s still lacks %s of %s", c.Stream, count(int(c.Missing), "row", "rows"), c.Table),
 				"fix the cause of each refused row, and run tidegate recover --yes again; if none was refused, the stream's limits have removed the messages already")
 		}
+	}
+	if done.GapOpen {
+		return found(errors.New("recover: the gap stays open, because not all of its rows could be published"), "fix the cause of each refused row, and run tidegate recover --yes again")
 	}
 	return nil
 }

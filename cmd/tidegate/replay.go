@@ -109,8 +109,13 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		return f.deliverAgain(ctx, cmd, v, window)
 	}
 	f.repair, f.late = true, "replay"
-	return f.verify(ctx, cmd, v, window)
+	if err = f.verify(ctx, cmd, v, window); !*f.json && (err == nil || exitcode.Code(err) == exitcode.Found) {
+		fmt.Fprintln(cmd.OutOrStdout(), deletedAreLost)
+	}
+	return err
 }
+
+const deletedAreLost = "missing rows that were deleted from their tables cannot be restored or counted"
 
 func usage(what, hint string) error {
 	return &exitcode.Error{Code: exitcode.Usage, Err: errors.New(what), Hint: hint}
@@ -130,10 +135,14 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.
 		return err
 	}
 	if w := cmd.OutOrStdout(); *f.json {
-		err = printJSON(w, map[string]any{"published": replay.Missing, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
+		err = printJSON(w, map[string]any{"published": replay.Missing - replay.Parked, "parked": replay.Parked, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
 	} else {
 		f.printLeftOut(w)
-		_, err = fmt.Fprintf(w, "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing), "row", "rows"))
+		fmt.Fprintf(w, "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing-replay.Parked), "row", "rows"))
+		if replay.Parked > 0 {
+			fmt.Fprintf(w, "parked %s: tidegate parked list\n", count(int(replay.Parked), "row", "rows"))
+		}
+		_, err = fmt.Fprintln(w, deletedAreLost)
 	}
 	if err != nil || window.Bounded() { // the operator has chosen where to begin
 		return err

@@ -3,6 +3,7 @@ package incident
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Cost is something that a recovery cannot restore, or may deliver twice.
@@ -36,6 +37,12 @@ func (p *Plan) count(s *State) {
 		}
 		p.sentAgain(s, t.Name, s.stream(t.Stream), false)
 	}
+	for _, st := range s.Streams {
+		if st.Missing || st.Emptied {
+			p.lose("mirrors", "", 0, "if stream %s was deleted or restored, delete its mirrors and create them again. A mirror waits at its old position, and skips "+
+				"new events without reporting a lag. Check streams that have it among their sources too", st.Name)
+		}
+	}
 	if s.ForeignEvents > 0 {
 		p.lose("foreign_events", "", s.ForeignEvents, "%s of transactions that the database has lost stay in the streams; tidegate accept --list lists them. "+
 			"A new row with the id of such an event may count as published, so move the sequences past these ids", plural(s.ForeignEvents, "event"))
@@ -52,8 +59,16 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		if s.diverges(CheckpointLost) || s.diverges(BucketLost) {
 			risk = "Some may never have been published, because the records of that are lost"
 		}
+		if !st.Trimmed && !st.Consumed && !st.FirstAt.IsZero() {
+			risk += ". The stream began at " + st.FirstAt.UTC().Format(time.RFC3339) + "; if NATS lost its data then, they are missing"
+		}
 		p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, whose messages the stream may have removed. %s; --all publishes them",
 			plural(o.Older, "row"), o.Table, risk)
+	}
+	if o.DoneBefore > 0 && !st.Trimmed {
+		p.lose("done_before", o.Table, o.DoneBefore, "not examined: %s of %s that were marked as done before the first start, at %s. If that was no takeover, "+
+			"but a restart after NATS had lost its data, tidegate verify --repair --from-id ID publishes them, from the row with that id on",
+			plural(o.DoneBefore, "row"), o.Table, o.TakenOver.UTC().Format(time.RFC3339))
 	}
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists them", o.Stream, plural(o.Extra, "message"), o.Table)

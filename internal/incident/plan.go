@@ -102,7 +102,7 @@ func happened(s *State) []Incident {
 		}
 	}
 	for _, o := range s.Outboxes {
-		if len(all) == 0 && o.Missing > 0 {
+		if len(all) == 0 && o.Missing+o.Doubtful > 0 {
 			all = append(all, RowsMissing.Incident("the cause is not known"))
 		}
 	}

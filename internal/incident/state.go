@@ -1,6 +1,9 @@
 package incident
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // State is what was observed in PostgreSQL and NATS.
 type State struct {
@@ -75,6 +78,8 @@ type Stream struct {
 	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
 	Consumed bool
 	Trimmed  bool // it has removed older messages
+	// FirstAt is when its first message was stored; zero if it has none.
+	FirstAt time.Time
 }
 
 // Table is a table whose changes are published.
@@ -97,7 +102,10 @@ type Outbox struct {
 	Unsent   int64 // rows without a message that the slot has not sent; they are among the missing and the doubtful ones
 	Unproven int64 // rows without a message that are older than the record of what was published
 	Extra    int64 // messages without a row
-	Settles  bool  // rows that count as unsent or unproven have been found in the stream, which a repair records
+	// DoneBefore counts the rows that were marked as done before the first start, which was at TakenOver.
+	DoneBefore int64
+	TakenOver  time.Time
+	Settles    bool // rows that count as unsent or unproven have been found in the stream, which a repair records
 }
 
 // CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy

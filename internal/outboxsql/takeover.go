@@ -2,13 +2,16 @@ package outboxsql
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // Takeover describes the rows that were no longer pending when tidegate first published a table: another relay has dealt with them. It
@@ -22,7 +25,8 @@ type Takeover struct {
 	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
 	Others []string `json:"others,omitempty"`
 	// Recorded is false if NATS has no such record.
-	Recorded bool `json:"-"`
+	Recorded bool      `json:"-"`
+	At       time.Time `json:"-"` // when it was recorded
 }
 
 const maxPending, maxOthers = 500, 2000
@@ -116,4 +120,18 @@ func (t *Table) PendingSince(k Takeover) string {
 		return "false"
 	}
 	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
+}
+
+// OwnMarks reports whether tidegate migrate has created the table, and if so, whether it has a row that is marked as done. The table is recognized by its
+// storage parameters, because a migration leaves an existing table of the same name as it is.
+func (t *Table) OwnMarks(ctx context.Context, q Querier) (own, marked bool, err error) {
+	query := "SELECT EXISTS (SELECT FROM pg_class WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") +
+		") AND reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}')"
+	if err = q.QueryRow(ctx, query, t.Name).Scan(&own); err == nil && own {
+		err = q.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
+	}
+	if err != nil {
+		return false, false, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
+	}
+	return own, marked, nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -23,7 +24,9 @@ const GapHint = incident.Command + " counts them, and with --yes publishes them 
 // OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.
 type OpenGap struct {
 	missing.Gap
-	revision uint64
+	// Dismissed is when an operator last left rows out. It stays when the gap is closed.
+	Dismissed time.Time `json:"dismissed,omitzero"`
+	revision  uint64
 }
 
 // ReadGap returns the source's open gap, or nil.
@@ -35,7 +38,7 @@ func (r Records) ReadGap(ctx context.Context) (*OpenGap, error) {
 	return gap, nil
 }
 
-// readGap returns the record. That of a closed gap is empty.
+// readGap returns the record. That of a closed gap has no Why.
 func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
 	gap := &OpenGap{}
 	stored, err := r.conn.Get(ctx, parking.GapKey(r.source.Config.Source.Name))
@@ -46,7 +49,7 @@ func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
 		return nil, errorpolicy.FromNATS(err)
 	}
 	if gap.revision = stored.Seq; len(stored.Data) > 0 {
-		if err := json.Unmarshal(stored.Data, &gap.Gap); err != nil {
+		if err := json.Unmarshal(stored.Data, gap); err != nil {
 			return nil, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
 	}
@@ -71,20 +74,48 @@ func (r Records) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
 	}
-	data, err := json.Marshal(gap)
-	if err != nil {
-		return err
+	return r.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.revision})
+}
+
+// putGap replaces the record at its revision. That of a closed gap is empty unless rows were dismissed.
+func (r Records) putGap(ctx context.Context, gap *OpenGap) (err error) {
+	var data []byte
+	if gap.Why != "" || !gap.Dismissed.IsZero() {
+		if data, err = json.Marshal(gap); err != nil {
+			return err
+		}
 	}
-	_, err = r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), data, stored.revision)
-	return errorpolicy.FromNATS(err)
+	if _, err = r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), data, gap.revision); err != nil {
+		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
+	}
+	return nil
 }
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
 func (r Records) CloseGap(ctx context.Context, gap *OpenGap) error {
-	if _, err := r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), nil, gap.revision); err != nil {
-		return errorpolicy.FromNATS(fmt.Errorf("close the gap: %w", err))
+	return r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, revision: gap.revision})
+}
+
+// RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
+func (r Records) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
+	if examined != nil {
+		return r.putGap(ctx, &OpenGap{Dismissed: at, revision: examined.revision})
 	}
-	return nil
+	stored, err := r.readGap(ctx)
+	if err != nil {
+		return err
+	}
+	stored.Dismissed = at
+	return r.putGap(ctx, stored)
+}
+
+// DismissedAt returns the time of the last RecordDismissal, or zero.
+func (r Records) DismissedAt(ctx context.Context) (time.Time, error) {
+	stored, err := r.readGap(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return stored.Dismissed, nil
 }
 
 // LostSlotGap returns the gap that a lost or dropped slot leaves after a checkpoint.

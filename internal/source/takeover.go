@@ -19,17 +19,21 @@ import (
 // TakesOver reports whether a comparison may meet rows that another relay has marked.
 func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
 
-// recordsTakeover reports whether an outbox has a record of its takeover. Polling also needs one to tell new rows with an unknown status from old ones.
-func (s *Source) recordsTakeover(o *Outbox) bool {
-	return o.TakesOver() || s.Polls() && len(o.spec.Published.Pending) > 0
+// RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
+func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
+	data, err := exactjson.Marshal(outboxsql.Takeover{})
+	if err == nil {
+		_, err = r.conn.Put(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), data, 0)
+	}
+	if errors.Is(err, publish.ErrChanged) {
+		return nil
+	}
+	return errorpolicy.FromNATS(err)
 }
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
 func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bool, error)) error {
-	if !r.source.recordsTakeover(o) {
-		return nil
-	}
 	key, revision := parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), uint64(0)
 	stored, err := r.conn.Get(ctx, key)
 	if err != nil {
@@ -89,7 +93,7 @@ func (r Records) NeverPolled(ctx context.Context) (bool, error) {
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
 func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover, err error) {
-	if !r.source.recordsTakeover(o) {
+	if !o.TakesOver() && !r.source.Polls() {
 		return k, nil
 	}
 	stored, err := r.conn.Get(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name))
@@ -100,7 +104,7 @@ func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover,
 		if err := exactjson.Unmarshal(stored.Data, &k); err != nil {
 			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
-		if k.Recorded = true; exactjson.WasDamaged(stored.Data) {
+		if k.Recorded, k.At = true, stored.At; exactjson.WasDamaged(stored.Data) {
 			r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
 				"table", o.Table.Name)
 		}

@@ -178,26 +178,32 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	}
 	binding, values := row.Binding, row.Values
 	var found event.Event
-	size := 0
 	if values != nil {
 		_ = binding.Fill(&found, values) // errors are found again when it is published
-		for _, v := range values {
-			size += len(v.Data)
-		}
 	}
 	// The key identifies the row unless the mapping of id or created_at has changed. Then the values have to.
 	sameKey := values != nil && isOf(&found, p) && (p.Content.Columns == nil || parked.ID != nil)
-	switch unchanged := restore(binding.Columns(), values, &p.Content); {
-	case !sameKey && !unchanged:
+	if unchanged := restore(binding.Columns(), values, &p.Content); !sameKey && !unchanged {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
-	case !binding.Selects(values): // it may have been updated, so an operator decides
-		return nil, nil, &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
-	case row.NotBefore != "":
-		return nil, nil, &UnpublishableError{"the row is not due until " + row.NotBefore}
-	case size > int(b.Resources.Config.Publish.MaxRow):
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, b.Resources.Config.Publish.MaxRow)}
 	}
-	return binding, values, nil
+	return binding, values, b.checkRow(o, row)
+}
+
+// checkRow returns an *UnpublishableError if a row that was read from its table cannot be published now.
+func (b *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
+	size := 0
+	for _, v := range row.Values {
+		size += len(v.Data)
+	}
+	switch most := b.Resources.Config.Publish.MaxRow; {
+	case !row.Binding.Selects(row.Values): // it may have been updated, so an operator decides
+		return &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
+	case row.NotBefore != "":
+		return &UnpublishableError{"the row is not due until " + row.NotBefore}
+	case size > int(most):
+		return &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, most)}
+	}
+	return nil
 }
 
 // restore replaces values with the parked ones of the same columns, except those with a stray byte. It reports whether there are any, and all were equal.

@@ -6,51 +6,125 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // ReadBytes bounds what is read of parked or requested rows at once. The last row may exceed it.
 const ReadBytes = 8 << 20
 
+// RequestedRows is how many rows of a request are read and published at once, unless they exceed ReadBytes.
+const RequestedRows = 2500
+
 // ReadRequested reads rows from their table, until ctx expires or they exceed ReadBytes: at least one, and not always all. If a row is
 // nil, refused has the reason.
 func ReadRequested(ctx context.Context, res *instance.Resources, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	b, o := NewReader(res), res.Source.Outbox(a.Table)
-	defer b.SQL.Close(ctx)
-	size, began := 0, time.Now()
-	refuse := func(why string) { rows, refused = append(rows, nil), append(refused, why) }
-	for _, key := range keys {
-		if size > ReadBytes {
-			break
+	r := requested{Reader: NewReader(res), request: a, outbox: res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
+	defer r.SQL.Close(ctx)
+	refused = make([]string, len(keys))
+	if r.outbox == nil {
+		for i := range refused {
+			refused[i] = "not configured as an outbox: table " + a.Table
 		}
-		if o == nil {
-			refuse("not configured as an outbox: table " + a.Table)
-			continue
-		}
-		conn, err := b.SQL.Conn(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		binding, values, err := b.fromTable(ctx, conn, o, &parking.Row{Key: key}, "was requested")
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			if len(rows) == 0 {
-				refuse(fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second)))
-			}
-			break
-		}
-		if IsUnpublishable(err) {
-			refuse(err.Error())
-			continue
-		}
-		if err != nil {
-			return nil, nil, err
-		}
-		r := b.Resources.Pool.Row(inflight.Record{Outbox: o, Binding: binding, Values: values, Origin: inflight.Origin{Late: a.Late, Run: a.Run}})
-		r.Pub.OutOfOrder, r.Pub.Missing = true, a.Run == ""
-		size += r.Event.Size()
-		rows, refused = append(rows, r), append(refused, "")
+		return r.rows, refused, nil
 	}
-	return rows, refused, nil
+	began := time.Now()
+	read, err := r.readTogether(ctx)
+	for i := 0; i < read && err == nil; i++ {
+		if r.rows[i] != nil {
+			continue
+		}
+		if i > 0 && r.size > 2*ReadBytes {
+			return r.rows[:i], refused[:i], nil
+		}
+		err = r.readAlone(ctx, i)
+		switch {
+		case errors.Is(ctx.Err(), context.DeadlineExceeded) && i > 0:
+			return r.rows[:i], refused[:i], nil
+		case errors.Is(ctx.Err(), context.DeadlineExceeded):
+			return r.rows[:1], []string{fmt.Sprintf("reading it from the table took longer than %s: its id needs an index", time.Since(began).Round(time.Second))}, nil
+		case IsUnpublishable(err):
+			refused[i], err = err.Error(), nil
+		}
+	}
+	return r.rows[:read], refused[:read], err
+}
+
+// requested is a part of a request that is being read.
+type requested struct {
+	*Reader
+	request *parking.Request
+	outbox  *source.Outbox
+	keys    []string
+	rows    []*inflight.Row // by key; nil while it is not read
+	size    int
+}
+
+// firstBatch is the number of rows in the first statement. Later ones have as many as fit by the largest row so far, because the server sends
+// all rows of a statement.
+const firstBatch = 64
+
+// readTogether reads the rows that can be published, in a few statements. It returns how many of the keys it has passed. After an error
+// of a statement, as for an id that does not fit its column, the rest is left to readAlone.
+func (r *requested) readTogether(ctx context.Context) (read int, err error) {
+	conn, err := r.SQL.Conn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var found event.Event
+	largest, full := 1, false
+	err = outboxsql.Reading(ctx, conn, func(tx pgx.Tx) error {
+		reader, err := outboxsql.NewIDReader(ctx, tx, r.outbox.Spec())
+		for most := firstBatch; err == nil && !full && read < len(r.keys); most = max(1, (ReadBytes-r.size)/largest) {
+			first := read
+			var ids []string
+			for _, key := range r.keys[first:min(first+most, len(r.keys))] {
+				ids = append(ids, event.KeyID(key))
+			}
+			err = reader.Read(ctx, ids, func(i int, row outboxsql.Row) {
+				if i += first; full || r.rows[i] != nil {
+					return
+				}
+				_ = row.Binding.Fill(&found, row.Values) // errors are found again when it is published
+				if string(found.Key) == r.keys[i] && r.checkRow(r.outbox, row) == nil {
+					r.add(i, row.Binding, row.Values)
+					read, largest, full = i+1, max(largest, r.rows[i].Event.Size()), r.size > ReadBytes
+				}
+			})
+			if !full {
+				read = first + len(ids)
+			}
+		}
+		return err
+	})
+	if err != nil && !full {
+		return len(r.keys), nil //nolint:nilerr // readAlone meets the error again, and tells whether it concerns one row
+	}
+	return read, nil
+}
+
+// readAlone reads one row. An *UnpublishableError says why that is not possible.
+func (r *requested) readAlone(ctx context.Context, i int) error {
+	conn, err := r.SQL.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	binding, values, err := r.fromTable(ctx, conn, r.outbox, &parking.Row{Key: r.keys[i]}, "was requested")
+	if err == nil {
+		r.add(i, binding, values)
+	}
+	return err
+}
+
+func (r *requested) add(i int, binding *event.Binding, values decoder.Tuple) {
+	row := r.Resources.Pool.Row(inflight.Record{Outbox: r.outbox, Binding: binding, Values: values, Origin: inflight.Origin{Late: r.request.Late, Run: r.request.Run}})
+	row.Pub.OutOfOrder, row.Pub.Missing = true, r.request.Run == ""
+	r.rows[i], r.size = row, r.size+row.Event.Size()
 }

@@ -53,7 +53,7 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 				return nil, fmt.Errorf("read key %s of bucket %s: %w", m.Key(), publish.ParkedBucket, err)
 			}
 			end, known := ends[n.Stream]
-			if !known {
+			if !known || n.After > end { // a running bridge may have written the record after the end was read
 				if end, err = endOf(ctx, conn, n.Stream, src.Subjects(n.Stream)); err != nil {
 					return nil, err
 				}

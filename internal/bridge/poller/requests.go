@@ -33,7 +33,6 @@ type request struct {
 
 const (
 	requestEvery = 250 * time.Millisecond
-	publishRows  = 256 // rows of a request that are published at once
 	// readTimeout ends the reading of requested rows while there is still time to publish those that were read.
 	readTimeout = 15 * time.Second
 )
@@ -230,7 +229,7 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		return false, answer.Done, errorpolicy.FromNATS(err)
 	}
 	keys := r.Keys[min(answer.Finished, len(r.Keys)):]
-	keys = keys[:min(len(keys), publishRows)]
+	keys = keys[:min(len(keys), bucket.RequestedRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	rows, refused, err := bucket.ReadRequested(reading, p.res, r.Request, keys)

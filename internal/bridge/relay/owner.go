@@ -168,7 +168,10 @@ func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error
 	return &exitcode.Error{
 		Code: exitcode.Usage,
 		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.Resources.Source.Slot.Slot, b.Resources.Config.Source.Name, why),
-		Hint: "set another slot.name, or correct postgres.url: see docs/environments.md. If this source is to take the slot over, as after a move to other NATS servers, " +
-			"stop its reader, and run tidegate accept --yes",
+		Hint: "if the slot is another environment's, set another slot.name, or correct postgres.url: see docs/environments.md. " + wipedHint +
+			". After a move to other NATS servers, stop the slot's reader, and run tidegate recover --yes --dismiss",
 	}
 }
+
+// wipedHint is for a slot that exists although NATS has no checkpoint of it.
+const wipedHint = "If NATS has lost its data, " + incident.Command + " shows what can be restored, and with --yes restores it"

@@ -130,7 +130,10 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			return stopped(err)
 		}
 		if errors.Is(err, pipeline.ErrReplayed) {
-			return nil
+			if b.replay.Missing == 0 {
+				return nil
+			}
+			return errorpolicy.ToExit(b.replay.CountParked(ctx, b.Resources))
 		}
 		if errors.Is(err, errStartAgain) || (errors.Is(err, instance.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)) && stopped(err) == nil {
 			delay = retryMin

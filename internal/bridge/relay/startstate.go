@@ -97,6 +97,10 @@ func (s startState) first() (pipeline.StartMode, error) {
 		return begin, nil
 	}
 	total, perTable, err := s.rows()
+	wiped := ""
+	if s.slot != nil && s.checkpoint == nil { // PostgreSQL does not always show that a slot was used
+		wiped = ". " + wipedHint
+	}
 	switch {
 	case err != nil:
 		return 0, err
@@ -108,13 +112,13 @@ func (s startState) first() (pipeline.StartMode, error) {
 		return 0, &exitcode.Error{
 			Code: exitcode.Usage,
 			Err:  fmt.Errorf("start source for the first time: the outboxes already have rows (%s)", perTable),
-			Hint: "set slot.snapshot to publish (they are published first, marked Tidegate-Late: initial) or to skip (they are not published)",
+			Hint: "set slot.snapshot to publish (they are published first, marked Tidegate-Late: initial) or to skip (they are not published)" + wiped,
 		}
 	case s.slot != nil:
 		return 0, &exitcode.Error{
 			Code: exitcode.Usage,
 			Err:  fmt.Errorf("publish rows older than slot %s (%s): the snapshot from its creation no longer exists", s.slotName, perTable),
-			Hint: "let the bridge create a slot: set another slot.name, and drop this one if you have created it for this source; or set slot.snapshot: skip",
+			Hint: "let the bridge create a slot: set another slot.name, and drop this one if you have created it for this source; or set slot.snapshot: skip" + wiped,
 		}
 	}
 	return pipeline.ModeCopy, nil

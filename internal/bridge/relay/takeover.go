@@ -2,9 +2,11 @@ package relay
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -13,7 +15,7 @@ import (
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
 	for _, o := range b.Resources.Source.Outboxes {
-		if first || unsent.IsNew(cp, o) {
+		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
 			if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
@@ -22,10 +24,34 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 	return nil
 }
 
-// recordPolledTakeovers does the same for a polling source.
+// recordPolledTakeovers does the same for a polling source. If its marks show that NATS has lost its data, it opens a gap instead.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
+	records := b.Resources.Source.Records(b.Resources.Conn)
+	first, err := records.NeverPolled(ctx)
+	var wiped []string
+	var takeovers []*source.Outbox
+	if err == nil && first {
+		wiped, takeovers, err = records.FindWiped(ctx)
+	}
+	if err == nil && len(wiped) > 0 {
+		err = records.OpenWipedGap(ctx, wiped)
+	}
+	if err != nil {
+		return err
+	}
+	gap, err := records.ReadGap(ctx)
+	if err != nil {
+		return err
+	}
 	for _, o := range b.Resources.Source.Outboxes {
-		if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, func() (bool, error) { return b.Resources.Source.Records(b.Resources.Conn).NeverPolled(ctx) }); err != nil {
+		switch {
+		case first && gap != nil && gap.Losses[o.StreamName].Whole && (gap.Why != source.MarksWithoutMessages || !slices.Contains(takeovers, o)): // the marks are our own
+			err = records.RecordNoTakeover(ctx, o)
+		// The record also tells new rows with an unknown status from old ones.
+		case o.TakesOver() || len(o.Spec().Published.Pending) > 0 || slices.Contains(takeovers, o):
+			err = records.RecordTakeover(ctx, o, func() (bool, error) { return records.NeverPolled(ctx) })
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -69,10 +69,11 @@ func Before(ctx context.Context, st *publish.Stream, state publish.State, source
 			if err != nil {
 				return 0, err
 			}
-			if _, ok := m.ID(source); !ok || m.Position().IsZero() {
+			// The rows of a first copy have no position, but they come before all events that have one.
+			if _, ok := m.ID(source); !ok || m.Position().IsZero() && m.Header.Get(event.HeaderLate) != event.LateInitial {
 				continue
 			}
-			if beyond(m.Position()) {
+			if !m.Position().IsZero() && beyond(m.Position()) {
 				seq = m.Seq - 1
 				break
 			}

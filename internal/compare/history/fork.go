@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -30,9 +32,25 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 	if cp.Position.Timeline != s.Timeline || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
 		return nil
 	}
+	// From PostgreSQL 15 on, the slot leaves out transactions that no publication has a change of.
+	var tables struct{ Publication string }
+	if json.Unmarshal(cp.Tables, &tables) == nil && tables.Publication != "" {
+		err := s.findFork(ctx, sql, c.Slot, pgquote.Idents(c.Publication, tables.Publication), cp)
+		if !errors.As(err, new(*pgconn.PgError)) {
+			return err
+		}
+	}
+	err := s.findFork(ctx, sql, c.Slot, pgquote.Ident(c.Publication), cp)
+	if refusal := (*pgconn.PgError)(nil); errors.As(err, &refusal) && refusal.Code == "42704" { // the drift check reports a missing publication
+		return nil
+	}
+	return err
+}
+
+func (s *Server) findFork(ctx context.Context, sql *pgx.Conn, slot, publications string, cp *publish.Checkpoint) error {
 	// A Begin message is the letter B, the commit's LSN, and its time in microseconds since 2000.
 	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, 1000000,
-		'proto_version', '1', 'publication_names', quote_ident($3)) WHERE get_byte(data, 0) = 66`, c.Slot, (cp.Position.Commit + 1).String(), c.Publication)
+		'proto_version', '1', 'publication_names', $3::text) WHERE get_byte(data, 0) = 66`, slot, (cp.Position.Commit + 1).String(), publications)
 	var begin []byte
 	shared, covered := s.Confirmed, CoveredBefore(cp).Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()
 	_, err := pgx.ForEachRow(rows, []any{&begin}, func() error {
@@ -45,8 +63,8 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 		}
 		return nil
 	})
-	if refusal := (*pgconn.PgError)(nil); err == nil || errors.As(err, &refusal) && refusal.Code == "42704" { // the drift check reports a missing publication
-		return nil
+	if err != nil {
+		return fmt.Errorf("read what slot %s sends again: %w", slot, err)
 	}
-	return fmt.Errorf("read what slot %s sends again: %w", c.Slot, err)
+	return nil
 }

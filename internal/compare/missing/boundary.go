@@ -26,11 +26,24 @@ func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error
 	}
 	s.unsent, s.unproven = s.t.Unsent(s.Boundary), s.t.PendingIn(s.Boundary.Unknown)
 	if w.Recovery || !s.Replay && !w.Bounded() && w.IsOpenEnded() {
-		if s.candidate = outboxsql.Or(s.candidate, s.unsent); w.Doubtful {
-			s.certain = outboxsql.Or(s.certain, s.unsent)
-		}
+		s.doubt(s.unsent, w.Doubtful)
 	}
 	return nil
+}
+
+// doubt adds rows to those that may never have been published. With certain, they are selected.
+func (s *side) doubt(rows string, certain bool) {
+	if s.candidate = outboxsql.Or(s.candidate, rows); certain {
+		s.certain = outboxsql.Or(s.certain, rows)
+	}
+}
+
+// ownRows returns the condition for rows that are known not to be another relay's. Without the record of a takeover, only pending ones are.
+func (s *side) ownRows() string {
+	if s.t.Published.Column != "" && !s.Takeover.Recorded {
+		return s.t.Unpublished()
+	}
+	return "true"
 }
 
 // origin returns the expression for what the boundary says about a row.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"strconv"
 	"time"
 
@@ -55,6 +54,15 @@ type Comparison struct {
 	// the stream still has all its messages. Both are ignored if the window has a start of its own.
 	NotBefore time.Time
 	Begun     bool
+	// Dismissed is when an operator last left rows out. For older rows, the stream counts as Begun.
+	Dismissed time.Time
+	// Memory is what earlier comparisons have read of the streams. It may be nil.
+	Memory *Memory
+	// Recent compares only the rows that the last comparison with this Memory has found missing or doubtful, and newer ones. Then only the
+	// missing and the doubtful rows are counted completely.
+	Recent bool
+	// OnlyMissing leaves out the check of the order.
+	OnlyMissing bool
 	// Gap adds rows to a window without a start, and has those counted that are left out. It may be nil, and a window with an end ignores it.
 	Gap *Gap
 	// DeletedBefore is when the youngest row may have been committed that was deleted because it is old. Messages from before it that
@@ -79,6 +87,9 @@ type Progress struct {
 
 // String returns "12 of 400", or "12" if the total is unknown.
 func (p Progress) String() string {
+	if p.Of == 0 && p.Done == 0 {
+		return "…"
+	}
 	if p.Of == 0 {
 		return strconv.FormatInt(p.Done, 10)
 	}
@@ -144,6 +155,7 @@ func (c *Counts) Clean() bool {
 // Found is the result of a comparison. Close removes its temporary files.
 type Found struct {
 	Tables []Counts
+	At     time.Time // when its snapshot was taken, by the server's clock
 
 	sides   []*side
 	missing *spool
@@ -151,6 +163,9 @@ type Found struct {
 
 // Close removes the temporary files of the result.
 func (f *Found) Close() error { return f.missing.close() }
+
+// TakenOver returns when the rows that are DoneBefore in the i-th table were recorded.
+func (f *Found) TakenOver(i int) time.Time { return f.sides[i].Takeover.At }
 
 // Settles reports whether the boundary of the i-th table has rows that the comparison has shown to be stored.
 func (f *Found) Settles(i int) bool {
@@ -187,20 +202,21 @@ func (f *Found) Clean() bool {
 // Compare compares the tables with their streams. To bound memory, rows and messages are written to temporary files, about 75
 // bytes for each, and compared in parts.
 func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
-	seed := maphash.MakeSeed()
 	r := &run{Comparison: &c, found: &Found{}}
+	if c.Memory == nil {
+		c.Memory = &Memory{}
+		defer c.Memory.Close()
+	}
 	defer func() {
 		err = errors.Join(err, r.close())
 		if err != nil && r.found.missing != nil {
 			err, f = errors.Join(err, r.found.Close()), nil
 		}
 	}()
-	for _, to := range []**spool{&r.rows, &r.messages, &r.positions, &r.found.missing} {
-		if *to, err = newSpool(c.Dir, seed); err != nil {
-			return nil, err
-		}
+	if err := r.open(ctx); err != nil {
+		return nil, err
 	}
-	for i, s := range c.Sides {
+	for _, s := range c.Sides {
 		opened := &side{TableAndStream: s}
 		err := opened.open(ctx, c.Tx, c.Window)
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
@@ -214,35 +230,59 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		}
 		r.found.sides = append(r.found.sides, opened)
 		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})
-		r.firsts = append(r.firsts, firsts{side: i})
 	}
 	for _, step := range []func(context.Context) error{r.readStreams, r.readTables, r.join, r.checkOrder} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
+	c.Memory.complete, c.Memory.floor = true, r.floor
 	return r.found, nil
 }
 
 // run is a comparison in progress.
 type run struct {
 	*Comparison
-	found     *Found
-	firsts    []firsts
-	rows      *spool // side, ordinal, place, aggregate, its id, address, its doubt, how it has bypassed the slot; the row's key. The bucket is that of the row's id
-	messages  *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The same bucket
-	positions *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
-	key       []byte
+	found  *Found
+	states []publish.State // of the stream of each side
+	rows   *spool          // side, ordinal, row number, aggregate, its id, address, its doubt, its origin, its transaction; the row's key. The bucket is that of the row's id
+	key    []byte
+	// floor becomes Memory.floor, and nextXID is the lowest transaction id above all that Tx sees.
+	floor, nextXID uint64
+}
+
+// open reads the states of the streams, and creates the temporary files.
+func (r *run) open(ctx context.Context) (err error) {
+	const query = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, " + outboxsql.NextXID + ", now()"
+	if err := r.Tx.QueryRow(ctx, query).Scan(&r.floor, &r.nextXID, &r.found.At); err != nil {
+		return err
+	}
+	byName := map[string]publish.State{}
+	for _, s := range r.Sides {
+		state, known := byName[s.Stream.Name]
+		if !known && !s.Absent {
+			if state, err = s.Stream.Info(ctx); err != nil {
+				return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
+			}
+		}
+		byName[s.Stream.Name], r.states = state, append(r.states, state)
+		r.Recent = r.Recent && s.Stream.MaxMsgsPerSubject <= 0 // a row may be superseded by one that is not recent
+	}
+	if err := r.Memory.open(r.Dir, r.Sides, r.states); err != nil {
+		return err
+	}
+	r.Recent = r.Recent && r.Memory.floor > 0
+	if r.rows, err = newSpool(r.Dir, r.Memory.seed); err == nil {
+		r.found.missing, err = newSpool(r.Dir, r.Memory.seed)
+	}
+	return err
 }
 
 func (r *run) close() error {
-	var errs []error
-	for _, s := range []*spool{r.rows, r.messages, r.positions} {
-		if s != nil {
-			errs = append(errs, s.close())
-		}
+	if r.rows == nil {
+		return nil
 	}
-	return errors.Join(errs...)
+	return r.rows.close()
 }
 
 // progressEvery is the number of records between two calls of Progress.

@@ -22,6 +22,7 @@ type pair struct {
 	at          outboxsql.Address
 	doubt       uint64
 	origin      uint64 // sent, unsent or unproven
+	age         uint64 // of its transaction id, at the snapshot
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -85,25 +86,32 @@ func (r *run) join(ctx context.Context) error {
 // load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
 func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
 	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 9, func(n []uint64, key []byte) error {
+	err := r.rows.read(bucket, 10, func(n []uint64, key []byte) error {
 		index := r.rowKey(int(n[0]), string(key))
 		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
 			return nil
 		}
 		p := b.pair(index, key)
 		p.at, p.doubt, p.origin = outboxsql.Address{Table: n[5], Row: n[6]}, n[7], n[8]
+		p.age = n[9]
 		p.side, p.ordinal, p.rowNumber, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	err = r.messages.read(bucket, 5, func(n []uint64, key []byte) error {
+	recent := map[string]bool{} // the keys that a message of format 1 would have
+	for i := 0; r.Recent && i < len(b.keys); i++ {
+		if id := undated(b.keys[i]); id != b.keys[i] {
+			recent[id] = true
+		}
+	}
+	err = r.Memory.messages.read(bucket, 5, func(n []uint64, key []byte) error {
 		i, seq, flags := int(n[0]), n[1], n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
 		switch {
-		case flags&redelivered != 0:
+		case flags&redelivered != 0, !known && r.Recent && !recent[string(key)]:
 		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
 		case !known:
 			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
@@ -137,6 +145,9 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
 			continue
 		}
+		if p.ordinal > 0 || p.doubt == inGap {
+			r.floor = min(r.floor, max(r.nextXID, p.age+1)-p.age)
+		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
 		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.rowNumber <= newest[p.aggregate]
 		switch {
@@ -169,6 +180,9 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		if err := r.found.missing.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
 			return err
 		}
+	}
+	if r.Recent {
+		return nil
 	}
 	return r.settleExtra(ctx, b.extra)
 }

@@ -18,10 +18,13 @@ func (r *run) checkOrder(context.Context) error {
 		position event.Position
 		seq      uint64
 	}
+	if r.Recent || r.OnlyMissing {
+		return nil
+	}
 	for bucket := range buckets {
 		r.showProgress("checking the order", int64(bucket), buckets)
 		highest, seen := map[uint64]last{}, map[rowKey]bool{}
-		err := r.positions.read(bucket, 6, func(n []uint64, key []byte) error {
+		err := r.Memory.positions.read(bucket, 6, func(n []uint64, key []byte) error {
 			i, seq, aggregate := int(n[0]), n[1], n[5]
 			p := event.Position{Timeline: uint32(n[2]), Commit: decoder.LSN(n[3]), Index: uint32(n[4])}
 			if seen[rowKey{aggregate, p}] {

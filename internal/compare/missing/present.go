@@ -2,7 +2,6 @@ package missing
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -36,10 +35,7 @@ func (s *side) present(ctx context.Context, conn *pgx.Conn, keys []string) (map[
 
 // typedIDs compares values of the column's type, so that its index can be used. textIDs accepts any text as an id.
 func (s *side) typedIDs(ctx context.Context, tx pgx.Tx, column string) (string, error) {
-	var typ string
-	columns := s.t.Binding.Columns()
-	oid := columns[slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == s.t.IDName() })].TypeOID
-	err := tx.QueryRow(ctx, fmt.Sprintf("SELECT format_type(%d, -1)", oid)).Scan(&typ) // with NULL, char(n) would become char(1)
+	typ, err := s.t.IDType(ctx, tx)
 	return column + " = ANY($1::text[]::" + typ + "[])", err
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -21,13 +22,6 @@ const (
 	reused                  // another event had the same id shortly before
 )
 
-// firsts holds the keys of a table's first messages in its stream. The first of them whose row still exists shows where the
-// stream begins.
-type firsts struct {
-	side int
-	keys []storedKey
-}
-
 const maxFirsts = 1000
 
 // readStreams reads each stream once, up to its present end.
@@ -38,30 +32,30 @@ func (r *run) readStreams(ctx context.Context) error {
 			continue
 		}
 		done[s.Stream.Name] = true
-		if err := r.readStream(ctx, s.Stream, s.Absent); err != nil {
+		if err := r.readStream(ctx, s.Stream); err != nil {
 			return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
 		}
 	}
 	return nil
 }
 
-func (r *run) readStream(ctx context.Context, st *publish.Stream, absent bool) (err error) {
+func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 	sides := map[string]int{}
+	var state, before publish.State
 	for i, s := range r.found.sides {
 		if s.Stream.Name == st.Name {
-			sides[s.Table.Name] = i
+			sides[s.Table.Name], state, before = i, r.states[i], r.Memory.sides[i].state
 		}
 	}
-	var state publish.State
-	if !absent {
-		if state, err = st.Info(ctx); err != nil {
-			return err
-		}
-		if err := r.readMessages(ctx, st, state, sides); err != nil {
+	if state.Last > before.Last {
+		if err := r.readMessages(ctx, st, state, before.Last, sides); err != nil {
 			return err
 		}
 	}
 	for _, i := range sides {
+		known, counts := &r.Memory.sides[i], &r.found.Tables[i]
+		known.state, known.foreignUpTo = state, r.Sides[i].ForeignUpTo
+		counts.Messages, counts.Late, counts.Redelivered = known.messages, known.late, known.redelivered
 		if err := r.begin(ctx, i, state); err != nil {
 			return err
 		}
@@ -69,11 +63,11 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream, absent bool) (
 	return nil
 }
 
-// readMessages takes the messages of the sides, which are given by their tables.
-func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publish.State, sides map[string]int) error {
+// readMessages takes the messages of the sides, which are given by their tables, after a stream sequence.
+func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publish.State, after uint64, sides map[string]int) error {
 	var read int64
 	doing := "reading stream " + st.Name
-	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
+	for m, err := range st.ReadWithRetry(ctx, max(state.First, after+1)-1, state.Last) {
 		if err != nil {
 			return err
 		}
@@ -82,7 +76,7 @@ func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publis
 			continue
 		}
 		read++
-		r.showProgress(doing, read, int64(state.Messages))
+		r.showProgress(doing, read, int64(min(state.Messages, state.Last-after)))
 		if i, ok := sides[id.Table]; ok {
 			if err := r.takeMessage(i, m, &id, state.First > 1); err != nil {
 				return err
@@ -97,15 +91,15 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if id.Left { // a second message of the row, for the place that the feature left
 		return nil
 	}
-	s, counts := r.found.sides[i], &r.found.Tables[i]
-	counts.Messages++
+	s, known := r.found.sides[i], &r.Memory.sides[i]
+	known.messages++
 	p, late, flags := m.Position(), m.Header.Get(event.HeaderLate), uint64(0)
 	if id.Run != "" {
 		flags |= redelivered
-		counts.Redelivered++
+		known.redelivered++
 	}
 	if late != "" {
-		counts.Late++
+		known.late++
 	}
 	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
@@ -116,20 +110,20 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	aggType, aggID, _ := m.Aggregate()
 	stored := storedKey{id.Key, hashID(aggID), m.At}
 	// An old row that was published again does not show that the stream still has the messages of the rows after it.
-	if f := &r.firsts[i]; len(f.keys) < maxFirsts && (!trimmed || late == "" || late == event.LateInitial) {
-		f.keys = append(f.keys, stored)
+	if len(known.firsts) < maxFirsts && (!trimmed || late == "" || late == event.LateInitial) {
+		known.firsts = append(known.firsts, stored)
 	}
 	if id.Reused {
 		flags |= reused
 	}
-	if err := r.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, uint64(m.At.UnixMicro())); err != nil {
+	if err := r.Memory.messages.add(r.rowKey(i, undated(id.Key)), []byte(id.Key), uint64(i), m.Seq, flags, stored.aggregate, uint64(m.At.UnixMicro())); err != nil {
 		return err
 	}
 	if late != "" || p.IsZero() || m.Seq <= s.ForeignUpTo {
 		return nil
 	}
 	key := event.AggregateKey(r.key[:0], id.Table, []byte(aggType), []byte(aggID))
-	return r.positions.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.positions.seed, key))
+	return r.Memory.positions.add(key, []byte(id.Key), uint64(i), m.Seq, uint64(p.Timeline), uint64(p.Commit), uint64(p.Index), maphash.Bytes(r.Memory.positions.seed, key))
 }
 
 // mayBeDeleted reports whether the row of a message may be old enough to have been deleted, although the message is not. A late message
@@ -152,9 +146,26 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	if r.Window.Bounded() {
 		return nil
 	}
-	begun, byOrder, err := r.beginning(ctx, i, state)
-	if err != nil {
-		return err
+	// A stream that has never removed a message should have every row, except those that an operator has left out.
+	expected, none := "false", len(r.Memory.sides[i].firsts) == 0
+	if state.First <= 1 && !s.RemovesConsumed() && (!r.Begun || none && !r.Window.Recovery) {
+		if expected = "true"; !r.Dismissed.IsZero() && s.t.CreatedName() != "" {
+			expected = s.t.Ready(">=", r.Dismissed)
+		} else if !r.Dismissed.IsZero() {
+			expected = "false"
+		}
+	}
+	begun, byOrder := expected, false
+	if r.Window.Recovery || expected != "true" {
+		var err error
+		if begun, byOrder, err = r.beginning(ctx, i, state); err != nil {
+			return err
+		}
+	}
+	if r.Window.Recovery {
+		s.doubt(outboxsql.And(expected, s.ownRows()), r.Window.Doubtful)
+	} else if expected != begun {
+		begun = outboxsql.Or(expected, begun)
 	}
 	if !r.NotBefore.IsZero() && !r.Window.Recovery && s.t.CreatedName() != "" {
 		recent := s.t.Ready(">=", r.NotBefore)
@@ -171,14 +182,11 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 // first such row.
 func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
 	s := r.found.sides[i]
-	switch none := len(r.firsts[i].keys) == 0; {
-	case r.Window.Recovery && (s.RemovesConsumed() || none && state.First <= 1):
+	if r.Window.Recovery && s.RemovesConsumed() || len(r.Memory.sides[i].firsts) == 0 && state.First <= 1 {
 		return "false", false, nil
-	case state.First <= 1 && !r.Window.Recovery && (!r.Begun || none):
-		return "true", false, nil
 	}
 	if s.ordered {
-		for _, m := range r.firsts[i].keys {
+		for _, m := range r.Memory.sides[i].firsts {
 			orderValues, err := s.readOrderValues(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
 				return m.isOf(string(key), hashID(aggregateID))
 			})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -27,12 +28,16 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var rowNumber, ordinal int64
 	var ev event.Event
-	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", " + s.identity() + s.t.From() + " ORDER BY " + s.order.SQL()
+	where := ""
+	if r.Recent {
+		where = fmt.Sprint(" WHERE ", outboxsql.RowXID, " >= ", r.Memory.floor)
+	}
+	sql := "SELECT " + s.state() + ", " + outboxsql.AddressColumns + ", " + s.origin() + ", t.xmin, " + s.identity() + s.t.From() + where + " ORDER BY " + s.order.SQL()
 	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
 		rowNumber++
 		r.showProgress(doing, rowNumber, 0)
 		state, at := string(row[0].Data), outboxsql.AddressOf(row[1], row[2])
-		meant := s.identify(&ev, row[4:]) && state == selected
+		meant := s.identify(&ev, row[5:]) && state == selected
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
 				counts.WithoutID++
@@ -71,7 +76,9 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		if !s.ordered {
 			rank = 1 // no column shows which row of an aggregate is the newest
 		}
-		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, uint64(row[3].Data[0]-'0'))
+		xmin, _ := strconv.ParseUint(string(row[4].Data), 10, 32)
+		age := uint64(uint32(r.nextXID - xmin)) // see outboxsql.RowXID
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, uint64(row[3].Data[0]-'0'), age)
 	})
 }
 

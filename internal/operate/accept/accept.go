@@ -311,7 +311,16 @@ const noticedWithin = 3 * time.Second
 func (a *Acceptance) idleSlot(ctx context.Context) (*slot.Server, error) {
 	leaving, cancel := context.WithTimeout(ctx, noticedWithin)
 	defer cancel()
-	_ = slot.WaitFree(leaving, a.source.Slot, nil) // if the slot is still held, that is found below
+	for { // a bridge that ends at each start takes the slot again and again
+		_ = slot.WaitFree(leaving, a.source.Slot, nil) // if the slot is still held, that is found below
+		srv, err := a.readSlot(ctx)
+		if err != nil || a.checkFree(srv) == nil || leaving.Err() != nil {
+			return srv, err
+		}
+	}
+}
+
+func (a *Acceptance) readSlot(ctx context.Context) (*slot.Server, error) {
 	sql, srv, err := a.source.Inspect(ctx)
 	if a.NoSlot = source.LostSlot(err); a.NoSlot != nil {
 		err = nil

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -47,6 +48,12 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	if err != nil && !noBucket {
 		return errorpolicy.FromNATS(err)
 	}
+	var wiped []string
+	if forgot {
+		if wiped, _, err = a.source.Records(a.conn).FindWiped(ctx); err != nil {
+			return err
+		}
+	}
 	for _, sc := range a.source.Config.Streams {
 		st, state, err := a.readStream(ctx, sc.Name)
 		if err != nil {
@@ -58,6 +65,9 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
 			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
+		} else if forgot && slices.Contains(wiped, sc.Name) {
+			a.addLoss(sc.Name, missing.Loss{Whole: true})
+			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+source.MarksWithoutMessages))
 		}
 	}
 	if noBucket && used {

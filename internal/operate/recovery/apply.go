@@ -25,6 +25,8 @@ type Result struct {
 	Done      bool              `json:"done"`
 	Published int64             `json:"published"`         // rows, from their tables
 	Refused   map[string]string `json:"refused,omitempty"` // why rows cannot be published, by "schema.table:id"
+	// GapOpen is set if the gap stays open, because rows were refused.
+	GapOpen bool `json:"gap_open,omitempty"`
 	// Verified is the last comparison. It leaves out streams that remove consumed messages.
 	Verified []missing.Counts `json:"verified,omitempty"`
 }
@@ -117,12 +119,12 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	if err != nil {
 		return err
 	}
-	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress}
+	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress, Memory: &r.memory}
 	b.SetReplay(o)
 	if err := b.RunSessions(ctx); err != nil {
 		return err
 	}
-	done.Published += o.Missing
+	done.Published += o.Missing - o.Parked
 	return ctx.Err()
 }
 
@@ -138,6 +140,7 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 		return err
 	}
 	done.Published, done.Refused = done.Published+repaired.Published.Rows, repaired.Published.Refused
+	done.GapOpen = r.verifier.Gap() != nil
 	for i := range repaired.After.Tables {
 		c := &repaired.After.Tables[i]
 		if !slices.ContainsFunc(r.State.Streams, func(st incident.Stream) bool { return st.Name == c.Stream && st.Consumed }) {

@@ -4,6 +4,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -42,6 +43,7 @@ type Recovery struct {
 	o        Options
 	verifier *verify.Verifier
 	accepted *accept.Acceptance
+	memory   missing.Memory // so that each stream is read once
 }
 
 // Read inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
@@ -62,6 +64,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) 
 // Close closes the connections.
 func (r *Recovery) Close() {
 	r.verifier.Close()
+	r.memory.Close()
 	if r.accepted != nil {
 		r.accepted.Close()
 	}
@@ -69,6 +72,21 @@ func (r *Recovery) Close() {
 
 // read sets the state and the plan. stuck is the knowledge that the slot cannot advance, which only reading it shows.
 func (r *Recovery) read(ctx context.Context, stuck bool) error {
+	for try := 1; ; try++ {
+		err := r.readOnce(ctx, stuck)
+		if !errors.Is(err, verify.ErrNoBridge) { // it held the slot only for a moment, as one does that ends at each start
+			return err
+		}
+		if try == 2 {
+			r.State.Rival = "stop the bridge: it takes slot " + r.State.SlotName + " again and again, and publishes nothing; its log says why"
+			r.Plan = incident.Make(&r.State)
+			return nil
+		}
+	}
+}
+
+func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
+	r.o.Progress(missing.Progress{Doing: "checking the slot and the streams"})
 	if err := r.readIncidents(ctx); err != nil {
 		return err
 	}
@@ -87,6 +105,7 @@ func (r *Recovery) read(ctx context.Context, stuck bool) error {
 	}
 	o := r.comparison(false)
 	o.Gap, o.AsIs, o.Absent = r.accepted.WholeGap(), s.Slot != incident.Held, r.accepted.Absent()
+	o.OnlyMissing = true
 	found, err := r.verifier.Verify(ctx, o)
 	if err != nil {
 		return err
@@ -96,6 +115,7 @@ func (r *Recovery) read(ctx context.Context, stuck bool) error {
 		out := &s.Outboxes[slices.IndexFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Table == c.Table })]
 		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
+		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
 	}
 	s.Counted = true
 	r.Plan = incident.Make(s)
@@ -115,7 +135,7 @@ func (r *Recovery) readIncidents(ctx context.Context) error {
 }
 
 func (r *Recovery) comparison(doubtful bool) verify.Options {
-	return verify.Options{Window: missing.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress}
+	return verify.Options{Window: missing.Window{Recovery: true, Doubtful: doubtful, All: r.o.All}, Timeout: r.o.Timeout, Progress: r.o.Progress, Memory: &r.memory}
 }
 
 // readOutboxes adds the outboxes, and the grants that the role lacks to read them. A slot needs none.

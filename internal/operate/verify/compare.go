@@ -71,6 +71,10 @@ type Options struct {
 	// AsIs compares without waiting for the slot, so rows that it has yet to send count as missing. The streams named by Absent count as empty.
 	AsIs   bool
 	Absent []string
+	// Memory lets later comparisons read only the end of the streams. It may be nil. With Recent they also read only the rows that may be missing.
+	Memory      *missing.Memory
+	Recent      bool
+	OnlyMissing bool // do not check the order
 
 	gap    bool                        // compare only rows that a lost slot may not have delivered
 	attend func(context.Context) error // makes sure that a bridge is running; nil: nothing does
@@ -126,18 +130,17 @@ func (v *verifying) beginRead(ctx context.Context) (pgx.Tx, decoder.LSN, error) 
 	return tx, math.MaxUint64, err
 }
 
-// How wait polls the slot.
-const (
-	verifyEvery = 100 * time.Millisecond
-	// verifyIdle is how long the slot must be free before it counts as unused: an instance may just be taking over.
-	verifyIdle = 5 * time.Second
-)
+// verifyEvery is the interval at which wait reads the slot.
+const verifyEvery = 100 * time.Millisecond
+
+// ErrNoBridge means that a comparison has waited in vain, because no bridge works on the slot.
+var ErrNoBridge = errors.New("no bridge holds it")
 
 // wait returns when the slot is confirmed up to an LSN. A slot that is lost or missing never gets there, so wait returns at once:
 // rows that the stream does not have by then are missing.
 func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 	began := time.Now()
-	held := began
+	var holder holderWatch
 	for nudged := false; ; {
 		srv, err := slot.Inspect(ctx, v.now, v.Source.Slot)
 		if err != nil {
@@ -147,12 +150,10 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		switch {
 		case srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Confirmed >= upto:
 			return nil
-		case srv.Slot.ActivePID != 0:
-			held = now
-		case v.o.attend == nil && now.Sub(held) > verifyIdle:
+		case holder.absent(srv.Slot, now) && v.o.attend == nil:
 			return &exitcode.Error{
 				Code: exitcode.Found,
-				Err:  fmt.Errorf("wait for slot %s: no bridge holds it, and it is confirmed only up to %s: rows committed after that, up to %s, cannot be checked", v.Source.Slot.Slot, srv.Slot.Confirmed, upto),
+				Err:  fmt.Errorf("wait for slot %s: %w, and it is confirmed only up to %s: rows committed after that, up to %s, cannot be checked", v.Source.Slot.Slot, ErrNoBridge, srv.Slot.Confirmed, upto),
 				Hint: "start the bridge: tidegate run; tidegate verify --repair runs one itself",
 			}
 		}
@@ -213,7 +214,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	}
 	c := missing.Comparison{
 		Source: v.Source.Config.Source.Name, Tx: tx, Now: v.now, Upto: upto, Sides: sides,
-		Window: v.o.Window, Parked: parked, Each: v.o.Each, Progress: v.o.Progress,
+		Window: v.o.Window, Parked: parked, Each: v.o.Each, Progress: v.o.Progress, Memory: v.o.Memory, Recent: v.o.Recent, OnlyMissing: v.o.OnlyMissing,
 		Begun:         v.Source.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
 		DeletedBefore: v.Source.DeletedBefore(time.Now()),
 	}
@@ -223,6 +224,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		}
 	}
 	if v.gap, err = v.Source.Records(v.conn).ReadGap(ctx); err != nil {
+		return nil, err
+	}
+	if c.Dismissed, err = v.Source.Records(v.conn).DismissedAt(ctx); err != nil {
 		return nil, err
 	}
 	if v.gap != nil {

@@ -29,7 +29,8 @@ type publisher struct {
 	last         *parking.Asked
 	own          *ownBridge
 	holderReadAt time.Time // when the holder of the slot was last read
-	free         time.Time // since when the slot has been free; zero if it is held
+	free         time.Time // with polling: since when no instance has answered
+	holder       holderWatch
 }
 
 // Published is the progress of publishing.
@@ -43,7 +44,7 @@ type Published struct {
 type wanted struct{ table, key string }
 
 const (
-	publishedAtOnce = 2000 // rows per request
+	publishedAtOnce = 10_000 // rows per request, if their keys fit into a message
 	attendEvery     = time.Second
 )
 
@@ -51,9 +52,7 @@ const (
 // *exitcode.Error. With atOnce it does not wait for another instance to take a free slot. check is called before anything is written.
 func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.Conn) error) (p *publisher, err error) {
 	p = &publisher{verifier: v}
-	if atOnce && !v.Source.Polls() {
-		p.free = time.Now().Add(-2 * verifyIdle)
-	}
+	p.holder.atOnce = atOnce
 	defer func() {
 		if err != nil {
 			err, p = errors.Join(errorpolicy.ToExit(err), p.close()), nil
@@ -129,12 +128,7 @@ func (p *publisher) attend(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	switch {
-	case srv.Slot != nil && srv.Slot.ActivePID != 0:
-		p.free = time.Time{}
-	case p.free.IsZero():
-		p.free = now
-	case now.Sub(p.free) > verifyIdle:
+	if p.holder.absent(srv.Slot, now) {
 		p.own, err = startOwn(ctx, p.verifier)
 	}
 	return err
@@ -204,17 +198,18 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 	}
 	var table string
 	var keys []string
+	size := 0
 	for row, err := range rows {
 		if err != nil {
 			return done, err
 		}
-		if len(keys) > 0 && (row.table != table || len(keys) >= most) {
+		if len(keys) > 0 && (row.table != table || len(keys) >= most || size > p.verifier.conn.MaxEntry()/2) {
 			if err := send(table, keys, true); err != nil {
 				return done, err
 			}
-			keys = keys[:0:0]
+			keys, size = keys[:0:0], 0
 		}
-		table, keys = row.table, append(keys, row.key)
+		table, keys, size = row.table, append(keys, row.key), size+max(len(row.key), len(`"10000":"refused",`))
 	}
 	return done, send(table, keys, false)
 }

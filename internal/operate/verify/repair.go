@@ -73,15 +73,20 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, publish bool) (r *Repaired, err error) {
 	o.attend = p.attend
 	r = &Repaired{}
+	if o.Memory == nil {
+		o.Memory = &missing.Memory{}
+		defer o.Memory.Close()
+	}
+	o.Recent = publish && o.Memory.HasRows() // an earlier comparison has counted the other rows
 	if r.Before, err = v.Verify(ctx, o.Options); err != nil {
 		return nil, err
 	}
 	r.firstGap, r.settlements = v.gap, v.settlements
-	if r.After = r.Before; !publish || r.Before.Missing() == 0 {
+	if r.After = r.Before; !publish || r.Before.Missing() == 0 && !o.Recent {
 		return r, nil
 	}
 	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
-		o.Each = nil
+		o.Each, o.Recent = nil, false
 		r.After, err = v.Verify(ctx, o.Options)
 	}
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
@@ -23,6 +25,13 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 	decided := complete && (!replayed || r.After.Missing() == 0)
 	if err := v.settle(ctx, r, decided, decided && (o.Dismiss || o.Window.All)); err != nil {
 		return nil, err
+	}
+	if decided && o.Dismiss {
+		if err := v.Source.Records(v.conn).RecordDismissal(ctx, r.Before.At, r.firstGap); err != nil {
+			return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
+		}
+		r.ClosedGap, v.gap = r.firstGap != nil, nil
+		return r, nil
 	}
 	if r.firstGap != nil && complete {
 		return v.closeRepaired(ctx, r, r.firstGap)

@@ -129,7 +129,9 @@ func storedAnswer(ctx context.Context, c *publish.Conn, source string, request u
 // Fill turns m into the message that writes the answer to a subject.
 func (a *Answer) Fill(m *event.Message, source, subject string) {
 	for i, why := range a.Refused { // the answer has to fit into a message, as the request did
-		a.Refused[i] = short(why)
+		if a.Refused[i] = short(why); len(a.Refused) > RowsOfRequest && i >= RowsOfRequest {
+			a.Refused[i] = "refused"
+		}
 	}
 	m.Reset()
 	m.Subject, m.Body = subject, encode(a)
@@ -261,9 +263,7 @@ const askEvery = 100 * time.Millisecond
 
 // Wait returns when the bridge has finished the request, or when ctx ends. progress is called for each answer; it may be nil.
 func (a *Asked) Wait(ctx context.Context, progress func()) error {
-	ticker := time.NewTicker(askEvery)
-	defer ticker.Stop()
-	for {
+	for began := time.Now(); ; {
 		answer, revision, err := storedAnswer(ctx, a.conn, a.source, a.revision)
 		if err != nil {
 			return err
@@ -285,7 +285,7 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-ticker.C:
+		case <-time.After(min(askEvery, 5*time.Millisecond+time.Since(began)/50)): // the next request of a repair waits for this one
 		}
 	}
 }

@@ -8,11 +8,13 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -24,9 +26,15 @@ type ReplayOptions struct {
 	Rate      float64 // rows a second at most; 0: unlimited
 	Follow    bool    // continue as the bridge
 	Progress  func(missing.Progress)
+	// Memory is that of the comparison for a recovery's plan, or nil.
+	Memory *missing.Memory
 
 	// CopyMissing sets how many rows the streams lacked, and how many more they lack that it did not publish.
 	Missing, LeftOut int64
+	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
+	Parked int64
+
+	bucketEnd uint64 // the last revision in the bucket of parked rows before the first row was published
 }
 
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
@@ -48,6 +56,11 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		defer func() { _ = found.Close() }()
 		r.Missing, r.LeftOut = found.Missing(), found.LeftOut()
+		bucket, err := s.Resources.Bucket.Info(ctx)
+		if err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		r.bucketEnd = bucket.Last
 		if r.LeftOut > 0 {
 			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
@@ -64,6 +77,17 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		return r.publish(ctx, s, tx, found)
 	})
+}
+
+// CountParked sets Parked. It is called after the replay.
+func (r *ReplayOptions) CountParked(ctx context.Context, res *instance.Resources) error {
+	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
+	for _, row := range rows {
+		if row.State.Unresolved() && row.Late == event.LateReplay && row.Revision > r.bucketEnd {
+			r.Parked++
+		}
+	}
+	return errorpolicy.FromNATS(err)
 }
 
 // keepOpen records a gap that the replay does not close.
@@ -103,9 +127,14 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		}
 		sides = append(sides, side)
 	}
+	dismissed, err := b.Source.Records(b.Conn).DismissedAt(ctx)
+	if err != nil {
+		return nil, err
+	}
 	found, err := missing.Compare(ctx, missing.Comparison{
 		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
-		Window: r.Window, Begun: true, Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
+		Memory: r.Memory, Recent: true, OnlyMissing: true, Dismissed: dismissed,
+		Window: r.Window, Begun: !r.Window.Recovery || b.Config.Slot.Snapshot == "skip", Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
 	})
 	return found, errorpolicy.FromNATS(err)
 }

@@ -20,6 +20,7 @@ type requests struct {
 	asking     bool             // the next request is being read
 	after      uint64
 	askAt      time.Time
+	awaitsNext time.Time // until when nextRequestEvery applies
 }
 
 // activeRequest is a request that the session carries out.
@@ -32,6 +33,15 @@ type activeRequest struct {
 	// the same reason as parkedRow.stateWrite.
 	busy   bool
 	answer *inflight.Row
+	// The next rows are read while those before them are published. reading is true meanwhile, and then ahead has them.
+	reading bool
+	ahead   *readAhead
+}
+
+// readAhead is the result of bucket.ReadRequested.
+type readAhead struct {
+	rows    []*inflight.Row
+	refused []string
 }
 
 // requestedRow is a row that a command wants published.
@@ -42,7 +52,8 @@ type requestedRow struct {
 
 const (
 	requestEvery = 250 * time.Millisecond
-	publishRows  = 256 // rows of a request that are published at once
+	// After a request that announces another one, requests are looked for at the interval nextRequestEvery, for the time of requestEvery.
+	nextRequestEvery = 5 * time.Millisecond
 )
 
 // startRequest continues the request to publish rows, and looks for new requests.
@@ -52,6 +63,9 @@ func (s *Parker) startRequest(now time.Time) {
 		return
 	}
 	s.asking, s.askAt = true, now.Add(requestEvery)
+	if now.Before(s.awaitsNext) {
+		s.askAt = now.Add(nextRequestEvery)
+	}
 	after := s.after
 	s.session.Spawn(func(ctx context.Context) {
 		e, answer, err := resources{s.session.Resources}.nextRequest(ctx, after)
@@ -198,10 +212,12 @@ func (s *Parker) lateAnswer(a *activeRequest) *inflight.Row {
 func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 	source := s.session.Resources.Config.Source.Name
 	a.Answer.Fill(&by.Pub.Msg, source, s.session.Resources.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
-	by.Stored = func(uint64, time.Time) {
+	by.Stored = func(_ uint64, now time.Time) {
 		a.busy, a.answer = false, nil
 		if a.Done && s.publishing == a {
-			s.publishing = nil
+			if s.publishing = nil; a.More {
+				s.askAt, s.awaitsNext = now, now.Add(requestEvery)
+			}
 		}
 	}
 	s.session.Send(by, now)
@@ -225,32 +241,43 @@ func (s *Parker) mayPublish(a *activeRequest) bool {
 	return err != nil || s.session.Saved().Confirmable >= after
 }
 
-// publishNext reads the next rows of the request to publish.
+// publishNext goes on with the request to publish rows.
 func (s *Parker) publishNext(now time.Time) {
 	a := s.publishing
-	if a == nil || a.busy || now.Before(s.fetchAfter) || !s.mayPublish(a) {
+	if a == nil || !s.mayPublish(a) {
 		return
 	}
+	if !a.busy && a.ahead != nil {
+		next := a.ahead
+		a.busy, a.ahead = true, nil
+		s.publishRequested(a, next.rows, next.refused, now)
+	}
 	keys := a.Keys[min(a.Finished, len(a.Keys)):]
-	keys = keys[:min(len(keys), publishRows)]
-	a.busy = true
+	if a.reading || a.ahead != nil || a.busy && len(keys) == 0 || now.Before(s.fetchAfter) {
+		return
+	}
+	a.reading = true
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		rows, refused, err := bucket.ReadRequested(bounded, s.session.Resources, &a.Request, keys)
-		s.session.Post(ctx, func(now time.Time) error { return s.publishRequested(a, rows, refused, err, now) })
+		rows, refused, err := bucket.ReadRequested(bounded, s.session.Resources, &a.Request, keys[:min(len(keys), bucket.RequestedRows)])
+		s.session.Post(ctx, func(now time.Time) error {
+			switch a.reading = false; {
+			case err == nil:
+				a.ahead = &readAhead{rows, refused}
+				s.publishNext(now)
+			case errorpolicy.Fatal(err) != nil:
+				return err
+			default:
+				s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
+				s.fetchAfter = now.Add(time.Second)
+			}
+			return nil
+		})
 	})
 }
 
-func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, err error, now time.Time) error {
-	if err != nil {
-		if errorpolicy.Fatal(err) != nil {
-			return err
-		}
-		s.session.Log.Warn("cannot read the rows of a request; retrying", "error", err)
-		a.busy, s.fetchAfter = false, now.Add(time.Second)
-		return nil
-	}
+func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
 	if a.answer == nil {
 		a.answer = s.lateAnswer(a)
 	}
@@ -267,7 +294,6 @@ func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refuse
 		s.session.PublishOutOfOrder(r)
 	}
 	s.publishedOne(a, now)
-	return nil
 }
 
 // refuseRequested records that a row which a command wants published was parked instead. The command does not wait for its

@@ -40,9 +40,7 @@ func (s *Session) report(now time.Time) {
 		s.duplicateSince = time.Time{}
 		h.Clear(health.ProblemPublish)
 	}
-	if s.receiver.rolledBack.Load() {
-		h.Degrade(health.ProblemRollback, rollbackWhy+"; "+rollbackHint)
-	}
+	s.reportRollback()
 	if l := s.transformer.Lookup; l != nil {
 		if why, waiting := l.Waiting(); waiting {
 			h.Report(health.ProblemLookup, why)

@@ -56,8 +56,9 @@ type Session struct {
 	o         Options
 	snapshot  *slot.Created // if set, rows older than the slot are published first, from its snapshot
 
-	slot            slot.Config // as this session reads it: maybe without the features' publication
-	withoutFeatures bool        // see Options.FeaturesFrom
+	slot            slot.Config     // as this session reads it: maybe without the features' publication
+	withoutFeatures bool            // see Options.FeaturesFrom
+	copiedAgain     map[string]bool // see reportRollback
 	replication     Replication
 	Walsender       slot.Walsender // the server process of this session, once it holds the slot
 	disconnected    chan struct{}  // closed when the replication connection has ended: then another instance may hold the slot
