@@ -111,7 +111,8 @@ type Outbox struct {
 // CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy
 // slot still holds would seem to be missing.
 func (s *State) CanCount() bool {
-	return !s.Unused && s.Rival == "" && len(s.Grants) == 0 && s.Phase != FirstStart && (s.Slot != Free || len(happened(s)) > 0)
+	return !s.Unused && s.Rival == "" && len(s.Grants) == 0 && s.Phase != FirstStart && (s.Slot != Free || len(happened(s)) > 0) &&
+		(s.Slot != Held || !s.needsAccept())
 }
 
 func (s *State) diverges(k Kind) bool {

@@ -40,7 +40,7 @@ func (s *Source) DescribeTables(ctx context.Context, q outboxsql.Querier) error 
 	return nil
 }
 
-// ReadShape is table.ReadShape, and also sets the published names of the columns. It refuses a table that those names or its subject do
+// ReadShape is catalog.ReadShape, and also sets the published names of the columns. It refuses a table that those names or its subject do
 // not fit. It may be called during a session.
 func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.Table) (*changes.Shape, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)

@@ -18,21 +18,21 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// LostRecords holds the notes and receipts whose stream has lost messages since. They keep their rows from being published.
+// LostRecords holds the batch records and stream records whose stream has lost messages since. They keep their rows from being published.
 type LostRecords struct {
 	Streams       []*publish.LostError
-	keys          map[string]savedRecord // all notes, as they are to be if their stream has lost messages
+	keys          map[string]savedRecord // all batch records, as they are to be if their stream has lost messages
 	streamRecords []lostStreamRecord
 	parked        []*parking.Row // the unresolved rows of these streams
 }
 
-// lostStreamRecord is a stored receipt, and the last sequence that its stream has now.
+// lostStreamRecord is a stored stream record, and the last sequence that its stream has now.
 type lostStreamRecord struct {
 	key           string
 	revision, end uint64
 }
 
-// FindLostRecords compares the notes of a source with its streams. It changes nothing.
+// FindLostRecords compares the batch records of a source with its streams. It changes nothing.
 func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostRecords, error) {
 	found := &LostRecords{keys: map[string]savedRecord{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
@@ -104,8 +104,8 @@ func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) erro
 	return nil
 }
 
-// rewound returns the note with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
-// at lower sequences than the note has.
+// rewound returns the batch record with no stream sequence above to. Its batch may have continued in the restored or recreated stream,
+// at lower sequences than the batch record has.
 func (n *batchRecord) rewound(to uint64) batchRecord {
 	next := *n
 	next.After, next.Former, next.Recent = min(n.After, to), min(n.Former, to), min(n.Recent, to)
@@ -115,7 +115,7 @@ func (n *batchRecord) rewound(to uint64) batchRecord {
 	return next
 }
 
-// checkStreamRecord adds the loss that the receipt of a stream shows. It replaces what the notes show, which is less exact.
+// checkStreamRecord adds the loss that the stream record of a stream shows. It replaces what the batch records show, which is less exact.
 func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
 	key, subjects := parking.StreamRecordKey(src.Config.Source.Name, name), src.Subjects(name)
 	r, revision, err := readStreamRecord(ctx, conn, key)
@@ -159,8 +159,8 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove rewinds the notes and empties the receipts of the streams that have lost messages, so that the source resumes.
-// The keys stay, because a crash of NATS would revive older notes under purged keys (see parking.Settled).
+// Remove rewinds the batch records and empties the stream records of the streams that have lost messages, so that the source resumes.
+// The keys stay, because a crash of NATS would revive older batch records under purged keys (see parking.Settled).
 func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 	if err := l.forgetParked(ctx, conn); err != nil {
 		return err

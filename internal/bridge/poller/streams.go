@@ -21,14 +21,14 @@ import (
 type streamRecord struct {
 	Mark        publish.Mark        `json:"mark"`
 	Fingerprint publish.Fingerprint `json:"fingerprint"`
-	// Disputed is set by an instance that has found a loss. Others must check the receipt before they replace it.
+	// Disputed is set by an instance that has found a loss. Others must check the stream record before they replace it.
 	Disputed bool `json:"disputed,omitempty"`
 	// AcceptedAt is when an operator last accepted a loss, and LostUpTo was the stream's last sequence then.
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
 	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
 }
 
-// readStreamRecord returns the receipt under a key, the zero receipt if there is none.
+// readStreamRecord returns the stream record under a key, the zero stream record if there is none.
 func readStreamRecord(ctx context.Context, conn *publish.Conn, key string) (r streamRecord, revision uint64, err error) {
 	m, err := conn.Get(ctx, key)
 	switch {
@@ -73,7 +73,7 @@ type verification bool
 
 const fully, quickly verification = true, false
 
-// verify returns a *publish.LostError if the stream has lost what the receipt records. Otherwise it updates the fingerprint.
+// verify returns a *publish.LostError if the stream has lost what the stream record records. Otherwise it updates the fingerprint.
 func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verification) error {
 	v := s.NewVerifier(r.Fingerprint)
 	check := v.QuickCheck
@@ -87,11 +87,11 @@ func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verifi
 	return err
 }
 
-// Streams holds what the streams have acknowledged to this process. It outlives sessions, because NATS may lose the receipts
+// Streams holds what the streams have acknowledged to this process. It outlives sessions, because NATS may lose the stream records
 // together with the messages. The zero value is ready for use.
 type Streams struct{ byName map[string]*watched }
 
-// watched holds the receipts of one stream. Pollers share it.
+// watched holds the stream records of one stream. Pollers share it.
 type watched struct {
 	conn *publish.Conn
 	key  string
@@ -106,7 +106,7 @@ type watched struct {
 // checkEvery is the interval between full checks of a stream.
 const checkEvery = 2 * time.Second
 
-// Load reads the receipts before a session. It returns them as a checkpoint, whose streams must not be created again.
+// Load reads the stream records before a session. It returns them as a checkpoint, whose streams must not be created again.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
 	if err := r.Source.Records(r.Conn).CheckPolledFormat(ctx); err != nil {
 		return nil, err
@@ -126,15 +126,15 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 			w.own = w.stored
 		}
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
-		if w.own.Mark.Seq > 0 { // a batch has written its notes, so a missing bucket was lost
+		if w.own.Mark.Seq > 0 { // a batch has written its batch records, so a missing bucket was lost
 			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
 		}
 	}
 	return cp, nil
 }
 
-// Save writes the receipts after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
-// With its receipts, the next start and tidegate accept find the loss too.
+// Save writes the stream records after a session that has ended with cause. If NATS was restored, only this process knows of the loss.
+// With its stream records, the next start and tidegate accept find the loss too.
 func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) {
 	if !r.Link.State().Up {
 		return
@@ -156,7 +156,7 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 	}
 }
 
-// read reads the stored receipt. If a loss was accepted since, it replaces what this process knows.
+// read reads the stored stream record. If a loss was accepted since, it replaces what this process knows.
 func (w *watched) read(ctx context.Context) error {
 	stored, revision, err := readStreamRecord(ctx, w.conn, w.key)
 	if err != nil {
@@ -168,7 +168,7 @@ func (w *watched) read(ctx context.Context) error {
 	return nil
 }
 
-// save writes the receipt of this process, unless the stored one is disputed, or says as much.
+// save writes the stream record of this process, unless the stored one is disputed, or says as much.
 func (w *watched) save(ctx context.Context) error {
 	for !w.stored.Disputed && w.own.Mark.Seq > 0 && (w.own.Disputed || w.own.isAheadOf(&w.stored)) {
 		revision, err := w.own.write(ctx, w.conn, w.key, w.revision)
@@ -202,7 +202,7 @@ func (w *watched) acknowledged(m publish.Mark) {
 }
 
 // check returns a *publish.LostError if the stream has lost what it has acknowledged to any instance. Otherwise it saves the
-// receipt. Between full checks it makes a quick one, or none if idle is set.
+// stream record. Between full checks it makes a quick one, or none if idle is set.
 func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

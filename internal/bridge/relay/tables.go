@@ -71,7 +71,7 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 	return filled, nil
 }
 
-// planTables sets o.Tables once the slot exists. The survey must be older than a slot that this start has created.
+// planTables sets o.Tables once the slot exists. The reading must be older than a slot that this start has created.
 func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, reading changes.Reading) (err error) {
 	p := &o.Tables
 	if p.Reading = reading; o.Created == nil {

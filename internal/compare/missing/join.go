@@ -53,7 +53,7 @@ type record struct {
 // join compares the buckets one after the other. In a stream that keeps only the newest messages, a row without a message may
 // have been superseded. The newest stored row of each aggregate must then be known first, which takes a pass of its own.
 func (r *run) join(ctx context.Context) error {
-	newest := map[uint64]int64{} // by aggregate: the place of its last stored row
+	newest := map[uint64]int64{} // by aggregate: the number of its last stored row
 	if slices.ContainsFunc(r.found.sides, func(s *side) bool { return s.limited }) {
 		for bucket := range buckets {
 			b, err := r.load(bucket, func(int, Finding) {})

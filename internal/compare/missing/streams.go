@@ -178,7 +178,7 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	return nil
 }
 
-// beginning returns the condition for the rows whose messages the stream has not removed. byOrder means that it names the place of the
+// beginning returns the condition for the rows whose messages the stream has not removed. byOrder means that it names the order values of the
 // first such row.
 func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
 	s := r.found.sides[i]

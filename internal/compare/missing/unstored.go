@@ -21,7 +21,7 @@ type Keys struct {
 	Incomplete map[string]bool
 }
 
-// Read adds the rows that meet a condition, unless they have a label already. tx must have the settings table.AsReplicated.
+// Read adds the rows that meet a condition, unless they have a label already. tx must have the settings outboxsql.AsReplicated.
 func (k *Keys) Read(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, where, label string) error {
 	if where == "false" {
 		return nil

@@ -55,7 +55,7 @@ func (a *Acceptance) Close() {
 	}
 }
 
-// Check is Observe for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
+// Check is Read for tidegate accept. It returns an error if a bridge holds the slot, or if the publication still leaves rows out.
 // Without a usable slot, it returns one unless there is something to accept before a replay. Errors are *exitcode.Error.
 func Check(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Acceptance, error) {
 	a, err := Read(ctx, cfg, log)
@@ -114,7 +114,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 		return err
 	}
 	if a.setCheckpoint(cp, srv); a.State.Slot == incident.Held {
-		return nil
+		return errorpolicy.FromNATS(a.checkHeld(ctx, cp))
 	}
 	if a.NoSlot != nil && history.Relate(cp, srv).OfDatabase() {
 		srv.Confirmed = min(cp.Confirmable, srv.WALEnd)

@@ -20,7 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// The functions in this file put what the survey finds into the State from which a recovery is planned.
+// The functions in this file put what Read finds into the State from which a recovery is planned.
 
 const neverStarted = "; if this source was never started, use tidegate run instead"
 
@@ -93,7 +93,7 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 	s.ForeignEvents = int64(len(a.Events))
 }
 
-// checkDrift is Monitor.Survey. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
+// checkDrift is Monitor.CheckSince. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.
 func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	found, catalog, err := a.drift.CheckSince(ctx, cp)
 	c, unfit := a.source.Slot, (*slot.DriftError)(nil)

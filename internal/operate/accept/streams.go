@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -44,6 +45,32 @@ func (a *Acceptance) checkStreams(ctx context.Context, cp *publish.Checkpoint, s
 		found, open = append(found, f), append(open, st)
 	}
 	return found, open, nil
+}
+
+// checkHeld looks for a loss in the streams while a bridge holds the slot. That proves nothing, because each start holds it until it has found the
+// loss. The checkpoint was read before the streams, so a working bridge cannot be ahead of them.
+func (a *Acceptance) checkHeld(ctx context.Context, cp *publish.Checkpoint) error {
+	if a.State.Rival != "" {
+		return nil
+	}
+	a.source.RecallSubjects(cp)
+	for _, sc := range a.source.Config.Streams {
+		if !cp.Records(sc.Name) || len(a.source.Subjects(sc.Name)) == 0 {
+			continue
+		}
+		st, err := a.openStream(ctx, sc.Name, a.source.Subjects(sc.Name))
+		if err == nil {
+			st.ReadOnly(cp.Subjects[st.Name])
+			check := st.NewVerifier(cp.Fingerprints[st.Name]).Check
+			err = publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, cp.Streams[st.Name]) })
+		}
+		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
+			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+lost.Reason))
+		} else if err != nil && !errorpolicy.IsNotCovered(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // openStream opens a stream, or the bucket of parked rows, without creating or changing it.

@@ -94,7 +94,7 @@ func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error 
 	return do(sql)
 }
 
-// fixPublication runs the statement, and surveys again, because the new checkpoint records the publication. again means that another
+// fixPublication runs the statement, and reads the state again, because the new checkpoint records the publication. again means that another
 // fault has become visible.
 func (r *Recovery) fixPublication(ctx context.Context, statement string) (again bool, err error) {
 	err = r.withSQL(ctx, func(sql *pgx.Conn) error {

@@ -10,7 +10,7 @@ import (
 const verifyIdle = 5 * time.Second
 
 // steadyAfter is how long a process must hold the slot to count as working. One that ends at each start holds it for a moment.
-const steadyAfter = 2 * time.Second
+const steadyAfter = 4 * time.Second
 
 // holderWatch tells from repeated readings of a slot whether a bridge works on it.
 type holderWatch struct {
@@ -18,6 +18,7 @@ type holderWatch struct {
 
 	last           slot.State
 	heldAt, worked time.Time // since when the last holder has had the slot; when a bridge was last seen working
+	holders        int       // how many processes have taken the slot since then
 }
 
 // absent reports whether no bridge has worked on the slot for verifyIdle. s is nil if the slot does not exist.
@@ -27,11 +28,13 @@ func (w *holderWatch) absent(s *slot.State, now time.Time) bool {
 	}
 	first := w.worked.IsZero()
 	if s.ActivePID != w.last.ActivePID {
-		w.heldAt = now
+		if w.heldAt = now; s.ActivePID != 0 {
+			w.holders++
+		}
 	}
 	if first || s.Confirmed != w.last.Confirmed || s.ActivePID != 0 && now.Sub(w.heldAt) >= steadyAfter {
-		w.worked = now
+		w.worked, w.holders = now, 0
 	}
 	w.last = *s
-	return first && w.atOnce && s.ActivePID == 0 || now.Sub(w.worked) > verifyIdle
+	return first && w.atOnce && s.ActivePID == 0 || now.Sub(w.worked) > verifyIdle && (s.ActivePID == 0 || w.holders > 1)
 }

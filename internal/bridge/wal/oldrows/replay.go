@@ -83,7 +83,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 func (r *ReplayOptions) CountParked(ctx context.Context, res *instance.Resources) error {
 	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
 	for _, row := range rows {
-		if row.State.Unresolved() && row.Late == event.LateReplay && row.Revision > r.bucketEnd {
+		if row.State.Unresolved() && row.Position.IsZero() && row.Run == "" && row.Revision > r.bucketEnd {
 			r.Parked++
 		}
 	}
