@@ -201,10 +201,10 @@ cover: setup $(PROMTOOL) ## show the coverage of each package; fail if the core 
 fuzz: setup ## run every fuzz target (FUZZTIME=30s each)
 	scripts/fuzz.sh
 
-# The last release takes turns with today's build.
+# 0.2.0 takes turns with today's build.
 BESIDE := -released bin/released/8e3129e8 -rows 100000 -rounds $(or $(ROUNDS),5)
 
-bench: bench-durable ## compare the speed with the last release, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=5)
+bench: bench-durable ## compare the speed with 0.2.0, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=5)
 	bench/run $(BESIDE) -shapes S,B,G -polling=false
 
 bench-durable: setup build bin/released/8e3129e8/tidegate ## measure with fsync and sync_interval: always, on one nats-server and on three
@@ -223,13 +223,13 @@ bench-tables: setup build bin/released/8e3129e8/tidegate ## measure published ta
 	bench/run -changes -rows 100000
 	bench/run $(BESIDE) -copy -distance 2ms
 
-bench-stages: setup build bin/released/8e3129e8/tidegate bin/released/8e3129e8/bench-consumer ## measure slot, polling and inbox beside the last release (ONLY='inbox effect')
+bench-stages: setup build bin/released/8e3129e8/tidegate bin/released/8e3129e8/bench-consumer ## measure slot, polling and inbox beside 0.2.0 (ONLY='inbox effect')
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
 	bench/stages bin/released/8e3129e8 $(ONLY)
 
-bench-recover: setup bin/released/8e3129e8/tidegate ## measure the recovery of 1,000 rows in an outbox of two million, beside the last release's replay
-	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench RecoverAGap -benchtime 1x ./test/repair
+bench-recover: setup bin/released/70b98081/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.3.0
+	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench Recover -benchtime 1x ./test/repair
 
 bin/released/%/bench-consumer: $(wildcard bench/consumer/*.go)
 	test/upgrade/build.sh $* ./bench/consumer $@

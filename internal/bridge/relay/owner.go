@@ -157,7 +157,7 @@ func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 	if cp, err := owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name); err != nil || !b.isUnproven(cp) { // another instance has just taken it
 		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
 	}
-	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions before, to this source or to another reader", sent))
+	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader, or to this source before NATS lost its data", sent))
 }
 
 // refuseSlot returns the error for the slot of another source, and tells that source if the role may.

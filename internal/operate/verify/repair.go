@@ -64,7 +64,7 @@ func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, er
 		return nil, err
 	}
 	if w := o.Window; v.gap != nil && w.IsOpenEnded() && r.After.Missing() == 0 && (w.Bounded() || r.After.LeftOut() == 0) {
-		return v.closeRepaired(ctx, r, v.gap)
+		return v.closeRepaired(ctx, r, v.gap, r.After.LeftOut() > 0)
 	}
 	return r, nil
 }
@@ -108,12 +108,17 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 	return nil
 }
 
-// closeRepaired closes a gap and records that in r. After an error, r is closed.
-func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap) (*Repaired, error) {
-	if err := v.Source.Records(v.conn).CloseGap(ctx, gap); err != nil {
+// closeRepaired closes a gap, which may be nil if rows are dismissed, and records that in r. After an error, r is closed.
+func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap, dismiss bool) (_ *Repaired, err error) {
+	if records := v.Source.Records(v.conn); dismiss {
+		err = records.RecordDismissal(ctx, r.Before.At, gap)
+	} else {
+		err = records.CloseGap(ctx, gap)
+	}
+	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
-	v.gap, r.ClosedGap = nil, true
+	v.gap, r.ClosedGap = nil, gap != nil
 	return r, nil
 }
 

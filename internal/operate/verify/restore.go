@@ -5,8 +5,6 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
@@ -26,15 +24,8 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 	if err := v.settle(ctx, r, decided, decided && (o.Dismiss || o.Window.All)); err != nil {
 		return nil, err
 	}
-	if decided && o.Dismiss {
-		if err := v.Source.Records(v.conn).RecordDismissal(ctx, r.Before.At, r.firstGap); err != nil {
-			return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
-		}
-		r.ClosedGap, v.gap = r.firstGap != nil, nil
-		return r, nil
-	}
-	if r.firstGap != nil && complete {
-		return v.closeRepaired(ctx, r, r.firstGap)
+	if dismiss := decided && o.Dismiss; dismiss || r.firstGap != nil && complete {
+		return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 	}
 	return r, nil
 }
