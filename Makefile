@@ -186,7 +186,7 @@ lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	go mod tidy -diff
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
-	shellcheck bench/stages scripts/bundle.sh scripts/tmpdir.sh test/upgrade/build.sh
+	shellcheck bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill

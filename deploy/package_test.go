@@ -39,6 +39,9 @@ func TestPackageIsInstalledUpgradedAndRemoved(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = exec.Command("apt-get", "purge", "--yes", "tidegate").Run() })
 	run(t, "apt-get", "install", "--yes", first)
+	if _, err := exec.LookPath("tidegate-exec"); err != nil {
+		t.Error(err)
+	}
 	run(t, "systemd-analyze", "verify", "tidegate.service", "tidegate-monitor.service", "tidegate-maintain.timer")
 
 	database, nats := testkit.Postgres(t, testkit.Password("secret")).Database(t), testkit.NATS(t)

@@ -59,6 +59,7 @@ for arch in amd64 arm64; do
 	say "archive and packages for $arch"
 	root=$work/$arch
 	cp -r "$share" "$root/"
+	install -m 755 -t "$root/bin" deploy/packages/tidegate-exec
 	install -D -m 644 -t "$root/lib/systemd/system" deploy/systemd/*
 	pack "$root" -type f | gzip -9n >"dist/tidegate_${version}_linux_$arch.tar.gz"
 	for packager in deb rpm; do

@@ -38,7 +38,7 @@ alerts:
   enabled: false
   labels: {}
 
-# Of the bridge. The memory is publish.max_in_flight_bytes and what the process needs in addition.
+# Of the bridge, and of the pod for commands. The memory is publish.max_in_flight_bytes and what the process needs in addition.
 resources:
   requests: {cpu: 100m, memory: 192Mi}
   limits: {memory: 256Mi}

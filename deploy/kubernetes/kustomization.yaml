@@ -7,6 +7,7 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - bridge.yaml
+  - exec.yaml
   - monitor.yaml # not with source.kind: poll
   # - maintain.yaml deletes published rows: see docs/maintenance.md
   - poddisruptionbudget.yaml

@@ -1,5 +1,5 @@
 # Rendered from deploy/helm/templates/networkpolicy.yaml
-# The HTTP ports have no authentication. Only the monitor and Prometheus may connect, and the kubelet with its probes.
+# The HTTP ports have no authentication. Only the monitor, the pod for commands and Prometheus may connect, and the kubelet with its probes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,6 +13,8 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: tidegate-monitor}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: tidegate-exec}
         - namespaceSelector: {}
           podSelector:
             matchLabels: {app.kubernetes.io/name: prometheus}

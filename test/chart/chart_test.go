@@ -18,6 +18,8 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common/util"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -87,7 +89,7 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 	}
 	strict := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
 	usual := []string{
-		"ConfigMap tidegate", "Deployment tidegate", "Deployment tidegate-monitor", "NetworkPolicy tidegate",
+		"ConfigMap tidegate", "Deployment tidegate", "Deployment tidegate-exec", "Deployment tidegate-monitor", "NetworkPolicy tidegate",
 		"PodDisruptionBudget tidegate", "Service tidegate", "Service tidegate-monitor",
 	}
 	without := func(names ...string) []string {
@@ -137,6 +139,34 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 				t.Errorf("the manifests do not contain %q", c.contains)
 			}
 		})
+	}
+}
+
+// TestExecPodIsTheBridgesPodWithoutTheBridge also checks that no installation or upgrade starts it, and that neither the bridge's service
+// nor its disruption budget counts it.
+func TestExecPodIsTheBridgesPodWithoutTheBridge(t *testing.T) {
+	manifests := render(t, "{image: a/b:1, secret: other, resources: {limits: {memory: 1Gi}}, pod: {serviceAccountName: c}, config: {source: {kind: poll}}}")
+	var bridge, exec appsv1.Deployment
+	for path, into := range map[string]*appsv1.Deployment{"bridge.yaml": &bridge, "exec.yaml": &exec} {
+		document, _, _ := strings.Cut(manifests[path], "\n---\n")
+		if _, _, err := scheme.Codecs.UniversalDeserializer().Decode([]byte(document), nil, into); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if exec.Spec.Replicas == nil || *exec.Spec.Replicas != 0 || reflect.DeepEqual(exec.Spec.Template.Labels, bridge.Spec.Template.Labels) {
+		t.Errorf("want no replicas, and labels of its own:\n%s", manifests["exec.yaml"])
+	}
+	got, want := exec.Spec.Template.Spec, bridge.Spec.Template.Spec
+	want.TopologySpreadConstraints = got.TopologySpreadConstraints
+	c := &want.Containers[0]
+	c.Args, c.Ports, c.LivenessProbe, c.ReadinessProbe = got.Containers[0].Args, nil, nil, nil
+	c.Env[0].Value = "tidegate:9464"
+	c.Env[1] = corev1.EnvVar{Name: "TIDEGATE_CONFIG", Value: "/etc/tidegate/tidegate.yaml"}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("the pod is\n%v\nwant\n%v", &got, &want)
+	}
+	if _, from, _ := strings.Cut(manifests["networkpolicy.yaml"], "from:"); !strings.Contains(from, "name: tidegate-exec}") {
+		t.Error("the network policy does not let tidegate status ask the bridge")
 	}
 }
 

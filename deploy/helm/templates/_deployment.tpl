@@ -1,6 +1,7 @@
 {{- /*
 tidegate.deployment renders the Deployment of one command, and the headless service through which its pods are scraped.
 It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources.
+Without a port it renders a pod for kubectl exec: no probes, no service, and commands find the configuration without a flag.
 */ -}}
 {{- define "tidegate.deployment" -}}
 apiVersion: apps/v1
@@ -42,10 +43,16 @@ spec:
           env:
             - name: TIDEGATE_HTTP_LISTEN
               value: {{ .listen | quote }}
+            {{- if .port }}
             - name: TIDEGATE_LOG_FORMAT
               value: json
+            {{- else }}
+            - name: TIDEGATE_CONFIG
+              value: /etc/tidegate/tidegate.yaml
+            {{- end }}
             - name: TIDEGATE_POSTGRES_URL_FILE
               value: /etc/tidegate-secrets/postgres-url
+          {{- if .port }}
           ports:
             - {name: metrics, containerPort: {{ .port }}}
           # /livez fails only if the process hangs. If a server is down, /readyz fails.
@@ -57,6 +64,7 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+          {{- end }}
           resources:
             {{- toYaml .resources | nindent 12 }}
           securityContext:
@@ -74,6 +82,7 @@ spec:
           secret: {secretName: {{ .secret }}, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
+{{- if .port }}
 ---
 apiVersion: v1
 kind: Service
@@ -86,4 +95,5 @@ spec:
   selector: {app.kubernetes.io/name: {{ .name }}}
   ports:
     - {name: metrics, port: {{ .port }}, targetPort: metrics}
+{{- end }}
 {{- end }}

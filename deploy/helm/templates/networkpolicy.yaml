@@ -1,4 +1,4 @@
-# The HTTP ports have no authentication. Only the monitor and Prometheus may connect, and the kubelet with its probes.
+# The HTTP ports have no authentication. Only the monitor, the pod for commands and Prometheus may connect, and the kubelet with its probes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -12,6 +12,8 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}-monitor}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}-exec}
         - namespaceSelector: {}
           podSelector:
             matchLabels: {app.kubernetes.io/name: prometheus}
