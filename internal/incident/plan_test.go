@@ -188,13 +188,13 @@ func TestSuspendedTableHoldsUpNothing(t *testing.T) {
 func TestCostsAreAnnounced(t *testing.T) {
 	kept := Outbox{Table: "t", Stream: "S", Kept: true, Missing: 5, Doubtful: 2}
 	for want, s := range map[string]State{
-		"deleted 0; doubtful 2":                  {Outboxes: []Outbox{kept}},
-		"deleted 0, dismissed 2; ":               {Outboxes: []Outbox{kept}, Dismiss: true},
-		"deleted 0; consumed 7":                  {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Consumed: true}}},
-		"deleted 0, dismissed 2, mirrors 0; lost 5":         {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Emptied: true}}, Dismiss: true},
-		"not_kept 0, table_changes 0; ":          {Outboxes: []Outbox{{Table: "t"}}, Tables: []Table{{Name: "u"}}},
-		"deleted 0, not_examined 9; ":            {Outboxes: []Outbox{{Table: "t", Kept: true, Older: 9}}},
-		"deleted 0, order 0, foreign_events 4; ": {Outboxes: []Outbox{{Table: "t", Kept: true, Missing: 2, Extra: 4, Unordered: true}}, ForeignEvents: 4},
+		"deleted 0; doubtful 2":                     {Outboxes: []Outbox{kept}},
+		"deleted 0, dismissed 2; ":                  {Outboxes: []Outbox{kept}, Dismiss: true},
+		"deleted 0; consumed 7":                     {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Consumed: true}}},
+		"deleted 0, dismissed 2, mirrors 0; lost 5": {Outboxes: []Outbox{kept}, Streams: []Stream{{Name: "S", Emptied: true}}, Dismiss: true},
+		"not_kept 0, table_changes 0; ":             {Outboxes: []Outbox{{Table: "t"}}, Tables: []Table{{Name: "u"}}},
+		"deleted 0, not_examined 9; ":               {Outboxes: []Outbox{{Table: "t", Kept: true, Older: 9}}},
+		"deleted 0, order 0, foreign_events 4; ":    {Outboxes: []Outbox{{Table: "t", Kept: true, Missing: 2, Extra: 4, Unordered: true}}, ForeignEvents: 4},
 	} {
 		s.Slot, s.Counted = Lost, true
 		list := func(costs []Cost) string {
