@@ -33,13 +33,16 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	if err == nil && first {
 		wiped, takeovers, err = records.FindWiped(ctx)
 	}
-	if err == nil && len(wiped) > 0 {
-		err = records.OpenWipedGap(ctx, wiped)
-	}
 	if err != nil {
 		return err
 	}
 	gap, err := records.ReadGap(ctx)
+	// A recovery may have opened the gap already. It could not close one that is written again.
+	if err == nil && slices.ContainsFunc(wiped, func(stream string) bool { return gap == nil || !gap.Losses[stream].Whole }) {
+		if err = records.OpenWipedGap(ctx, wiped); err == nil {
+			gap, err = records.ReadGap(ctx)
+		}
+	}
 	if err != nil {
 		return err
 	}
