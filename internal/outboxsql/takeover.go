@@ -122,16 +122,13 @@ func (t *Table) PendingSince(k Takeover) string {
 	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
 }
 
-// OwnMarks reports whether tidegate migrate has created the table, and if so, whether it has a row that is marked as done. The table is recognized by its
-// storage parameters, because a migration leaves an existing table of the same name as it is.
-func (t *Table) OwnMarks(ctx context.Context, q Querier) (own, marked bool, err error) {
+// MadeByMigrate reports whether tidegate migrate has created the table. It is recognized by its storage parameters, because a migration leaves
+// an existing table of the same name as it is.
+func (t *Table) MadeByMigrate(ctx context.Context, q Querier) (own bool, err error) {
 	query := "SELECT EXISTS (SELECT FROM pg_class WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") +
 		") AND reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}')"
-	if err = q.QueryRow(ctx, query, t.Name).Scan(&own); err == nil && own {
-		err = q.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
+	if err := q.QueryRow(ctx, query, t.Name).Scan(&own); err != nil {
+		return false, fmt.Errorf("read storage parameters of %s: %w", t.Name, err)
 	}
-	if err != nil {
-		return false, false, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
-	}
-	return own, marked, nil
+	return own, nil
 }

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -30,15 +31,18 @@ func (r Records) FindWiped(ctx context.Context) (wiped []string, takeovers []*Ou
 		if t == nil || !t.Has(t.MarkColumn()) {
 			continue
 		}
-		if empty, err := r.isEmpty(ctx, o.StreamName); err != nil {
-			return nil, nil, errorpolicy.FromNATS(err)
-		} else if !empty {
-			continue
+		own, err := t.MadeByMigrate(ctx, sql)
+		var marked bool
+		if err == nil && own { // before the stream is read, because another instance marks rows only after it has stored them
+			err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
 		}
-		own, marked, err := t.OwnMarks(ctx, sql)
-		switch {
+		if err != nil {
+			return nil, nil, fmt.Errorf("look for marked rows of %s: %w", o.Table.Name, err)
+		}
+		switch empty, err := r.isEmpty(ctx, o.StreamName); {
 		case err != nil:
-			return nil, nil, err
+			return nil, nil, errorpolicy.FromNATS(err)
+		case !empty:
 		case !own:
 			takeovers = append(takeovers, o)
 		case marked:

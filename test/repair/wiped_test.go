@@ -67,7 +67,18 @@ func TestMarksInAnotherTableAreATakeover(t *testing.T) {
 	testkit.Exec(t, s.URL, "UPDATE outbox SET published_at = now()")
 	s.Start(t)
 	wantText(t, run(t, s, 0, "recover", "--yes"), "No incident", "20 rows of public.outbox that were marked as done before the first start")
-	if run(t, s, 0, "verify"); stored(s) != 0 {
+	run(t, s, 0, "verify")
+	record, err := s.JS.Stream(t.Context(), "KV_tidegate_parked")
+	if err == nil { // 0.3.0 has recorded no takeover for such a table
+		var last *jetstream.RawStreamMsg
+		if last, err = record.GetLastMsgForSubject(t.Context(), "$KV.tidegate_parked.answer.app.takeover.*"); err == nil {
+			_, err = s.JS.Publish(t.Context(), last.Subject, nil)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if wantText(t, run(t, s, 0, "recover", "--yes"), "No incident", "not examined: 20 rows"); stored(s) != 0 {
 		t.Errorf("%d rows of another relay were published", stored(s))
 	}
 }

@@ -38,12 +38,16 @@ func (s *side) doubt(rows string, certain bool) {
 	}
 }
 
-// ownRows returns the condition for rows that are known not to be another relay's. Without the record of a takeover, only pending ones are.
-func (s *side) ownRows() string {
-	if s.t.Published.Column != "" && !s.Takeover.Recorded {
-		return s.t.Unpublished()
+// ownRows returns the condition for rows that are known not to be another relay's. Without the record of a takeover, only pending ones are,
+// unless tidegate alone marks the table.
+func (s *side) ownRows(ctx context.Context, tx pgx.Tx) (string, error) {
+	if s.t.MarkColumn() == "" || s.Takeover.Recorded {
+		return "true", nil
 	}
-	return "true"
+	if own, err := s.t.MadeByMigrate(ctx, tx); own || err != nil {
+		return "true", err
+	}
+	return s.t.Unpublished(), nil
 }
 
 // origin returns the expression for what the boundary says about a row.

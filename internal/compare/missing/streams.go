@@ -163,7 +163,11 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 		}
 	}
 	if r.Window.Recovery {
-		s.doubt(outboxsql.And(expected, s.ownRows()), r.Window.Doubtful)
+		own, err := s.ownRows(ctx, r.Tx)
+		if err != nil {
+			return err
+		}
+		s.doubt(outboxsql.And(expected, own), r.Window.Doubtful)
 	} else if expected != begun {
 		begun = outboxsql.Or(expected, begun)
 	}

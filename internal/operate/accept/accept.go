@@ -252,6 +252,9 @@ func (a *Acceptance) ApplyToRestore(ctx context.Context) error {
 }
 
 func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
+	if err := a.forgetDismissal(ctx); err != nil {
+		return err
+	}
 	if a.lostRecords != nil {
 		if err := a.recordGap(ctx, gap); err != nil {
 			return err

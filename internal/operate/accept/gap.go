@@ -159,3 +159,15 @@ func (a *Acceptance) recordDoubts(ctx context.Context) error {
 	}
 	return nil
 }
+
+// forgetDismissal lets verify expect every row again after a stream has lost messages. An earlier dismissal did not concern those.
+func (a *Acceptance) forgetDismissal(ctx context.Context) error {
+	if !slices.ContainsFunc(a.State.Divergences, func(i incident.Incident) bool { return i.Kind == incident.StreamLost }) {
+		return nil
+	}
+	records := a.source.Records(a.conn)
+	if at, err := records.DismissedAt(ctx); err != nil || at.IsZero() {
+		return err
+	}
+	return records.RecordDismissal(ctx, time.Time{}, nil)
+}

@@ -118,7 +118,9 @@ func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.O
 	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
 	}
-	v.gap, r.ClosedGap = nil, gap != nil
+	if gap != nil {
+		v.gap, r.ClosedGap = nil, true
+	}
 	return r, nil
 }
 
