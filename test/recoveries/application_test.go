@@ -1,8 +1,12 @@
 package recoveries_test
 
 import (
+	"context"
 	"fmt"
-	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -43,6 +47,13 @@ func mappedOutbox(undated bool) (o outbox, setup string) {
 	return o, setup
 }
 
+func (s *system) outboxes() []outbox {
+	if s.quietOutbox {
+		return []outbox{s.main, quietOutbox}
+	}
+	return []outbox{s.main}
+}
+
 func (o outbox) id() string {
 	if o.mapping != "" {
 		return "number"
@@ -61,53 +72,167 @@ const (
 	unpublishable nature = "unpublishable" // its headers are no object, so it is parked
 )
 
-// write commits each of count rows in its own transaction.
-func (s *system) write(o outbox, count int, kind nature) {
-	for range count {
-		r := &row{number: len(s.rows) + 1, outbox: o, nature: kind}
-		aggregate, headers := fmt.Sprint(r.number%3), "{}"
-		if kind == unpublishable {
-			aggregate, headers = "parked", "[1]"
-		}
-		values := fmt.Sprintf(`'order', '%s', 'e', '{"n": %d}', '%s'`, aggregate, r.number, headers)
-		if kind == backdated {
-			values += ", now() - interval '3 days'"
-		} else if !o.undated {
-			values += ", now()"
-		}
-		sql := fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s) RETURNING %s::text", o.name, o.columns, values, o.id())
-		if s.rowsDeleted && o == s.main {
-			r.id = s.insertAndDelete(o, sql)
-		} else {
-			r.id = testkit.Value[string](s, s.URL, sql)
-		}
-		s.rows = append(s.rows, r)
-	}
-	s.tell("%d %s rows in %s, up to row %d", count, kind, o.name, len(s.rows))
+// The pauses between the application's rows.
+const (
+	usualPace = 250 * time.Millisecond
+	busyPace  = 20 * time.Millisecond
+)
+
+// application writes all the time, except while it is held. It commits one row after the other, so their numbers are the commit order.
+type application struct {
+	main        outbox
+	rowsDeleted bool
+	stop        func() // ends the steady writing
+
+	mu      sync.Mutex // held during a transaction
+	url     string
+	conn    *pgx.Conn // nil after a hold
+	held    bool
+	editing bool   // it edits the published table too
+	rows    []*row // committed
+	edits   int
+	err     error // the first of the steady writing
 }
 
-func (s *system) insertAndDelete(o outbox, insert string) (id string) {
-	conn := testkit.Connect(s, s.URL)
-	defer conn.Close(s.Context())
-	tx, err := conn.Begin(s.Context())
-	s.must(err)
-	s.must(tx.QueryRow(s.Context(), insert).Scan(&id))
-	_, err = tx.Exec(s.Context(), "DELETE FROM "+o.name)
-	s.must(err)
-	s.must(tx.Commit(s.Context()))
-	return id
+// start begins the steady writing.
+func (a *application) start(ctx context.Context, pace time.Duration) {
+	quit, done := make(chan struct{}), make(chan struct{})
+	a.stop = sync.OnceFunc(func() { close(quit); <-done })
+	go func() {
+		defer close(done)
+		tick := time.NewTicker(pace)
+		defer tick.Stop()
+		for {
+			select {
+			case <-quit:
+				return
+			case <-tick.C:
+				a.step(ctx)
+			}
+		}
+	}()
+}
+
+func (a *application) step(ctx context.Context) {
+	const rowsPerEdit = 5
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.held || a.err != nil {
+		return
+	}
+	if a.err = a.insert(ctx, a.main, ordinary); a.err == nil && a.editing && len(a.rows)%rowsPerEdit == 0 {
+		a.err = a.edit(ctx)
+	}
+}
+
+// editTable sets whether the steady writing includes the published table.
+func (a *application) editTable(on bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.editing = on
+}
+
+// transact runs a transaction. The caller holds mu.
+func (a *application) transact(ctx context.Context, do func(pgx.Tx) error) (err error) {
+	if a.conn == nil {
+		if a.conn, err = pgx.Connect(ctx, a.url); err != nil {
+			return err
+		}
+	}
+	return pgx.BeginFunc(ctx, a.conn, do)
+}
+
+// disconnect closes the connection. The caller holds mu.
+func (a *application) disconnect(ctx context.Context) {
+	if a.conn != nil {
+		_ = a.conn.Close(ctx) // no transaction is open
+		a.conn = nil
+	}
+}
+
+// insert commits a row. The caller holds mu.
+func (a *application) insert(ctx context.Context, o outbox, kind nature) error {
+	r := &row{number: len(a.rows) + 1, outbox: o, nature: kind, kept: !a.rowsDeleted || o != a.main}
+	r.aggregate = fmt.Sprint(r.number % 3)
+	headers := "{}"
+	if kind == unpublishable {
+		r.aggregate, headers = "parked", "[1]"
+	}
+	values := fmt.Sprintf(`'order', '%s', 'e', '{"n": %d}', '%s'`, r.aggregate, r.number, headers)
+	if kind == backdated {
+		values += ", now() - interval '3 days'"
+	} else if !o.undated {
+		values += ", now()"
+	}
+	err := a.transact(ctx, func(tx pgx.Tx) error {
+		sql := fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s) RETURNING %s::text", o.name, o.columns, values, o.id())
+		err := tx.QueryRow(ctx, sql, pgx.QueryExecModeSimpleProtocol).Scan(&r.id)
+		if err == nil && !r.kept {
+			_, err = tx.Exec(ctx, "DELETE FROM "+o.name)
+		}
+		return err
+	})
+	if err == nil {
+		a.rows = append(a.rows, r)
+	}
+	return err
+}
+
+// edit inserts, updates and deletes rows of the published table. No key or version recurs, even after a restore. The caller holds mu.
+func (a *application) edit(ctx context.Context) error {
+	a.edits++
+	return a.transact(ctx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, fmt.Sprintf(`DELETE FROM piers WHERE id = (SELECT min(id) FROM piers);
+			UPDATE piers SET version = %[1]d WHERE id = (SELECT max(id) FROM piers); INSERT INTO piers VALUES (%[1]d, 0), (100000 + %[1]d, 0)`, a.edits))
+		return err
+	})
+}
+
+// asApplication runs do between two of the application's transactions, and then records the rows that are committed.
+func (s *system) asApplication(do func()) {
+	s.app.mu.Lock()
+	defer s.app.mu.Unlock()
+	s.must(s.app.err)
+	do()
+	s.rows = s.app.rows
+}
+
+// collect records the rows that are committed.
+func (s *system) collect() { s.asApplication(func() {}) }
+
+// holdApplication stops the steady writing during do, which may restart PostgreSQL. So the outcome of every commit is known.
+func (s *system) holdApplication(do func()) {
+	s.asApplication(func() {
+		s.app.held = true
+		s.app.disconnect(s.Context())
+	})
+	do()
+	s.asApplication(func() { s.app.held, s.app.url = false, s.URL })
+}
+
+// write commits each of count rows in its own transaction, and returns the last one.
+func (s *system) write(o outbox, count int, kind nature) *row {
+	s.asApplication(func() {
+		for range count {
+			s.must(s.app.insert(s.Context(), o, kind))
+		}
+	})
+	s.tell("%d %s rows in %s, up to row %d", count, kind, o.name, len(s.rows))
+	return s.rows[len(s.rows)-1]
 }
 
 // deleteSome deletes every fourth row, published or not.
 func (s *system) deleteSome() {
-	deleted := testkit.Column[string](s, s.URL, fmt.Sprintf("DELETE FROM %s WHERE %[2]s %% 4 = 0 RETURNING %[2]s::text", s.main.name, s.main.number()))
-	s.tell("deleted rows %s", strings.Join(deleted, ", "))
+	deleted := testkit.Column[int](s, s.URL, fmt.Sprintf("DELETE FROM %s WHERE %[2]s %% 4 = 0 RETURNING %[2]s", s.main.name, s.main.number()))
+	s.collect()
+	for _, number := range deleted {
+		s.rows[number-1].deleted = true
+	}
+	s.tell("deleted rows %v", deleted)
 }
 
-// editTable inserts, updates and deletes rows of the published table. No key or version recurs, even after a restore.
 func (s *system) editTable() {
 	if s.table {
-		testkit.Exec(s, s.URL, fmt.Sprintf(`DELETE FROM piers WHERE id = (SELECT min(id) FROM piers);
-			UPDATE piers SET version = %[1]d WHERE id = (SELECT max(id) FROM piers); INSERT INTO piers VALUES (%[1]d, 0), (1000 + %[1]d, 0)`, len(s.rows)))
+		s.asApplication(func() { s.must(s.app.edit(s.Context())) })
 	}
 }

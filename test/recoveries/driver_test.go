@@ -17,31 +17,34 @@ import (
 )
 
 const (
-	// rounds is how often the driver runs recover --yes to its end, at most.
-	rounds = 3
+	// rounds is how often the driver does the steps that recover --yes leaves to it, at most.
+	rounds = 4
 	// exitToDo is the exit code of recover if something is left to do.
 	exitToDo = 3
 )
 
 // plan is the output of recover --json.
 type plan struct {
-	Steps []struct {
-		SQL    string
-		ByHand bool `json:"by_hand"`
+	Happened []struct{ Kind, What string }
+	Steps    []struct {
+		Kind, What, SQL string
+		ByHand          bool `json:"by_hand"`
 	}
 	Lost, Twice []announcement
 	Done        bool
+	Published   int
 }
 
 type announcement struct {
-	Kind, Table string
-	Rows        int
+	Kind, Table, What string
+	Rows              int
 }
 
 // recovery is what the plans have announced before anything was done, and what they could know.
 type recovery struct {
 	lost              []announcement
 	twice, unexamined map[string]int  // by table, the most rows that one plan has named
+	doneBefore        map[string]int  // the same for rows that count as done before a takeover
 	uncounted         map[string]bool // tables whose rows the bridge may send again, in an unknown number
 	witnessed         bool            // something outside the stream shows how far it had got
 	hadCheckpoint     bool
@@ -50,31 +53,84 @@ type recovery struct {
 // recover does what an operator does who knows no other command.
 func (s *system) recover() *recovery {
 	s.markKept()
-	r := &recovery{uncounted: map[string]bool{}, witnessed: s.hasWitness(), twice: map[string]int{}, unexamined: map[string]int{}, hadCheckpoint: s.hasKey(checkpoints, env.Source)}
-	for round, kill := 1, s.killAt > 0; round <= rounds; round++ {
+	r := &recovery{
+		uncounted: map[string]bool{}, twice: map[string]int{}, unexamined: map[string]int{}, doneBefore: map[string]int{},
+		witnessed: s.witnessed, hadCheckpoint: s.hasKey(checkpoints, env.Source),
+	}
+	kill, round := s.killAt > 0, 0
+	testkit.Eventually(s, 2*timeout, func() bool {
 		s.announce(r)
 		if kill {
 			kill = !s.killRecovery()
 			s.announce(r)
 		}
 		code, p := s.runRecover("--yes")
-		if p.Done != (code == 0) {
-			s.Errorf("recover --yes ends with %d, but says done: %v", code, p.Done)
+		if code == 0 && !p.Done {
+			s.Error("recover --yes ends with 0, but is not done")
 		}
-		if code == 0 {
-			return r
+		if code != 0 && s.doByHand(p) {
+			if round++; round == rounds {
+				s.Fatalf("the recovery is not done after %d rounds", rounds)
+			}
 		}
-		s.doByHand(p)
-	}
-	s.Fatalf("the recovery is not done after %d rounds", rounds)
-	return nil
+		return code == 0
+	}, "the recovery is done")
+	s.wantNothingMissing()
+	s.publishDoneBefore(r)
+	return r
 }
 
-// announce adds the announcements of a dry run, which must change nothing.
+// publishDoneBefore runs the command that the plan names for rows whose marks it takes for those of another program. It may do so only
+// after NATS has lost its records, and only in a table that migrate has not created.
+func (s *system) publishDoneBefore(r *recovery) {
+	for _, o := range s.outboxes() {
+		if r.doneBefore[o.name] == 0 || o == plainOutbox || !s.history.has(natsWiped) && !s.history.has(parkedDeleted) {
+			continue
+		}
+		first := s.rows[slices.IndexFunc(s.rows, func(r *row) bool { return r.outbox == o && r.kept })]
+		s.runJSON(new(any), "verify", "--repair", "--from-id", first.id)
+		r.twice[o.name] += r.doneBefore[o.name]
+	}
+}
+
+// wantNothingMissing checks what exit code 0 of recover --yes promises: no gap is open, and verify finds no row missing.
+func (s *system) wantNothingMissing() {
+	s.collect()
+	s.recovered = len(s.rows)
+	s.wantNoGap()
+	if !s.bridges.isUp() { // verify waits for a bridge
+		s.startActive()
+	}
+	if s.isQueue() || s.mode == env.Delete || s.rowsDeleted && !s.quietOutbox {
+		return // verify has nothing to compare
+	}
+	var found struct {
+		Tables []struct {
+			Table   string
+			Missing int
+			LeftOut int `json:"left_out"`
+		}
+	}
+	s.runJSON(&found, "verify")
+	for _, t := range found.Tables {
+		if t.Missing+t.LeftOut > 0 {
+			s.Errorf("recover --yes has ended with 0, but verify finds %d rows of %s missing, and %d left out", t.Missing, t.Table, t.LeftOut)
+		}
+	}
+}
+
+func (s *system) wantNoGap() {
+	if s.hasKey(parkedRows, "answer."+env.Source+".gap") {
+		s.Error("a gap is open")
+	}
+}
+
+// announce adds the announcements of a dry run, which must change nothing. That shows only while no bridge runs.
 func (s *system) announce(r *recovery) {
 	before := s.state()
 	code, p := s.runRecover()
-	if after := s.state(); after != before {
+	s.planned = true
+	if after := s.state(); after != before && !s.bridges.isUp() {
 		s.Errorf("recover without --yes has changed\n%s\nto\n%s", before, after)
 	}
 	if code == exitToDo && len(p.Steps) == 0 {
@@ -85,7 +141,12 @@ func (s *system) announce(r *recovery) {
 	for _, a := range p.Twice {
 		r.uncounted[a.Table] = r.uncounted[a.Table] || a.Rows == 0
 	}
-	raise(r.unexamined, slices.DeleteFunc(p.Lost, func(a announcement) bool { return a.Kind != "not_examined" }))
+	raise(r.unexamined, ofKind(p.Lost, "not_examined"))
+	raise(r.doneBefore, ofKind(p.Lost, "done_before"))
+}
+
+func ofKind(all []announcement, kind string) []announcement {
+	return slices.DeleteFunc(slices.Clone(all), func(a announcement) bool { return a.Kind != kind })
 }
 
 // raise raises the number of each table to the sum of its announced rows.
@@ -112,22 +173,39 @@ func (s *system) state() string {
 	return strings.Join(lines, "\n")
 }
 
-func (s *system) doByHand(p *plan) {
-	ran := false
+// doByHand does the steps that a plan leaves to a person. It returns false if they only say to wait.
+func (s *system) doByHand(p *plan) (acted bool) {
+	waits := false
 	for _, step := range p.Steps {
-		if step.ByHand && step.SQL != "" {
+		switch {
+		case !step.ByHand:
+		case step.SQL != "":
 			s.tell("by hand: %s", step.SQL)
 			leastprivilege.RunScript(s, s.Owner, step.SQL)
-			ran = true
+			acted = true
+		case step.Kind != "wait":
+			s.Fatalf("the operator cannot do this step: %s", step.What)
+		case strings.Contains(step.What, "stop ") && s.bridges.isUp():
+			s.tell("by hand: %s", step.What)
+			s.stopBridges(syscall.SIGTERM)
+			acted = true
+		default:
+			waits = true
 		}
 	}
-	if !ran {
-		s.Fatal("recover --yes is not done, and prints no SQL to run")
+	if !acted && !waits {
+		s.Fatal("recover --yes is not done, and prints no step for a person")
 	}
+	return acted
 }
 
-// runRecover runs the command with --json. It must end with 0 or exitToDo.
 func (s *system) runRecover(flags ...string) (code int, p *plan) {
+	p = &plan{}
+	return s.runJSON(p, append([]string{"recover"}, flags...)...), p
+}
+
+// runJSON runs a command with --json, and reads its output into result. It must end with 0 or exitToDo.
+func (s *system) runJSON(result any, command ...string) (code int) {
 	dir := s.TempDir()
 	config, output := filepath.Join(dir, "tidegate.yaml"), filepath.Join(dir, "output")
 	s.must(os.WriteFile(config, []byte(s.Config), 0o600))
@@ -135,22 +213,22 @@ func (s *system) runRecover(flags ...string) (code int, p *plan) {
 	for name, value := range s.Env {
 		environ = append(environ, name+"="+value)
 	}
-	s.tell("tidegate recover --json %s", strings.Join(flags, " "))
-	args := []string{"-c", `exec "$@" > "$OUTPUT"`, "sh", s.Program.Path(), "recover", "--json", "--config", config} // keeps the plan apart from errors
-	process := testkit.Command(s, environ, "sh", append(args, flags...)...)
+	line := strings.Join(command, " ")
+	s.tell("tidegate %s --json", line)
+	args := []string{"-c", `exec "$@" > "$OUTPUT"`, "sh", s.Program.Path()} // keeps the result apart from errors
+	process := testkit.Command(unlogged{s.T}, environ, "sh", slices.Concat(args, command, []string{"--json", "--config", config})...)
 	code = process.Wait(s, 2*timeout)
 	text, err := os.ReadFile(output)
 	s.must(err)
 	s.tell("exit code %d\n%s\n%s", code, bytes.Join(bytes.Fields(text), []byte(" ")), process.Log())
 	s.observe()
 	if code != 0 && code != exitToDo {
-		s.Fatalf("recover %v ends with %d:\n%s", flags, code, process.Log())
+		s.Fatalf("%s ends with %d:\n%s", line, code, process.Log())
 	}
-	p = &plan{}
-	if err := json.Unmarshal(text, p); err != nil {
-		s.Fatalf("recover %v prints no plan: %v\n%s%s", flags, err, text, process.Log())
+	if err := json.Unmarshal(text, result); err != nil {
+		s.Fatalf("%s prints no result: %v\n%s%s", line, err, text, process.Log())
 	}
-	return code, p
+	return code
 }
 
 // killRecovery kills recover --yes at a line of its output. It returns false if the command only asks for a person.
@@ -176,6 +254,8 @@ func (s *system) killRecovery() bool {
 	if code > 0 && code != exitToDo {
 		s.Fatalf("recover --yes ends with %d:\n%s", code, p.Log())
 	}
-	s.awaitSessionsEnded()
+	if !s.bridges.isUp() {
+		s.awaitSessionsEnded()
+	}
 	return code != exitToDo
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -12,41 +13,72 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-// incident is something that happens while no bridge runs.
+// incident is something that happens to a source.
 type incident struct {
 	name     string
 	cause    func(*system)
+	meets    []condition // the seed chooses one
 	concerns string
 	removes  bool // afterwards nothing else can happen to what it concerns
 }
+
+// condition is the state of the bridges while an incident happens.
+type condition string
+
+const (
+	running condition = "running"
+	frozen  condition = "frozen" // they go on afterwards with what they remember
+	killed  condition = "killed"
+	stopped condition = "stopped"
+)
+
+var (
+	live        = []condition{running, running, killed, stopped}
+	stillOrDown = []condition{frozen, frozen, killed, stopped}
+	down        = []condition{killed, stopped}
+)
 
 const (
 	slot        = "slot"
 	publication = "publication"
 	checkpoint  = "checkpoint"
+	messages    = "messages"
 
-	streamRestored   = "stream-restored"
-	streamExpired    = "stream-expired"
-	parkedDeleted    = "parked-deleted"
-	postgresRestored = "postgres-restored"
+	streamRestored     = "stream-restored"
+	streamExpired      = "stream-expired"
+	parkedDeleted      = "parked-deleted"
+	natsWiped          = "nats-wiped"
+	postgresRestored   = "postgres-restored"
+	postgresFailedOver = "postgres-failed-over"
 
 	checkpoints = "tidegate"
 	parkedRows  = "tidegate_parked"
 )
 
+var wipe = incident{name: natsWiped, cause: wipeNATS, meets: []condition{killed, killed, stopped, frozen}}
+
 var incidents = []incident{
-	{name: "slot-lost", cause: loseSlot, concerns: slot},
-	{name: "slot-dropped", cause: func(s *system) { testkit.DropSlots(s, s.URL) }, concerns: slot, removes: true},
-	{name: "stream-purged", cause: purgeStream, concerns: "stream"},
-	{name: "stream-deleted", cause: deleteStream, concerns: "stream", removes: true},
-	{name: streamRestored, cause: restoreStream, concerns: "stream"},
-	{name: streamExpired, cause: expireStream, concerns: "stream"},
-	{name: "checkpoint-deleted", cause: deleteCheckpoint, concerns: checkpoint},
-	{name: parkedDeleted, cause: func(s *system) { s.deleteBucket(parkedRows) }},
-	{name: "publication-altered", cause: alterPublication, concerns: publication},
-	{name: "publication-dropped", cause: dropPublication, concerns: publication, removes: true},
-	{name: postgresRestored, cause: restorePostgres},
-	{name: "postgres-failed-over", cause: failOver},
+	{name: "slot-lost", cause: loseSlot, meets: down, concerns: slot}, // a frozen reader would hold up the checkpoint that invalidates the slot
+	{name: "slot-dropped", cause: dropSlot, meets: stillOrDown, concerns: slot, removes: true},
+	{name: "stream-purged", cause: purgeStream, meets: stillOrDown, concerns: messages},
+	{name: "stream-deleted", cause: deleteStream, meets: stillOrDown, concerns: messages, removes: true},
+	{name: streamRestored, cause: restoreStream, meets: stillOrDown, concerns: messages},
+	{name: streamExpired, cause: expireStream, meets: []condition{stopped}, concerns: messages}, // a message may repeat if it expires after a kill
+	{name: "checkpoint-deleted", cause: deleteCheckpoint, meets: stillOrDown, concerns: checkpoint},
+	{name: parkedDeleted, cause: func(s *system) { s.deleteBucket(parkedRows) }, meets: live},
+	wipe,
+	{name: "publication-altered", cause: alterPublication, meets: live, concerns: publication},
+	{name: "publication-dropped", cause: dropPublication, meets: live, concerns: publication, removes: true},
+	{name: postgresRestored, cause: restorePostgres, meets: down},
+	{name: postgresFailedOver, cause: failOver, meets: live},
+}
+
+// precludes reports whether next cannot happen after i.
+func (i incident) precludes(next incident) bool {
+	if i.name == natsWiped {
+		return next.concerns == messages || next.concerns == checkpoint || next.name == parkedDeleted
+	}
+	return i.removes && i.concerns == next.concerns
 }
 
 // slotOnly reports whether the incident concerns something that polling does not have.
@@ -71,6 +103,12 @@ func loseSlot(s *system) {
 	limit("-1")
 }
 
+// dropSlot drops the slot, also if a bridge holds it.
+func dropSlot(s *system) {
+	testkit.Exec(s, s.URL, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_type = 'logical'")
+	testkit.DropSlots(s, s.URL)
+}
+
 func (s *system) stream() jetstream.Stream {
 	s.Helper()
 	stream, err := s.JS.Stream(s.Context(), env.Stream)
@@ -78,10 +116,19 @@ func (s *system) stream() jetstream.Stream {
 	return stream
 }
 
+// isQueue reports whether the stream is a work queue after the recovery. One that tidegate has created again is none.
+func (s *system) isQueue() bool {
+	stream, err := s.JS.Stream(s.Context(), env.Stream)
+	if err != nil {
+		s.Fatalf("the stream is missing after the recovery: %v", err)
+	}
+	return stream.CachedInfo().Config.Retention == jetstream.WorkQueuePolicy
+}
+
 func purgeStream(s *system) {
 	s.must(s.stream().Purge(s.Context()))
 	if s.workQueue { // nothing tells a purge from a consumer that has taken the messages
-		s.observe()
+		s.observeAll()
 	} else {
 		s.observeDestruction()
 	}
@@ -112,16 +159,26 @@ func restoreStream(s *system) {
 	s.observeDestruction()
 }
 
-// streamHolds is the limit of a stream whose messages are pushed out by those of others.
-const streamHolds = 200
+// wipeNATS lets the server come back with an empty disk.
+func wipeNATS(s *system) {
+	empty := s.TempDir()
+	s.must(testkit.KeepStreamsDir(empty))
+	s.NATS.Restore(s, empty)
+	s.reconnect()
+	s.observeDestruction()
+}
+
+// streamHolds is the limit of a stream whose messages are pushed out by those of others. The application writes fewer rows.
+const streamHolds = 1500
 
 // expireStream lets the stream's limits remove every message. No limit removes a message of the recovery.
 func expireStream(s *system) {
 	if s.pushesOut {
 		for range streamHolds {
-			_, err := s.JS.Publish(s.Context(), foreignSubject, nil)
-			s.must(err)
+			s.must(s.JS.Conn().Publish(foreignSubject, nil))
 		}
+		_, err := s.JS.Publish(s.Context(), foreignSubject, nil) // it is stored after the others
+		s.must(err)
 	} else {
 		s.expireByAge()
 		s.setMaxAge(maxAge)
@@ -130,10 +187,15 @@ func expireStream(s *system) {
 }
 
 // expireUnderBridge lets the bridge see the short max_age, as it would have seen a long one. Otherwise the removal looks like a purge.
+// The application is held, because a message could expire before it is recorded. The bridges are down afterwards.
 func (s *system) expireUnderBridge() {
-	s.expireByAge()
-	s.startBridge()
-	s.stopBridge()
+	s.holdApplication(func() {
+		s.awaitPublished()
+		s.stopBridges(syscall.SIGTERM)
+		s.expireByAge()
+		s.startActive()
+		s.stopBridges(syscall.SIGTERM)
+	})
 }
 
 func (s *system) expireByAge() {
@@ -200,35 +262,4 @@ func dropPublication(s *system) {
 		s.Role.Expect("permission denied for database") // a session tries to create the tables' publication
 	}
 	testkit.Exec(s, s.URL, "DROP PUBLICATION "+names)
-}
-
-// restorePostgres goes back to the backup: on a new timeline, or as a snapshot of the disk, which keeps timeline and slot.
-func restorePostgres(s *system) {
-	const snapshot = "from a snapshot of the disk"
-	began := time.Now() // only commit times show such a restore, and they may be off by a second
-	defer testkit.Eventually(s, timeout, func() bool { return time.Since(began) > time.Second }, "the restore has taken as long as a real one")
-	if s.choose(snapshot, "on a new timeline", "on a new timeline") == snapshot {
-		s.PG.Restore(s)
-	} else {
-		s.PG.FailOver(s)
-		s.maybeLeaveSlotBehind()
-	}
-	s.markRestore()
-}
-
-// failOver continues on a new timeline with everything that was committed, as a standby does that was not behind.
-func failOver(s *system) {
-	s.PG.Stop(s, testkit.Fast)
-	s.must(os.WriteFile(filepath.Join(s.PG.DataDir(), "standby.signal"), nil, 0o644)) // the server may run as another user
-	s.PG.Start(s)
-	s.PG.Promote(s)
-	s.maybeLeaveSlotBehind()
-}
-
-// maybeLeaveSlotBehind drops the slot, which backups and most standbys lack, unless the next incident needs it.
-func (s *system) maybeLeaveSlotBehind() {
-	const without = "without the slot"
-	if !s.mode.Polls() && s.order[1].concerns != slot && s.choose(without, "with the slot") == without {
-		testkit.DropSlots(s, s.URL)
-	}
 }

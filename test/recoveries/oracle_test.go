@@ -4,29 +4,34 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"syscall"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
 
-// settleTimeout is how long the bridge may take for a few dozen rows.
-const settleTimeout = 15 * time.Second
+// settleTimeout is how long the bridge may take for the last rows. A poller may first have to wait for the lease of a killed one.
+const settleTimeout = 40 * time.Second
 
-// check starts the bridge, and compares the record with the announcements.
+// check ends the writing, and compares the record with the announcements.
 func (s *system) check(r *recovery) {
-	s.startBridge()
+	s.app.stop()
 	s.write(s.main, 1, ordinary)
 	s.editTable()
 	s.settle(r)
+	exits := s.bridges.exits()
 	s.wantNothingToDo()
-	s.stopBridge()
-	s.wantNothingToDo()
-	if s.hasKey(parkedRows, "answer."+env.Source+".gap") {
-		s.Error("a gap is open")
+	if s.bridges.exits() > exits {
+		s.Error("a bridge ends after the recovery")
 	}
-	for _, fault := range slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r)) {
+	s.stopBridges(syscall.SIGTERM)
+	s.wantNothingToDo()
+	s.wantNoGap()
+	s.observeAll()
+	for _, fault := range slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r), s.overtakings()) {
 		s.tell("FAULT: %s", fault)
 		s.Error(fault)
 	}
@@ -36,9 +41,6 @@ func (s *system) check(r *recovery) {
 func (s *system) settle(r *recovery) {
 	end := time.Now().Add(settleTimeout)
 	testkit.Eventually(s, 2*timeout, func() bool {
-		if !s.bridge.Running() {
-			s.Fatalf("the bridge ends with %d after the recovery", s.bridge.Wait(s, timeout))
-		}
 		s.observe()
 		return len(s.absences(r)) == 0 || time.Now().After(end)
 	}, "the stream can be read")
@@ -46,7 +48,7 @@ func (s *system) settle(r *recovery) {
 
 func (s *system) wantNothingToDo() {
 	if code, _ := s.runRecover(); code != 0 {
-		s.Errorf("after the recovery, recover ends with %d; the bridge runs: %v", code, s.bridge.Running())
+		s.Errorf("after the recovery, recover ends with %d; the bridge runs: %v", code, s.bridges.isUp())
 	}
 }
 
@@ -55,14 +57,21 @@ func (r *recovery) announces(kind, table string) bool {
 	return slices.ContainsFunc(r.lost, func(a announcement) bool { return a.Kind == kind && (a.Table == "" || a.Table == table) })
 }
 
+// consumers are the two extremes of what a consumer has read.
+var consumers = map[string]func(*message) bool{
+	"has read every message":            func(*message) bool { return true },
+	"has missed the destroyed messages": func(m *message) bool { return !m.destroyed },
+}
+
 // absences returns what consumers lack, although no announcement excuses it.
 func (s *system) absences(r *recovery) (faults []string) {
 	isParked, unexamined := s.parkedNow(), map[string]int{}
-	newest := s.rows[len(s.rows)-1]
-	if len(newest.messages) == 0 && !s.hasReusedID(newest, r) {
-		faults = append(faults, fmt.Sprintf("%s is not stored, and was written after the recovery", newest))
+	for _, row := range s.rows[s.recovered:] {
+		if len(row.messages) == 0 && !s.hasReusedID(row, r) {
+			faults = append(faults, fmt.Sprintf("%s is not stored, and was written after the recovery", row))
+		}
 	}
-	for _, row := range s.rows[:len(s.rows)-1] {
+	for _, row := range s.rows[:s.recovered] {
 		if row.undone || isParked(row) || slices.ContainsFunc(row.messages, func(m *message) bool { return !m.destroyed }) {
 			continue
 		}
@@ -73,7 +82,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 		switch {
 		case s.hasReusedID(row, r):
 		case !row.kept && len(row.messages) > 0 && !r.witnessed: // no trace of it is left
-		case !row.kept && len(row.messages) == 0 && s.mode.Polls(): // the application has deleted it before it was polled, which is no incident
+		case row.deleted && len(row.messages) == 0 && s.mode.Polls(): // the application has deleted it before it was polled, which is no incident
 		case !row.kept:
 			if !r.announces("deleted", table) && !r.announces("not_kept", table) && !(row.parked && r.announces("parked", table)) {
 				faults = append(faults, fmt.Sprintf("%s %s and is not in its table, which was not announced", row, what))
@@ -86,10 +95,7 @@ func (s *system) absences(r *recovery) (faults []string) {
 			faults = append(faults, fmt.Sprintf("%s is in its table, and %s", row, what))
 		}
 	}
-	for who, reads := range map[string]func(*message) bool{
-		"has read every message":            func(*message) bool { return true },
-		"has missed the destroyed messages": func(m *message) bool { return !m.destroyed },
-	} {
+	for who, reads := range consumers {
 		if difference := s.tableDiffers(reads); difference != "" {
 			faults = append(faults, fmt.Sprintf("a consumer that %s %s", who, difference))
 		}
@@ -106,13 +112,13 @@ func (s *system) hasReusedID(of *row, r *recovery) bool {
 
 // lacksFloor reports whether no transaction id can show which rows were published. Polling needs none.
 func (s *system) lacksFloor(r *recovery) bool {
-	return !s.mode.Polls() && (!r.hadCheckpoint || s.pair.has(postgresRestored))
+	return !s.mode.Polls() && (!r.hadCheckpoint || s.history.has(postgresRestored))
 }
 
 // hasNoRecord reports whether nothing can show that a row is unpublished: a work queue or an expired stream cannot, and the checkpoint or the row's entry among
 // the parked ones is gone.
 func (s *system) hasNoRecord(of *row, r *recovery) bool {
-	return (s.workQueue || s.pair.has(streamExpired)) && !s.mode.Polls() && (!r.hadCheckpoint || of.parked && s.pair.has(parkedDeleted))
+	return (s.workQueue || s.history.has(streamExpired)) && !s.mode.Polls() && (!r.hadCheckpoint || of.parked && s.history.has(parkedDeleted))
 }
 
 // tableDiffers compares the published table with the copy of a consumer that reads some messages. It returns "" if they are equal.
@@ -132,16 +138,16 @@ func (s *system) tableDiffers(reads func(*message) bool) string {
 	return ""
 }
 
-// hasWitness reports whether anything shows that the stream once had more messages. After a restore of NATS with its buckets, only a
-// slot or the marks of polling can.
+// hasWitness reports whether anything shows that the stream once had more messages. If NATS is wiped, or restored with its buckets,
+// only a slot or the marks of polling can.
 func (s *system) hasWitness() bool {
 	switch {
-	case !s.bucketsRestored:
+	case !s.bucketsRestored && !s.history.has(natsWiped):
 		return true
-	case s.pair.has(postgresRestored) || s.mode == env.Delete:
+	case s.bucketsRestored && s.history.has(postgresRestored) || s.mode == env.Delete:
 		return false
 	}
-	return s.mode == env.Mark || testkit.Value[bool](s, s.URL, "SELECT count(*) > 0 FROM pg_replication_slots")
+	return s.mode == env.Mark || testkit.Value[bool](s, s.URL, "SELECT count(*) > 0 FROM pg_replication_slots WHERE slot_type = 'logical'")
 }
 
 // doubles returns the ids that the stream holds twice.
@@ -149,7 +155,7 @@ func (s *system) doubles(r *recovery) (faults []string) {
 	held := map[string]*message{}
 	for _, m := range s.messages {
 		// Without its notes, polling does not look for a pending row in the stream.
-		forgotten := s.mode.Polls() && s.pair.has(parkedDeleted) && s.pair.has(postgresRestored) && m.row != nil && r.uncounted[m.row.outbox.name]
+		forgotten := s.mode.Polls() && s.history.has(parkedDeleted) && s.history.has(postgresRestored) && m.row != nil && r.uncounted[m.row.outbox.name]
 		if !m.held || forgotten {
 			continue
 		}
@@ -165,20 +171,40 @@ func (s *system) doubles(r *recovery) (faults []string) {
 func (s *system) repetitions(r *recovery) (faults []string) {
 	deliveries, repeated := map[string]int{}, map[string][]string{}
 	for _, m := range s.messages {
-		if m.destroyed && !r.witnessed {
+		if m.destroyed && !r.witnessed || m.resent {
 			continue
 		}
 		table, what := piers, m.id
 		if m.row != nil {
 			table, what = m.row.outbox.name, fmt.Sprint(m.row.number)
 		}
-		if deliveries[what]++; deliveries[what] > 1 && (m.late || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
+		if deliveries[what]++; deliveries[what] > 1 && (m.late != "" || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
 			repeated[table] = append(repeated[table], what)
 		}
 	}
 	for table, rows := range repeated {
 		if len(rows) > r.twice[table] {
 			faults = append(faults, fmt.Sprintf("%d rows of %s were delivered again, but %d were announced: %v", len(rows), table, r.twice[table], rows))
+		}
+	}
+	return faults
+}
+
+// overtakings returns the events that come after a later one of their aggregate, although no repair or replay has marked them as late.
+func (s *system) overtakings() (faults []string) {
+	for who, reads := range consumers {
+		seen, newest := map[*row]bool{}, map[[2]string]*row{}
+		for _, m := range s.messages {
+			if m.row == nil || !reads(m) || seen[m.row] {
+				continue
+			}
+			seen[m.row] = true
+			aggregate := [2]string{m.row.outbox.name, m.row.aggregate}
+			if later := newest[aggregate]; later == nil || later.number < m.row.number {
+				newest[aggregate] = m.row
+			} else if m.late != event.LateRepair && m.late != event.LateReplay {
+				faults = append(faults, fmt.Sprintf("a consumer that %s gets %s at %d, after %s", who, m.row, m.sequence, later))
+			}
 		}
 	}
 	return faults

@@ -19,22 +19,28 @@ import (
 const foreignSubject = "outbox.other.x"
 
 // record is what the test knows by itself. It lies outside both servers, so no incident changes it. It has every message that was ever
-// stored, because only the test removes messages, and it reads the stream before.
+// stored, because only the test removes messages, and it reads the stream before. Only the test's goroutine uses it.
 type record struct {
-	rows     []*row // by number, from 1
-	messages []*message
-	backedUp int // rows in the backup of PostgreSQL
+	rows      []*row // by number, from 1
+	messages  []*message
+	backedUp  int    // rows in the backup of PostgreSQL
+	recovered int    // rows that were committed when the recovery ended
+	planned   bool   // recover has printed a plan
+	restored  bool   // PostgreSQL was restored
+	readTo    uint64 // the last stream sequence that was read
 }
 
 // row is a row that was committed to an outbox.
 type row struct {
-	number int
-	outbox outbox
-	id     string
-	nature nature
-	undone bool // a restore of PostgreSQL has taken it back
-	kept   bool // it was in its table when the recovery began
-	parked bool // it was parked before the incidents
+	number    int
+	outbox    outbox
+	id        string
+	aggregate string
+	nature    nature
+	deleted   bool // a job of the application has deleted it
+	undone    bool // a restore of PostgreSQL has taken it back
+	kept      bool // it was in its table when the recovery began, or has been written to it since
+	parked    bool // it was parked before the incidents
 
 	messages []*message
 }
@@ -49,8 +55,9 @@ type message struct {
 	storedAt  time.Time
 	id        string
 	row       *row            // nil for a change
-	late      bool            // it was published from the table
+	late      string          // Tidegate-Late
 	change    *mirror.Message // of the published table; nil for an event
+	resent    bool            // see isResent
 	held      bool            // the stream had it when it was last read
 	consumed  bool            // the work queue's consumer has acknowledged it
 	destroyed bool            // an incident has removed it before its time
@@ -59,6 +66,7 @@ type message struct {
 func (s *system) markBackup() { s.backedUp = len(s.rows) }
 
 func (s *system) markRestore() {
+	s.restored = true
 	for _, r := range s.rows[s.backedUp:] {
 		r.undone = true
 	}
@@ -66,29 +74,28 @@ func (s *system) markRestore() {
 
 // markKept notes which rows are in their tables.
 func (s *system) markKept() {
-	outboxes := []outbox{s.main}
-	if s.quietOutbox {
-		outboxes = append(outboxes, quietOutbox)
-	}
-	for _, o := range outboxes {
-		for _, number := range testkit.Column[int](s, s.URL, "SELECT "+o.number()+" FROM "+o.name) {
-			s.rows[number-1].kept = true
+	s.asApplication(func() {
+		for _, r := range s.app.rows {
+			r.kept = false
 		}
-	}
+		for _, o := range s.outboxes() {
+			for _, number := range testkit.Column[int](s, s.URL, "SELECT "+o.number()+" FROM "+o.name) {
+				s.app.rows[number-1].kept = true
+			}
+		}
+	})
 }
 
-// observe reads the stream. It needs no consumer, so it works on a work queue too.
+// observe reads the messages that are new. It needs no consumer, so it works on a work queue too.
 func (s *system) observe() {
-	for _, m := range s.messages {
-		m.held = false
-	}
 	stream, err := s.JS.Stream(s.Context(), env.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return
 	}
 	s.must(err)
+	s.collect() // after the stream's state, so that each of its messages has its row
 	state := stream.CachedInfo().State
-	for sequence := max(state.FirstSeq, 1); sequence <= state.LastSeq; sequence++ {
+	for sequence := max(state.FirstSeq, s.readTo+1); sequence <= state.LastSeq; sequence++ {
 		stored, err := stream.GetMsg(s.Context(), sequence)
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
 			continue
@@ -99,6 +106,16 @@ func (s *system) observe() {
 			m.held, m.destroyed = true, false
 		}
 	}
+	s.readTo = state.LastSeq
+}
+
+// observeAll reads the whole stream, after messages were removed.
+func (s *system) observeAll() {
+	for _, m := range s.messages {
+		m.held = false
+	}
+	s.readTo = 0
+	s.observe()
 }
 
 // note returns the record of a stored message, and adds one if it is new.
@@ -108,9 +125,10 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 			return m
 		}
 	}
-	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id"), late: stored.Header.Get("Tidegate-Late") != ""}
+	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id"), late: stored.Header.Get("Tidegate-Late")}
+	m.resent = s.isResent(m)
 	s.messages = append(s.messages, m)
-	s.tell("  stored %d: %s %s %s", m.sequence, m.id, stored.Header.Get("Tidegate-Late"), stored.Data)
+	s.tell("  stored %d: %s %s %s", m.sequence, m.id, m.late, stored.Data)
 	if s.table && strings.HasPrefix(m.id, env.Source+"/"+piers+"/") {
 		m.change = mirror.Parse(s, stored.Sequence, stored.Subject, stored.Header, stored.Data)
 		return m
@@ -127,10 +145,19 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 	return m
 }
 
+// isResent reports whether a new message is a repeat that no plan could announce, and that the guarantees name: before the first plan, a
+// bridge sends in the ordinary way what the stream no longer has, because NATS has lost the message, or PostgreSQL the mark.
+func (s *system) isResent(m *message) bool {
+	copies := slices.DeleteFunc(slices.Clone(s.messages), func(c *message) bool { return c.id != m.id })
+	return !s.planned && m.late == "" && len(copies) > 0 && !slices.ContainsFunc(copies, func(c *message) bool {
+		return c.held || !c.destroyed && (!s.mode.Polls() || !s.restored)
+	})
+}
+
 // observeDestruction reads the stream after an incident that removes messages before their time.
 func (s *system) observeDestruction() {
 	held := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return !m.held })
-	s.observe()
+	s.observeAll()
 	for _, m := range held {
 		m.destroyed = !m.held && !m.consumed
 	}
@@ -138,7 +165,7 @@ func (s *system) observeDestruction() {
 
 // observeExpiry reads the stream after its limits have removed everything. They would have removed the destroyed messages too.
 func (s *system) observeExpiry() {
-	s.observe()
+	s.observeAll()
 	for _, m := range s.messages {
 		m.destroyed = false
 	}
@@ -163,7 +190,7 @@ func (s *system) consume() {
 		m.consumed = true
 	}
 	testkit.Eventually(s, timeout, func() bool {
-		s.observe()
+		s.observeAll()
 		return !slices.ContainsFunc(held, func(m *message) bool { return m.consumed && m.held })
 	}, "the queue removes the consumed messages")
 	s.tell("consumed %d messages", len(held)-2)
@@ -171,6 +198,9 @@ func (s *system) consume() {
 
 // parkedNow returns a function that reports whether a row is parked.
 func (s *system) parkedNow() func(*row) bool {
+	if s.parkIn == 0 {
+		return func(*row) bool { return false }
+	}
 	parked := map[[2]string]bool{}
 	for _, p := range env.Parked(s, s.Admin, env.Source) {
 		if p.State.Unresolved() {
@@ -180,12 +210,14 @@ func (s *system) parkedNow() func(*row) bool {
 	return func(r *row) bool { return r.nature == unpublishable && parked[[2]string{r.outbox.name, r.id}] }
 }
 
-// awaitPublished waits until every row is stored or parked.
+// awaitPublished waits until every row that is committed now is stored or parked.
 func (s *system) awaitPublished() {
+	s.collect()
+	committed := s.rows
 	testkit.Eventually(s, timeout, func() bool {
 		s.observe()
 		isParked := s.parkedNow()
-		for _, r := range s.rows {
+		for _, r := range committed {
 			if r.parked = isParked(r); len(r.messages) == 0 && !r.parked {
 				return false
 			}

@@ -1,16 +1,16 @@
-// Package recoveries_test causes every pair of incidents, and recovers with nothing but `tidegate recover` and the SQL that it prints.
-// It keeps its own record of every committed row and every stored message, and compares that with what the command has announced.
-// `make recoveries` runs all pairs.
+// Package recoveries_test causes every pair of incidents beside supervised bridges and a writing application, and recovers with nothing
+// but `tidegate recover` and the steps that it prints. It keeps its own record of every committed row and every stored message, and
+// compares that with what the command has announced. `make recoveries` runs all histories.
 package recoveries_test
 
 import (
 	"cmp"
-	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,19 +22,18 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 const (
 	timeout = time.Minute
-	// allEnv is the environment variable that enables all pairs: `make recoveries` sets it.
+	// allEnv is the environment variable that enables all histories: `make recoveries` sets it.
 	allEnv = "RECOVERIES"
 )
 
-// fewPairs are the pairs that run without allEnv.
-var fewPairs = []string{
+// few are the histories that run without allEnv.
+var few = []string{
 	"wal-slot-lost-and-stream-deleted",
 	"wal-stream-expired-and-publication-altered",
-	"wal-slot-dropped-and-postgres-restored",
-	"poll-stream-purged-and-postgres-failed-over",
+	"poll-nats-wiped-in-own-table",
 }
 
-func TestEveryPairOfIncidentsIsRecovered(t *testing.T) {
+func TestEveryHistoryIsRecovered(t *testing.T) {
 	seed, all := uint64(1), os.Getenv(allEnv) != ""
 	if all {
 		var err error
@@ -42,72 +41,111 @@ func TestEveryPairOfIncidentsIsRecovered(t *testing.T) {
 			t.Fatalf("SEED: %v", err)
 		}
 	}
-	chosen := pairs()
+	chosen := histories()
 	if !all {
-		if chosen = slices.DeleteFunc(chosen, func(p pair) bool { return !slices.Contains(fewPairs, p.name()) }); len(chosen) != len(fewPairs) {
-			t.Fatalf("only %d of these pairs exist: %v", len(chosen), fewPairs)
+		if chosen = slices.DeleteFunc(chosen, func(h history) bool { return !slices.Contains(few, h.name) }); len(chosen) != len(few) {
+			t.Fatalf("only %d of these histories exist: %v", len(chosen), few)
 		}
 	}
-	for _, p := range chosen {
-		t.Run(p.name(), func(t *testing.T) {
+	for _, h := range chosen {
+		t.Run(h.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSystem(t, p, seed)
+			s := newSystem(t, h, seed)
+			defer s.close()
 			s.workNormally()
+			if len(h.incidents) == 0 {
+				s.check(s.recoverFromNothing())
+				return
+			}
 			s.sufferOutage()
 			s.check(s.recover())
 		})
 	}
 }
 
-// pair is two incidents, and the kind of source that they happen to.
-type pair struct {
+// history is up to two incidents, and the kind of source that they happen to.
+type history struct {
+	name      string
 	kind      string // source.kind
-	incidents [2]incident
+	incidents []incident
+	fix       func(*variant) // overrides choices of the seed; may be nil
 }
 
-func pairs() (all []pair) {
+func histories() (all []history) {
 	for _, kind := range []string{"wal", "poll"} {
 		for i, a := range incidents {
 			for _, b := range incidents[i+1:] {
-				if kind == "wal" || !a.slotOnly() && !b.slotOnly() {
-					all = append(all, pair{kind, [2]incident{a, b}})
+				if pair := []incident{a, b}; kind == "wal" || !a.slotOnly() && !b.slotOnly() {
+					all = append(all, history{name: kind + "-" + names(pair, "-and-"), kind: kind, incidents: pair})
 				}
 			}
 		}
+		all = append(all,
+			history{kind + "-nats-wiped-in-own-table", kind, []incident{wipe}, wipedTable(false)},
+			history{kind + "-nats-wiped-in-foreign-table", kind, []incident{wipe}, wipedTable(true)},
+			history{kind + "-healthy-with-all-messages", kind, nil, healthy(false)},
+			history{kind + "-healthy-with-expired-messages", kind, nil, healthy(true)})
 	}
 	return all
 }
 
-func (p pair) name() string {
-	return fmt.Sprintf("%s-%s-and-%s", p.kind, p.incidents[0].name, p.incidents[1].name)
+// wipedTable makes sure that the published rows are kept, and that a bridge meets the empty NATS.
+func wipedTable(foreign bool) func(*variant) {
+	return func(v *variant) {
+		v.mapped, v.undated, v.rowsDeleted, v.supervised = foreign, foreign && v.undated, false, true
+		v.quietOutbox = foreign && v.quietOutbox // migrate has not created it
+		v.keepMarks()
+	}
 }
 
-func (p pair) has(name string) bool {
-	return p.incidents[0].name == name || p.incidents[1].name == name
+func healthy(expired bool) func(*variant) {
+	return func(v *variant) {
+		v.pace, v.expired = busyPace, expired
+		if expired { // there must be rows that could be published again
+			v.workQueue, v.rowsDeleted = false, false
+			v.keepMarks()
+		}
+	}
 }
 
-// random returns the choices of a run. They depend on the seed and the pair alone, so a pair can be repeated by itself.
-func (p pair) random(seed uint64) *rand.Rand {
+func names(of []incident, separator string) string {
+	all := make([]string, len(of))
+	for n, i := range of {
+		all[n] = i.name
+	}
+	return strings.Join(all, separator)
+}
+
+func (h history) has(name string) bool {
+	return slices.ContainsFunc(h.incidents, func(i incident) bool { return i.name == name })
+}
+
+// random returns the choices of a run. They depend on the seed and the name alone, so a history can be repeated by itself.
+func (h history) random(seed uint64) *rand.Rand {
 	name := fnv.New64a()
-	name.Write([]byte(p.name()))
+	name.Write([]byte(h.name))
 	return rand.New(rand.NewPCG(seed, name.Sum64()))
 }
 
 // order returns the incidents in a random order, unless one removes what the other needs.
-func (p pair) order(r *rand.Rand) [2]incident {
-	a, b := p.incidents[0], p.incidents[1]
+func (h history) order(r *rand.Rand) []incident {
+	order := slices.Clone(h.incidents)
 	if r.IntN(2) == 0 {
-		a, b = b, a
+		slices.Reverse(order)
 	}
-	if a.removes && a.concerns == b.concerns {
-		a, b = b, a
+	if len(order) == 2 && order[0].precludes(order[1]) {
+		slices.Reverse(order)
 	}
-	return [2]incident{a, b}
+	return order
 }
 
 // variant is what the seed chooses besides the order and the details of the incidents.
 type variant struct {
 	mode        env.Mode
+	replicas    int
+	supervised  bool          // otherwise the bridges are down from before the first incident until after the recovery
+	pace        time.Duration // of the application
+	expired     bool          // the first messages of a healthy source expire
 	workQueue   bool
 	mapped      bool // the outbox has serial ids, and its own names for columns
 	undated     bool // the mapped outbox has no created_at, so its message ids can recur
@@ -121,23 +159,33 @@ type variant struct {
 	killAt      int // the line, from its first step on, at which the first recovery is killed; 0: none
 }
 
-func (p pair) variant(r *rand.Rand) variant {
+func (v *variant) keepMarks() {
+	if v.mode.Polls() {
+		v.mode = env.Mark
+	}
+}
+
+func (h history) variant(r *rand.Rand) variant {
 	oneIn := func(n int) bool { return r.IntN(n) == 0 }
 	v := variant{workQueue: oneIn(5), mapped: oneIn(3), quietOutbox: oneIn(2), deletes: oneIn(3), leastRights: !oneIn(3)}
 	v.undated = v.mapped && oneIn(3)
 	v.backdates = !v.undated && oneIn(2)
-	if p.kind == "wal" {
+	if h.kind == "wal" {
 		v.table, v.rowsDeleted = oneIn(3), oneIn(6)
 	} else if v.mode = env.Mark; oneIn(3) {
 		v.mode = env.Delete
 	}
-	if p.has(parkedDeleted) {
+	if h.has(parkedDeleted) {
 		v.parkIn = beforeBackup + r.IntN(2)
 	} else if oneIn(2) {
 		v.parkIn = beforeBackup + r.IntN(3)
 	}
 	if oneIn(3) {
 		v.killAt = 1 + r.IntN(8)
+	}
+	v.replicas, v.supervised, v.pace = 1+r.IntN(2), !oneIn(6), usualPace
+	if h.fix != nil {
+		h.fix(&v)
 	}
 	return v
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -21,7 +23,8 @@ const (
 	duplicateWindow = time.Second
 	maxAge          = 7 * 24 * time.Hour
 	// consumer is the name of the work queue's consumer.
-	consumer = "worker"
+	consumer  = "worker"
+	listenEnv = "TIDEGATE_HTTP_LISTEN"
 )
 
 // system is the installation of one run.
@@ -31,43 +34,67 @@ type system struct {
 	variant
 	record
 
-	pair            pair
-	order           [2]incident
+	history         history
+	order           []incident
 	random          *rand.Rand
 	main            outbox
-	bridge          *testkit.Process
+	app             application
+	bridges         supervisor
+	standby         *testkit.PG
+	formerPrimary   *testkit.PG
 	natsCopy        string // the backup of NATS
 	pushesOut       bool   // messages expire because the stream is limited by number
 	bucketsRestored bool   // NATS was restored as a whole
+	witnessed       bool   // after the incidents, something outside the stream showed how far it had got
 
-	story []string // what has happened, for the log of a failure
+	telling sync.Mutex
+	story   []string // what has happened, for the log of a failure
 }
 
-func newSystem(t *testing.T, p pair, seed uint64) *system {
-	s := &system{T: t, pair: p, random: p.random(seed), main: plainOutbox}
-	s.variant, s.order = p.variant(s.random), p.order(s.random)
-	s.pushesOut = p.has(streamExpired) && !s.workQueue && s.order[0].name != streamExpired
+// newSystem starts the servers. The caller closes the system.
+func newSystem(t *testing.T, h history, seed uint64) *system {
+	s := &system{T: t, history: h, random: h.random(seed), main: plainOutbox}
+	s.variant, s.order = h.variant(s.random), h.order(s.random)
+	s.pushesOut = h.has(streamExpired) && !s.workQueue && s.order[0].name != streamExpired
 	if dir := os.Getenv("LOGS"); dir != "" {
-		s.must(os.RemoveAll(filepath.Join(dir, p.name())))
+		s.must(os.RemoveAll(filepath.Join(dir, h.name)))
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("repeat it with: make recoveries SEED=%d ONLY=%s", seed, p.name())
+			t.Logf("repeat it with: make recoveries SEED=%d ONLY=%s", seed, h.name)
 		}
 		s.keep("story", strings.Join(s.story, "\n")+"\n")
 	})
-	s.tell("seed %d: %s, then %s; %+v", seed, s.order[0].name, s.order[1].name, s.variant)
+	s.tell("seed %d: [%s]; %+v", seed, names(s.order, ", then "), s.variant)
 	t.Log(s.story[0])
 
 	s.System = env.New(t, s.options())
 	port, err := pgcluster.FreePort()
 	s.must(err)
-	s.Env = map[string]string{"TIDEGATE_HTTP_LISTEN": fmt.Sprint("127.0.0.1:", port)}
+	s.Env = map[string]string{listenEnv: fmt.Sprint("127.0.0.1:", port)}
+	s.app.main, s.app.rowsDeleted, s.app.url = s.main, s.rowsDeleted, s.URL
 	if !s.leastRights {
-		s.Env["TIDEGATE_POSTGRES_URL"], s.Env["TIDEGATE_NATS_URL"] = s.URL, s.Admin
+		s.Config = strings.NewReplacer(s.Role.URL, s.URL, s.NATS.BridgeURL(), s.Admin).Replace(s.Config)
 	}
 	s.createStream()
+	if len(s.order) > 0 && s.order[0].name == postgresFailedOver {
+		s.addStandby()
+	}
 	return s
+}
+
+// close ends the application and the supervisor, which must not outlive the servers.
+func (s *system) close() {
+	if s.app.stop != nil {
+		s.app.stop()
+	}
+	s.app.disconnect(s.Context())
+	s.endBridges(syscall.SIGKILL)
+	var logs strings.Builder
+	for _, p := range s.bridges.processes() {
+		fmt.Fprintf(&logs, "bridge %d\n%s\n", p.PID(), p.Log())
+	}
+	s.keep("bridges", logs.String())
 }
 
 func (s *system) options() env.Options {
@@ -121,19 +148,19 @@ const (
 
 // workNormally publishes rows before and after the backups. The backups are taken while some rows wait.
 func (s *system) workNormally() {
-	s.startBridge()
+	s.startActive()
 	if !s.mode.Polls() {
-		s.bridge.WaitLog(s, timeout, "initial copy complete")
+		s.awaitLog(0, "initial copy complete")
 	}
+	s.app.start(s.Context(), s.pace)
 	s.writeAndPublish(beforeBackup)
-	if s.pair.has(postgresRestored) || s.pair.has(streamRestored) {
-		s.stopBridge()
+	if s.history.has(postgresRestored) || s.history.has(streamRestored) {
+		s.stopBridges(syscall.SIGTERM)
 		s.write(s.main, 2, ordinary)
 		s.backUp()
-		s.startBridge()
+		s.startActive()
 	}
 	s.writeAndPublish(afterBackup)
-	s.stopBridge()
 }
 
 func (s *system) writeAndPublish(phase int) {
@@ -150,26 +177,32 @@ func (s *system) writeAndPublish(phase int) {
 }
 
 func (s *system) backUp() {
-	if s.pair.has(postgresRestored) {
-		s.PG.Backup(s)
-		s.markBackup()
+	if s.history.has(postgresRestored) {
+		s.holdApplication(func() {
+			s.PG.Backup(s)
+			s.markBackup()
+		})
 	}
-	if s.pair.has(streamRestored) {
+	if s.history.has(streamRestored) {
 		s.natsCopy = s.NATS.Backup(s)
 		s.reconnect()
 	}
 	s.tell("backup")
 }
 
-// sufferOutage causes the incidents while no bridge runs. The application writes before, between and after them.
+// sufferOutage causes the incidents. The application writes before, between and after them, and the supervisor restarts the bridges.
 func (s *system) sufferOutage() {
 	if first := s.order[0]; first.name == streamExpired && !s.workQueue {
 		s.expireUnderBridge()
 	}
+	if !s.supervised {
+		s.stopBridges(syscall.SIGTERM)
+	}
+	s.app.editTable(s.table)
 	for _, i := range s.order {
 		s.writeDuringOutage()
-		s.tell("incident: %s", i.name)
-		i.cause(s)
+		s.strike(i)
+		s.awaitReaction()
 	}
 	if s.parkIn == duringOutage {
 		s.write(s.main, 1, unpublishable)
@@ -178,6 +211,52 @@ func (s *system) sufferOutage() {
 	if s.deletes {
 		s.deleteSome()
 	}
+}
+
+// strike causes an incident, with the bridges in one of the conditions that it can meet.
+func (s *system) strike(i incident) {
+	if i.name == postgresFailedOver {
+		s.prepareFailover()
+	}
+	meets := i.meets[s.random.IntN(len(i.meets))]
+	cause := func() {
+		s.tell("incident: %s, with the bridges %s", i.name, meets)
+		i.cause(s)
+		s.witnessed = s.hasWitness()
+	}
+	switch meets {
+	case running:
+		cause()
+	case frozen:
+		s.freezeBridges(cause)
+	case killed, stopped:
+		s.stopBridges(map[condition]syscall.Signal{killed: syscall.SIGKILL, stopped: syscall.SIGTERM}[meets])
+		s.writeDuringOutage()
+		cause()
+	}
+}
+
+func (s *system) resumeSupervision() {
+	if s.supervised {
+		s.startBridges()
+	}
+}
+
+// patience is how long a history waits for the bridges to react to an incident. It exceeds the lease of a poller.
+const patience = 20 * time.Second
+
+// awaitReaction lets supervised bridges meet what has happened, until they publish a new row or each has ended. Bridges that do neither are no fault here.
+func (s *system) awaitReaction() {
+	if !s.supervised {
+		return
+	}
+	exits, end := s.bridges.exits(), time.Now().Add(patience)
+	s.startBridges()
+	next := s.write(s.main, 1, ordinary)
+	testkit.Eventually(s, 2*timeout, func() bool {
+		s.observe()
+		return len(next.messages) > 0 || s.bridges.exits() >= exits+s.replicas || time.Now().After(end)
+	}, "the stream can be read")
 }
 
 func (s *system) writeDuringOutage() {
@@ -191,28 +270,6 @@ func (s *system) writeDuringOutage() {
 	s.editTable()
 }
 
-func (s *system) startBridge() {
-	s.tell("tidegate run")
-	s.bridge = s.Launch(s)
-	p := s.bridge
-	s.Cleanup(func() { s.keep(fmt.Sprint("run-", p.PID()), p.Log()) })
-	s.AwaitActive(s, p)
-}
-
-func (s *system) stopBridge() {
-	env.Stop(s, s.bridge)
-	s.awaitSessionsEnded()
-	s.observe()
-	s.tell("the bridge has stopped")
-}
-
-// awaitSessionsEnded waits until PostgreSQL has noticed that a process has ended.
-func (s *system) awaitSessionsEnded() {
-	testkit.Eventually(s, timeout, func() bool {
-		return testkit.Value[bool](s, s.URL, "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name LIKE 'tidegate%' OR backend_type = 'walsender'")
-	}, "the sessions of tidegate have ended")
-}
-
 // reconnect replaces the test's connection after a restart of NATS.
 func (s *system) reconnect() {
 	s.JS.Conn().Close()
@@ -220,6 +277,8 @@ func (s *system) reconnect() {
 }
 
 func (s *system) tell(format string, args ...any) {
+	s.telling.Lock()
+	defer s.telling.Unlock()
 	s.story = append(s.story, time.Now().UTC().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
@@ -229,7 +288,7 @@ func (s *system) keep(name, text string) {
 	switch {
 	case !s.Failed():
 	case dir != "":
-		dir = filepath.Join(dir, s.pair.name())
+		dir = filepath.Join(dir, s.history.name)
 		s.must(os.MkdirAll(dir, 0o755)) // it may create bin, which the user postgres has to enter
 		s.must(os.WriteFile(filepath.Join(dir, name+".log"), []byte(text), 0o600))
 	case name == "story":
