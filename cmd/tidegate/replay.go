@@ -73,7 +73,7 @@ func newReplayCmd(s *settings) *cobra.Command {
 }
 
 func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.Relay, v *verify.Verifier) error {
-	window, err := f.chosen(time.Now())
+	window, err := f.chosen(time.Now(), v.Source.Outboxes)
 	if err != nil {
 		return err
 	}

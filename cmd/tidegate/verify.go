@@ -69,7 +69,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 	f.json = addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return s.withVerifier(cmd, func(v *verify.Verifier) error {
-			window, err := f.chosen(time.Now())
+			window, err := f.chosen(time.Now(), v.Source.Outboxes)
 			if err != nil {
 				return err
 			}

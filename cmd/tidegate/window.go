@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // windowFlags are the flags that select outbox rows.
@@ -21,7 +23,7 @@ type windowFlags struct {
 func (f *windowFlags) add(cmd *cobra.Command) {
 	f.since = cmd.Flags().String("since", "", "rows created at or after this time (RFC 3339), or at most this long ago (2h, 7d)")
 	f.until = cmd.Flags().String("until", "", "rows created before this time, or longer ago than this")
-	cmd.Flags().StringVar(&f.window.FromID, "from-id", "", "rows from this id on, in table order")
+	cmd.Flags().StringVar(&f.window.FromID, "from-id", "", "rows from this id on, in table order; schema.table:id selects one of several outboxes")
 	cmd.Flags().StringVar(&f.window.ToID, "to-id", "", "rows up to and including this id, in table order")
 	cmd.Flags().StringVar(&f.window.Aggregate, "aggregate", "", "rows of this aggregate, as type/id")
 	cmd.Flags().BoolVar(&f.window.All, "all", false, "include rows older than the stream's first message")
@@ -29,8 +31,15 @@ func (f *windowFlags) add(cmd *cobra.Command) {
 }
 
 // chosen returns the selected window. Durations count back from now.
-func (f *windowFlags) chosen(now time.Time) (w missing.Window, err error) {
+func (f *windowFlags) chosen(now time.Time, outboxes []*source.Outbox) (w missing.Window, err error) {
 	w = f.window
+	for _, o := range outboxes {
+		for _, id := range []*string{&w.FromID, &w.ToID} {
+			if rest, named := strings.CutPrefix(*id, o.Table.Name+":"); named && (w.Table == "" || w.Table == o.Table.Name) {
+				w.Table, *id = o.Table.Name, rest
+			}
+		}
+	}
 	if w.Since, err = moment("since", *f.since, now); err != nil {
 		return w, err
 	}

@@ -67,7 +67,7 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	}
 	if o.DoneBefore > 0 && !st.Trimmed {
 		p.lose("done_before", o.Table, o.DoneBefore, "not examined: %s of %s that were marked as done before the first start, at %s. If that was no takeover, "+
-			"but a restart after NATS had lost its data, tidegate verify --repair --from-id ID publishes them, from the row with that id on",
+			"but a restart after NATS had lost its data, tidegate verify --repair --from-id %[2]s:ID publishes them, from the row with that id on",
 			plural(o.DoneBefore, "row"), o.Table, o.TakenOver.UTC().Format(time.RFC3339))
 	}
 	if o.Extra > 0 && s.ForeignEvents == 0 {

@@ -47,6 +47,12 @@ func Make(s *State) *Plan {
 	p := &Plan{Happened: happened(s), Steps: []Step{}, Lost: []Cost{}, Twice: []Cost{}}
 	if s.Unused {
 		p.Happened = p.Happened[:0]
+		for _, o := range s.Outboxes {
+			if o.Older > 0 {
+				p.lose("not_examined", o.Table, o.Older, "not examined: %s of %s, which slot.snapshot: skip leaves out. "+
+					"If this source has run before, and has lost both its slot and its NATS, --all publishes them", plural(o.Older, "row"), o.Table)
+			}
+		}
 		return p
 	}
 	settles := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Settles })

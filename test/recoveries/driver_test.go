@@ -88,7 +88,7 @@ func (s *system) publishDoneBefore(r *recovery) {
 			continue
 		}
 		first := s.rows[slices.IndexFunc(s.rows, func(r *row) bool { return r.outbox == o && r.kept })]
-		s.runJSON(new(any), "verify", "--repair", "--from-id", first.id)
+		s.runJSON(new(any), "verify", "--repair", "--from-id", o.name+":"+first.id)
 		r.twice[o.name] += r.doneBefore[o.name]
 	}
 }

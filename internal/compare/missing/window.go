@@ -18,6 +18,7 @@ import (
 type Window struct {
 	Since, Until time.Time // by the column mapped as created_at, or the due time if that is later; Until is exclusive
 	FromID, ToID string    // by the order of the rows that have these ids; both are inclusive
+	Table        string    // if set, the rows of other tables are not selected
 	Aggregate    string    // type/id
 	All          bool      // also rows older than the stream's first message
 	// Recovery selects only rows whose absence is known to be a fault: those of the gap, and those after the table's first message. From a
@@ -30,7 +31,9 @@ type Window struct {
 func (w *Window) Bounded() bool { return w.All || !w.Since.IsZero() || w.FromID != "" }
 
 // IsOpenEnded reports whether the window selects every row from its start on.
-func (w *Window) IsOpenEnded() bool { return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" }
+func (w *Window) IsOpenEnded() bool {
+	return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" && w.Table == ""
+}
 
 // WindowError means that rows cannot be selected as requested.
 type WindowError struct{ Table, Reason, Fix string }
@@ -127,6 +130,10 @@ func (s *side) choose(ctx context.Context, tx pgx.Tx, w Window) error {
 	} else if !w.Since.IsZero() || !w.Until.IsZero() {
 		return &WindowError{s.Table.Name, "no column shows when they were created", "map one as columns.created_at, or select them by id"}
 	}
+	if w.Table != "" && w.Table != s.Table.Name {
+		s.terms = append(s.terms, "false")
+		return nil
+	}
 	if !w.Since.IsZero() {
 		s.terms = append(s.terms, s.t.Ready(">=", w.Since))
 	}
@@ -177,7 +184,7 @@ func (s *side) orderValuesOf(ctx context.Context, tx pgx.Tx, id string) ([]strin
 	}
 	orderValues, err := s.readOrderValues(ctx, tx, id, nil)
 	if errors.Is(err, pgx.ErrNoRows) || outboxsql.NotOfType(err) {
-		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time"}
+		return nil, &WindowError{s.Table.Name, "there is no row with id " + id, "use the id of an existing row, or select them by time. With several outboxes, write schema.table:id"}
 	}
 	return orderValues, err
 }

@@ -71,7 +71,9 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		case incident.Replay:
 			err = r.replay(ctx, done)
 		case incident.Repair:
-			err = r.restore(ctx, done, false)
+			if err = r.requestCopies(ctx); err == nil {
+				err = r.restore(ctx, done, false)
+			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
 				err = r.restore(ctx, done, true)
@@ -83,6 +85,15 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		}
 	}
 	return false, nil
+}
+
+// requestCopies has the tables copied if rows are missing for an unknown reason, as after a restore that a bridge has passed. After other
+// incidents, accept or the replay has scheduled that.
+func (r *Recovery) requestCopies(ctx context.Context) error {
+	if !slices.ContainsFunc(r.Happened, func(i incident.Incident) bool { return i.Kind == incident.RowsMissing }) {
+		return nil
+	}
+	return r.verifier.RequestCopies(ctx)
 }
 
 func (r *Recovery) withSQL(ctx context.Context, do func(*pgx.Conn) error) error {

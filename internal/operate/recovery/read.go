@@ -99,6 +99,10 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	if err := r.readOutboxes(ctx); err != nil {
 		return err
 	}
+	// Without any trace of the source, rows are the only sign that it may have lost both its slot and its NATS.
+	if s.Unused && slices.ContainsFunc(s.Outboxes, func(o incident.Outbox) bool { return o.Older > 0 }) {
+		s.Unused = r.verifier.Source.Config.Slot.Snapshot == "skip" && !s.All
+	}
 	if !s.CanCount() {
 		r.Plan = incident.Make(s)
 		return nil
@@ -158,9 +162,22 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 				}
 			}
 		}
+		if out.Kept && r.State.Unused && len(r.State.Grants) == 0 {
+			if out.Older, err = countPending(ctx, sql, o); err != nil {
+				return err
+			}
+		}
 		r.State.Outboxes = append(r.State.Outboxes, out)
 	}
 	return nil
+}
+
+func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, error) {
+	t, err := o.Fitting(ctx, sql)
+	if t == nil {
+		return 0, err
+	}
+	return source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+t.Unpublished())
 }
 
 func isUnordered(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (bool, error) {

@@ -5,6 +5,9 @@ import (
 	"errors"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // Restore is the end of a recovery. Unlike Repair, it closes the gap once its rows are published, even if a stream has removed them
@@ -28,4 +31,17 @@ func (v *Verifier) Restore(ctx context.Context, o RepairOptions, replayed bool) 
 		return v.closeRepaired(ctx, r, r.firstGap, dismiss)
 	}
 	return r, nil
+}
+
+// RequestCopies asks for a copy of each published table. The bridge begins them when it runs.
+func (v *Verifier) RequestCopies(ctx context.Context) error {
+	if err := v.dialNATS(ctx); err != nil {
+		return err
+	}
+	for _, name := range v.Source.TableNames() {
+		if _, err := parking.AskCopy(ctx, v.conn, v.Source.Config.Source.Name, name, nil); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	return nil
 }
