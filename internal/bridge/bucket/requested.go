@@ -105,7 +105,7 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 		return err
 	})
 	if err != nil && !full {
-		return len(r.keys), nil //nolint:nilerr // readAlone meets the error again, and tells whether it concerns one row
+		return len(r.keys), nil // readAlone meets the error again, and tells whether it concerns one row
 	}
 	return read, nil
 }
