@@ -111,7 +111,7 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	@rm -f $(TEST_TIMES)
 	@status=0; \
 	$(GOTEST) $(FLAGS) $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES))) & plain=$$!; \
-	$(GOTEST) -race -p 1 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
+	$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
 	$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
 	wait $$plain || status=1; \
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \

@@ -73,6 +73,9 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 	if t == nil {
 		return nil, err
 	}
+	if may, err := t.MayRead(ctx, tx); s.Polls() && (err != nil || !may) { // the poller reports the missing privilege
+		return nil, err
+	}
 	k, err := t.ReadTakeover(ctx, tx)
 	refusal := (*pgconn.PgError)(nil)
 	switch {

@@ -32,8 +32,11 @@ func (r Records) FindWiped(ctx context.Context) (wiped []string, takeovers []*Ou
 			continue
 		}
 		own, err := t.MadeByMigrate(ctx, sql)
-		var marked bool
-		if err == nil && own { // before the stream is read, because another instance marks rows only after it has stored them
+		var marked, readable bool
+		if err == nil && own { // otherwise the poller reports the missing privilege
+			readable, err = t.MayRead(ctx, sql)
+		}
+		if err == nil && readable { // before the stream is read, because another instance marks rows only after it has stored them
 			err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ type rounds struct {
 
 	mu   sync.Mutex
 	at   time.Time     // when the last round ended
+	slow bool          // the present round has outlasted a refresh, so no request waits for it
 	next chan struct{} // closed when the next one ends
 }
 
@@ -23,7 +24,7 @@ const refreshAfter = time.Second
 // refresh requests a new round if the last one is old, and waits for it.
 func (r *rounds) refresh(ctx context.Context) {
 	r.mu.Lock()
-	next, old := r.next, time.Since(r.at) >= refreshAfter
+	next, old := r.next, time.Since(r.at) >= refreshAfter && !r.slow
 	r.mu.Unlock()
 	if !old {
 		return
@@ -34,6 +35,9 @@ func (r *rounds) refresh(ctx context.Context) {
 	select {
 	case <-next:
 	case <-ctx.Done():
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.slow = r.next == next
 	}
 }
 
@@ -59,7 +63,7 @@ func (r *rounds) await(ctx context.Context, interval time.Duration) bool {
 func (r *rounds) finish() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.at = time.Now()
+	r.at, r.slow = time.Now(), false
 	close(r.next)
 	r.next = make(chan struct{})
 }
