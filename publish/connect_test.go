@@ -23,8 +23,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
-
-	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 func write(t *testing.T, name string, data []byte) string {
@@ -265,6 +263,27 @@ func TestSlowLoginIsRetried(t *testing.T) {
 	wantConnectError(t, err, "Authentication Timeout", Transient)
 }
 
+// withoutReset returns the URL of a listener that passes on what a server says before it closes a connection. A client that writes to the
+// closed connection would get a reset, which can overtake the server's message.
+func withoutReset(t *testing.T, address string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			if server, err := net.Dial("tcp", address); err == nil {
+				io.Copy(client, server)
+				server.Close()
+			}
+			io.Copy(io.Discard, client)
+			client.Close()
+		}
+	}()
+	return "nats://" + l.Addr().String()
+}
+
 // The connection of a killed bridge may still count when its successor starts.
 func TestLimitOfConnectionsIsRetried(t *testing.T) {
 	for name, limit := range map[string]string{
@@ -279,11 +298,13 @@ func TestLimitOfConnectionsIsRetried(t *testing.T) {
 			})
 			c := Config{URL: s.URL(), User: "u", Password: "secret"}
 			connectWith(t, c, Hooks{})
-			var err error
-			testkit.Eventually(t, time.Minute, func() bool { // the reset of the connection can overtake the server's message
-				_, err = Connect(testContext(t), c, quiet(), Hooks{})
-				return strings.Contains(fmt.Sprint(err), "connections exceeded")
-			}, "the server refuses a second connection")
+			if name == "server" {
+				c.URL = withoutReset(t, strings.TrimPrefix(s.URL(), "nats://"))
+			}
+			_, err := Connect(testContext(t), c, quiet(), Hooks{})
+			if !strings.Contains(fmt.Sprint(err), "connections exceeded") {
+				t.Fatalf("a second connection: %v", err)
+			}
 			if class, _ := Classify(err); class != Transient || !strings.Contains(Explain(err), "max_connections") {
 				t.Errorf("%v: class %d with the hint %q, want a retry and the limit's name", err, class, Explain(err))
 			}
