@@ -43,7 +43,7 @@ release: page ## build archives, packages, an image and an SBOM into dist/ (Debi
 
 # Tests are never taken from Go's cache, which sees neither the servers nor their versions. Several packages run at once, and tests
 # of each. `make lint` vets.
-GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 5 -parallel 3 -timeout 15m
+GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 # Packages without tests are not compiled.
 PACKAGES = $(filter-out ./examples,$(patsubst $(shell go list -m)%,.%,$(shell go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)))
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own. They start in

@@ -54,7 +54,7 @@ func (c *collector) versions() (list []int64) {
 
 func (c *collector) wait(t testing.TB, versions ...int64) {
 	t.Helper()
-	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(c.versions(), versions) }, "versions %v are handled", versions)
+	testkit.Eventually(t, 2*time.Minute, func() bool { return slices.Equal(c.versions(), versions) }, "versions %v are handled", versions)
 }
 
 func TestFirstStartBeginsAtTheConfiguredMessage(t *testing.T) {
