@@ -14,7 +14,7 @@ import (
 // rules lists rules of the bridge: an edit of its source that takes the rule out if the condition OFF holds, and what the simulation
 // must then report.
 var rules = []struct{ name, file, old, new, report string }{
-	{"skipStored", "internal/bridge/instance/prepare.go", "	tail := p.tails[r.Pub.Stream]\n	if tail == nil ||", "	tail := p.tails[r.Pub.Stream]\n	if OFF || tail == nil ||", "stored twice"},
+	{"skipStored", "../instance/prepare.go", "	tail := p.tails[r.Pub.Stream]\n	if tail == nil ||", "	tail := p.tails[r.Pub.Stream]\n	if OFF || tail == nil ||", "stored twice"},
 	{"MustWait", "parker/parker.go", "return s.queueOf(r) != nil || s.markerWaits(r)", "return !(OFF) && (s.queueOf(r) != nil || s.markerWaits(r))", "out of order"},
 	{"checkpoint", "pipeline/loop.go", "	if lsn := min(", "	if OFF {\ns.replication.Confirm(s.tracker.confirmable)\n}\nif lsn := min(", "but the checkpoint ends at"},
 	{"tails", "pipeline/reconcile.go", "	rows := s.Publisher.Resolve(", "	for i, t := range tails {\nif OFF {\ntails[i] = &publish.Tail{Stream: t.Stream}\n}\n}\nrows := s.Publisher.Resolve(", "stored twice"},
