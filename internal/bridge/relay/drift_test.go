@@ -312,8 +312,9 @@ func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	}
 	whole := st.CachedInfo().Config.Subjects
 	narrow("elsewhere")
-	before := d.execInTx(t, insertRow)
-	d.wantDrift(t, before, "OUTBOX")
+	// What other databases write before the commit may be confirmed, so the bound is read after it. The restart shows that the row was kept.
+	d.execInTx(t, insertRow)
+	d.wantDrift(t, parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text")), "OUTBOX")
 	narrow(whole...)
 	d.run(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
