@@ -29,7 +29,11 @@ type driftEnv struct {
 
 func newDriftEnv(t *testing.T, table string, expect ...string) *driftEnv {
 	t.Helper()
-	pg := testkit.SharedPostgres(t)
+	return newDriftEnvOn(t, testkit.SharedPostgres(t), table, expect...)
+}
+
+func newDriftEnvOn(t *testing.T, pg *testkit.PG, table string, expect ...string) *driftEnv {
+	t.Helper()
 	d := &driftEnv{url: pg.Database(t), nats: inprocess.LeastPrivilegeNATS(t)}
 	testkit.Exec(t, d.url, table)
 	d.js = d.nats.JetStream(t)
@@ -294,7 +298,8 @@ func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 // A stream that no longer covers the subject does not acknowledge, just like one that is electing a leader.
 func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	t.Parallel()
-	d := newDriftEnv(t, inprocess.OutboxTable)
+	// On a shared server, the bridge may rightly confirm what other databases write just before the row's commit.
+	d := newDriftEnvOn(t, testkit.Postgres(t), inprocess.OutboxTable)
 	narrow := func(subjects ...string) {
 		st, err := d.js.Stream(t.Context(), "OUTBOX")
 		if err != nil {
@@ -312,9 +317,8 @@ func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	}
 	whole := st.CachedInfo().Config.Subjects
 	narrow("elsewhere")
-	// What other databases write before the commit may be confirmed, so the bound is read after it. The restart shows that the row was kept.
-	d.execInTx(t, insertRow)
-	d.wantDrift(t, parseLSN(t, testkit.Value[string](t, d.url, "SELECT pg_current_wal_insert_lsn()::text")), "OUTBOX")
+	before := d.execInTx(t, insertRow)
+	d.wantDrift(t, before, "OUTBOX")
 	narrow(whole...)
 	d.run(t)
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
