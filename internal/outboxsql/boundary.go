@@ -94,7 +94,7 @@ func (t *Table) Requeued(b Boundary) string {
 	return t.pendingIf(Or(t.listed(b.Withheld.IDs), t.changed(b.Withheld)))
 }
 
-// RequeuedByIndex returns Requeued as separate conditions, each of which can use an index.
+// RequeuedByIndex returns Requeued as separate conditions, so that each can use an index.
 func (t *Table) RequeuedByIndex(b Boundary) (conditions []string) {
 	if ids := b.Withheld.IDs; len(ids) > 0 {
 		conditions = append(conditions, t.pendingIf(t.ID()+" IN ("+List(ids, Literal)+")"))

@@ -58,7 +58,7 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bo
 	return errorpolicy.FromNATS(err)
 }
 
-// readTakeover returns a outboxsql.Takeover as JSON, or nil if the table cannot be read as configured.
+// readTakeover returns an outboxsql.Takeover as JSON, or nil if the table cannot be read as configured.
 func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // restartDelay is how long a replica stays down after it has ended.
 const restartDelay = 2 * time.Second
 
-// supervisor keeps replicas of the bridge running, whatever their exit codes, as Kubernetes does.
+// supervisor keeps replicas of the bridge running, regardless of their exit codes, as Kubernetes does.
 type supervisor struct {
 	quit  chan struct{} // nil while the replicas are to be down
 	loops sync.WaitGroup

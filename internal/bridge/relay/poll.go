@@ -49,5 +49,5 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.Resources.Source.Records(b.Resources.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	return poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn) // each time: between two sessions, this instance has answered nobody
+	return poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn) // each time, because this instance does not answer other pollers between two sessions
 }

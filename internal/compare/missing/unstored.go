@@ -17,7 +17,7 @@ const MostKeys = 100_000
 // Keys holds the keys (event.AppendKey) of some rows of a table, each with a label. It is a comparison in memory, for few rows.
 type Keys struct {
 	Labels map[string]string // by key
-	// Incomplete holds the labels of which there were more rows than fit.
+	// Incomplete holds the labels that had more rows than fit.
 	Incomplete map[string]bool
 }
 

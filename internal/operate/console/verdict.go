@@ -40,7 +40,7 @@ type fix struct {
 
 // differences lists where the console departs from the judgement of tidegate status, by kind of finding.
 var differences = map[status.Kind]struct {
-	bad  bool                     // whatever its level is
+	bad  bool                     // regardless of its level
 	hide func(*status.Facts) bool // another finding explains it
 }{
 	status.NoBridge:         {bad: true}, // the console was told where the bridge is

@@ -156,5 +156,5 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	return outboxsql.Or(listed, fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
 }
 
-// mostLacking is how many rows without a message are told from those that have one. Their ids are part of every statement.
+// mostLacking limits the rows without a message, because every statement lists their ids. If there are more, the rows with a message stay too.
 const mostLacking = 10_000

@@ -248,7 +248,7 @@ func (s *Session) endRenamed(reading changes.Reading, since decoder.LSN) {
 	}
 }
 
-// followTables compares partitions and labels with a reading. It leaves out the tables of which the stream has shown more since before,
+// followTables compares partitions and labels with a reading. It leaves out a table if the stream has shown more about it since before,
 // because the reading may be older than that.
 func (s *Session) followTables(reading changes.Reading, before *changes.Ledger) {
 	for name, was := range s.ledger.Tables {
