@@ -2,7 +2,6 @@ package slot
 
 import (
 	"errors"
-	"syscall"
 	"testing"
 	"time"
 
@@ -38,27 +37,24 @@ func TestIdleServerThatAnswersIsNotSilent(t *testing.T) {
 	r.stop(t)
 }
 
-// stopWhileDecoding returns a stream whose walsender is stopped while it decodes a transaction of which it sends nothing.
+// stopWhileDecoding returns a stream whose walsender waits for a lock while it decodes a transaction of which it sends nothing.
 func stopWhileDecoding(t *testing.T) (s *Stream, resume func()) {
 	t.Helper()
 	c := newSlot(t, testkit.Postgres(t))
-	testkit.Exec(t, c.URL, `CREATE TABLE noise AS SELECT i FROM generate_series(1, 1000000) i`)
+	testkit.Exec(t, c.URL, `CREATE TABLE noise (i int)`)
 	s = startStream(t, c)
-	signal := func(sig syscall.Signal) {
-		if err := syscall.Kill(s.PID(), sig); err != nil {
-			t.Error(err)
+	holder := testkit.Connect(t, c.URL)
+	exec := func(sql string) {
+		if _, err := holder.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
 		}
 	}
-	t.Cleanup(func() { _ = syscall.Kill(s.PID(), syscall.SIGCONT) })
+	exec(`BEGIN; LOCK pg_publication_rel`) // where the walsender looks up whether a table is published
+	testkit.Exec(t, c.URL, `INSERT INTO noise VALUES (1)`)
 	testkit.Eventually(t, patience, func() bool {
-		signal(syscall.SIGSTOP)
-		if s.busy(t.Context()) {
-			return true
-		}
-		signal(syscall.SIGCONT)
-		return false
-	}, "the walsender is stopped while it decodes")
-	return s, func() { signal(syscall.SIGCONT) }
+		return testkit.Value[bool](t, c.URL, `SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND NOT granted)`, s.PID())
+	}, "the walsender waits for the lock")
+	return s, func() { exec(`ROLLBACK`) }
 }
 
 // Traffic in other databases keeps a walsender busy for a moment. That says nothing about its connection.
