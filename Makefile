@@ -84,7 +84,6 @@ CONCURRENT := \
 	./inbox \
 	./slot \
 	./publish \
-	./publish/ordered \
 	./internal/bridge/wal/sim \
 	./internal/bridge/wal/pipeline \
 	./internal/bridge/bucket \
@@ -94,8 +93,8 @@ CONCURRENT := \
 	./internal/geo/lookup \
 	./internal/sandbox/reaper \
 	./internal/process/health
-# `make test-long` also watches these, which run a bridge in their own process.
-IN_PROCESS := ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept
+# `make test-long` also watches these, which run a bridge or a publisher in their own process.
+IN_PROCESS := ./publish/ordered ./internal/bridge/relay ./internal/bridge/wal/parker ./internal/operate/accept
 # It compiles the bridge a second time.
 MUTANTS := TestTheSimulationNeedsEveryRule
 

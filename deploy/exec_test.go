@@ -125,7 +125,7 @@ func TestRecoverRunsWhereTheBridgeIsDeployed(t *testing.T) {
 	const password = "only-in-the-file"
 	for _, supervisor := range []string{"systemd", "kubernetes"} {
 		t.Run(supervisor, func(t *testing.T) {
-			database, nats, listen := testkit.Postgres(t, testkit.Password(password)).Database(t), testkit.NATS(t), unusedAddress(t)
+			database, nats, listen := testkit.Postgres(t, testkit.Password(password)).PlainDatabase(t), testkit.NATS(t), unusedAddress(t)
 			m := newMachine(t, "Environment=TIDEGATE_HTTP_LISTEN="+listen)
 			m.write(t, "etc/tidegate/tidegate.yaml", strings.Replace(read(t, "deploy/kubernetes/tidegate.yaml"), "nats://nats:4222", nats.URL(), 1))
 			start, secret := m.exec, "etc/tidegate/postgres_url"

@@ -35,6 +35,9 @@ func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
 		t.Run(encodings, func(t *testing.T) {
 			t.Parallel()
 			encoding, client, _ := strings.Cut(encodings, " ")
+			if encoding == "LATIN1" || encodings == "SQL_ASCII UTF8" {
+				testkit.Long(t)
+			}
 			e := encodedEnv(t, encoding, client)
 			published, aggregates := map[string]*nats.Msg{}, []string{"Łódź", "Żódź", "%C5%81%C3%B3d%C5%BA-", "Fähre", "€", "a\u2028", "F\xe4hre", "F\xf6hre"}
 			publish := func(m *nats.Msg) {

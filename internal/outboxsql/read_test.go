@@ -41,7 +41,7 @@ func read(t *testing.T, url, name, orderBy string) (ids []string, err error) {
 const columns = "aggregate_type text DEFAULT 'a', aggregate_id text DEFAULT '1', event_type text DEFAULT 'e', payload jsonb, created_at timestamptz DEFAULT now()"
 
 func TestRowsAreReadInTheOrderOfTheOrderingColumn(t *testing.T) {
-	url := testkit.SharedPostgres(t).Database(t)
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, "CREATE TABLE by_seq (id text, seq bigint, "+columns+"); INSERT INTO by_seq (id, seq) VALUES ('a', 10), ('b', 9), ('c', 100)")
 	testkit.Exec(t, url, "CREATE TABLE by_id (id bigint, "+columns+"); INSERT INTO by_id (id) VALUES (10), (9), (100)")
 	testkit.Exec(t, url, "CREATE TABLE by_other (id text, seq bigint, n int, "+columns+"); INSERT INTO by_other (id, seq, n) VALUES ('a', 1, 3), ('b', 2, 2), ('c', 3, 1)")
@@ -64,7 +64,7 @@ func TestRowsAreReadInTheOrderOfTheOrderingColumn(t *testing.T) {
 }
 
 func TestReadRefusesRowsWithoutAnOrderingColumn(t *testing.T) {
-	url := testkit.SharedPostgres(t).Database(t)
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, "CREATE TABLE t (id text, "+columns+")")
 	if _, err := read(t, url, "t", ""); err != nil {
 		t.Fatalf("empty: %v", err)

@@ -59,7 +59,7 @@ func newComparison(t testing.TB, url string, server *NATSServer, stream string, 
 
 func (c *comparison) run(t testing.TB) *audit.Report {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), compareTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), Patience(compareTimeout))
 	defer cancel()
 	report, err := audit.Compare(ctx, c.conn, c.js, c.stream, c.tables...)
 	if err != nil {
@@ -71,7 +71,7 @@ func (c *comparison) run(t testing.TB) *audit.Report {
 // messages returns the number of messages in the stream.
 func (c *comparison) messages(t testing.TB) int {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), Patience(startTimeout))
 	defer cancel()
 	stream, err := c.js.Stream(ctx, c.stream)
 	if err != nil {

@@ -92,7 +92,10 @@ var sharedPG = sync.OnceValues(func() (*PG, error) {
 })
 
 func startPG(options []PGOption) (*PG, error) {
-	o := pgcluster.Options{Conf: map[string]string{"log_checkpoints": "off"}} // every new database causes two
+	o := pgcluster.Options{Conf: map[string]string{
+		"log_checkpoints": "off", // every new database causes two
+		"jit":             "off", // compiling a catalog query takes far longer than running it
+	}}
 	for _, option := range options {
 		option(&o)
 	}

@@ -112,10 +112,10 @@ func (p *Process) Kill(t testing.TB) {
 	p.Wait(t, stopTimeout)
 }
 
-// Wait waits until the process has ended and returns its exit code, or -1 if a signal ended it. The test fails after timeout.
+// Wait waits until the process has ended and returns its exit code, or -1 if a signal ended it. The test fails after Patience(timeout).
 func (p *Process) Wait(t testing.TB, timeout time.Duration) int {
 	t.Helper()
-	timer := time.NewTimer(timeout)
+	timer := time.NewTimer(Patience(timeout))
 	defer timer.Stop()
 	select {
 	case <-p.done:

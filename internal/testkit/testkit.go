@@ -32,10 +32,10 @@ func Long(t testing.TB) {
 	}
 }
 
-// Eventually waits until condition returns true. The test fails with the message if that takes longer than timeout.
+// Eventually waits until condition returns true. The test fails with the message if that takes longer than Patience(timeout).
 func Eventually(t testing.TB, timeout time.Duration, condition func() bool, format string, args ...any) {
 	t.Helper()
-	deadline := time.NewTimer(timeout)
+	deadline := time.NewTimer(Patience(timeout))
 	defer deadline.Stop()
 	for wait := pollInterval; !condition(); wait = min(wait*5/4, longestPoll) {
 		select {

@@ -35,6 +35,9 @@ streams: [{name: OUTBOX, duplicate_window: 100ms}]
 func TestEveryPathKeepsTheTextOfEveryEncoding(t *testing.T) {
 	t.Parallel()
 	for _, e := range encodings {
+		if e.encoding == "LATIN1" && testing.Short() { // WIN1252 is converted in the same way
+			continue
+		}
 		for name, path := range map[string]func(*encodedSystem, *testing.T){
 			"slot":    func(s *encodedSystem, t *testing.T) { s.publishOutbox(t, "wal") },
 			"polling": func(s *encodedSystem, t *testing.T) { s.publishOutbox(t, "poll") },

@@ -24,7 +24,7 @@ const deployedMemory = 256 << 20
 
 func TestLargeRowsAreParkedAndRetriedWithinTheDeployedMemory(t *testing.T) {
 	testkit.Long(t)
-	s := &system{url: testkit.Postgres(t).Database(t), nats: testkit.NATS(t), bin: testkit.Binary(t)}
+	s := &system{url: testkit.Postgres(t).PlainDatabase(t), nats: testkit.NATS(t), bin: testkit.Binary(t)}
 	testkit.Exec(t, s.url, outboxTable+`; ALTER TABLE outbox ALTER payload TYPE text;
 		CREATE TABLE docs (id int PRIMARY KEY, body text); ALTER TABLE docs REPLICA IDENTITY FULL;
 		INSERT INTO docs VALUES (1, repeat('x', 70000000)), (2, repeat(chr(1), 15000000))`)

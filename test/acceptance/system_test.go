@@ -57,7 +57,7 @@ func contains(text, part string) bool { return strings.Contains(text, part) }
 func newSystem(t *testing.T, bin *testkit.Program, options ...testkit.PGOption) *system {
 	t.Helper()
 	s := &system{pg: testkit.Postgres(t, options...), nats: testkit.NATS(t, leastprivilege.NATS(t, configText)), bin: bin}
-	s.url = s.pg.Database(t)
+	s.url = s.pg.PlainDatabase(t)
 	s.js = s.nats.JetStream(t)
 	testkit.Exec(t, s.url, outboxTable)
 	s.createRole(t, configText)

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 // Otherwise a request for large or slow rows would fill the memory, or be repeated forever and keep checkpoints from advancing.
 func TestRequestedRowsAreReadInPortions(t *testing.T) {
 	t.Parallel()
-	url, keys := testkit.SharedPostgres(t).Database(t), []string{"00000000-0000-0000-0000-000000000001", "00000000-0000-0000-0000-000000000002"}
+	url, keys := testkit.SharedPostgres(t).PlainDatabase(t), []string{"00000000-0000-0000-0000-000000000001", "00000000-0000-0000-0000-000000000002"}
 	testkit.Exec(t, url, `CREATE TABLE notes (id uuid PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb,
 		created_at timestamptz DEFAULT now())`)
 	testkit.Exec(t, url, `INSERT INTO notes SELECT k::uuid, 'note', k, 'NoteWritten', to_jsonb(repeat('x', 9 << 20)) FROM unnest($1::text[]) k`, keys)

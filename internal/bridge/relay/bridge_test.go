@@ -12,7 +12,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 func TestCommittedRowsReachTheStream(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := testkit.NATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.Load(t, inprocess.Config, map[string]string{"PG": url, "NATS": nats.URL()})

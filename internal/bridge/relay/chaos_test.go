@@ -94,7 +94,7 @@ func TestFaultsLoseDuplicateOrReorderNothing(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	pg := testkit.Postgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)

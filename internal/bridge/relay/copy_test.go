@@ -27,7 +27,7 @@ func storedIDs(t *testing.T, js jetstream.JetStream, subject string) (ids []stri
 func TestInterruptedInitialCopyPublishesEveryRowOnce(t *testing.T) {
 	testkit.Long(t)
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	const rows = 40_000

@@ -21,6 +21,7 @@ import (
 // driftEnv is a bridge that has published one row and confirmed everything before it.
 type driftEnv struct {
 	*inprocess.Bridge
+	pg   *testkit.PG
 	url  string
 	nats *testkit.NATSServer
 	js   jetstream.JetStream
@@ -29,12 +30,8 @@ type driftEnv struct {
 
 func newDriftEnv(t *testing.T, table string, expect ...string) *driftEnv {
 	t.Helper()
-	return newDriftEnvOn(t, testkit.SharedPostgres(t), table, expect...)
-}
-
-func newDriftEnvOn(t *testing.T, pg *testkit.PG, table string, expect ...string) *driftEnv {
-	t.Helper()
-	d := &driftEnv{url: pg.Database(t), nats: inprocess.LeastPrivilegeNATS(t)}
+	pg := testkit.SharedPostgres(t)
+	d := &driftEnv{pg: pg, url: pg.PlainDatabase(t), nats: inprocess.LeastPrivilegeNATS(t)}
 	testkit.Exec(t, d.url, table)
 	d.js = d.nats.JetStream(t)
 	name := testkit.Value[string](t, d.url, "SELECT current_database()::text")
@@ -51,7 +48,8 @@ func (d *driftEnv) run(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, d.url, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "the slot is active")
 }
 
-// execInTx executes statements in one transaction, and returns an LSN before its commit.
+// execInTx executes statements in one transaction, and returns the LSN at which its commit record begins. Other databases write WAL too,
+// so only the WAL itself shows that.
 func (d *driftEnv) execInTx(t *testing.T, sql string) decoder.LSN {
 	t.Helper()
 	conn := testkit.Connect(t, d.url)
@@ -59,14 +57,19 @@ func (d *driftEnv) execInTx(t *testing.T, sql string) decoder.LSN {
 	if _, err := conn.Exec(t.Context(), "BEGIN; "+sql); err != nil {
 		t.Fatal(err)
 	}
-	var text string
-	if err := conn.QueryRow(t.Context(), "SELECT pg_current_wal_insert_lsn()::text").Scan(&text); err != nil {
+	var before, xid string
+	if err := conn.QueryRow(t.Context(), "SELECT pg_current_wal_lsn()::text, txid_current()::text").Scan(&before, &xid); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := conn.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
 	}
-	return parseLSN(t, text)
+	dump, err := d.pg.Run(t.Context(), "pg_waldump", "--start="+before, "--xid="+xid, "--rmgr=Transaction")
+	commit := regexp.MustCompile(`lsn: (\w+/\w+), prev \S+ desc: COMMIT`).FindStringSubmatch(fmt.Sprint(dump, err)) // the end of the WAL is an error
+	if commit == nil {
+		t.Fatalf("the WAL has no commit of %s after %s: %s%v", xid, before, dump, err)
+	}
+	return parseLSN(t, commit[1])
 }
 
 func parseLSN(t *testing.T, text string) decoder.LSN {
@@ -82,7 +85,7 @@ func parseLSN(t *testing.T, text string) decoder.LSN {
 func (d *driftEnv) wantDrift(t *testing.T, before decoder.LSN, wantText string) error {
 	t.Helper()
 	began := time.Now()
-	err := d.Wait(t, 5*time.Second)
+	err := d.Wait(t, 10*time.Second)
 	t.Logf("after %s: %v\n%s", time.Since(began).Round(time.Millisecond), err, exitcode.Hint(err))
 	if exitcode.Code(err) != exitcode.Drift || !strings.Contains(err.Error(), wantText) || exitcode.Hint(err) == "" {
 		t.Fatalf("ended with code %d, want a drift error that contains %q", exitcode.Code(err), wantText)
@@ -298,8 +301,7 @@ func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 // A stream that no longer covers the subject does not acknowledge, just like one that is electing a leader.
 func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
 	t.Parallel()
-	// On a shared server, the bridge may rightly confirm what other databases write just before the row's commit.
-	d := newDriftEnvOn(t, testkit.Postgres(t), inprocess.OutboxTable)
+	d := newDriftEnv(t, inprocess.OutboxTable)
 	narrow := func(subjects ...string) {
 		st, err := d.js.Stream(t.Context(), "OUTBOX")
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 // bridgeWithHungNATS returns a bridge whose NATS server is suspended. The pending messages exceed the socket buffers, so a write blocks.
 func bridgeWithHungNATS(t *testing.T, pg *testkit.PG) (*inprocess.Bridge, *testkit.NATSServer) {
 	t.Helper()
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	b := inprocess.Start(t, inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config))

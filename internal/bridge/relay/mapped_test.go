@@ -35,7 +35,7 @@ const (
 
 func newMappedEnv(t *testing.T) *mappedEnv {
 	t.Helper()
-	e := &mappedEnv{t: t, Parking: &inprocess.Parking{Parking: env.NewParking(t, testkit.SharedPostgres(t).Database(t), testkit.NATS(t))}}
+	e := &mappedEnv{t: t, Parking: &inprocess.Parking{Parking: env.NewParking(t, testkit.SharedPostgres(t).PlainDatabase(t), testkit.NATS(t))}}
 	e.Slot = testkit.Value[string](t, e.URL, "SELECT current_database()::text")
 	e.exec(`CREATE TABLE sent (seq serial, key text, name text, kind text, content text, tenant text DEFAULT 't', retries int DEFAULT 0,
 		status text DEFAULT 'new', added timestamptz DEFAULT now())`)

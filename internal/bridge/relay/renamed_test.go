@@ -26,7 +26,7 @@ func TestRenamedDatabaseNeedsItsFormerSourceName(t *testing.T) {
 func testRenamed(t *testing.T, prepare string) {
 	text := strings.Replace(inprocess.Config, "source: {name: app}\n", "", 1) + "slot: {snapshot: skip}\n"
 	pg, nats := testkit.SharedPostgres(t), inprocess.LeastPrivilegeNATS(t)
-	before := pg.Database(t)
+	before := pg.PlainDatabase(t)
 	testkit.Exec(t, before, inprocess.OutboxTable)
 	testkit.Exec(t, before, prepare)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, before, nats, text)

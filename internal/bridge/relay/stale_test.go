@@ -12,7 +12,7 @@ import (
 // The replication connection breaks without notice, and the server would keep the old walsender for 60 s.
 func TestHalfOpenReplicationConnectionReleasesTheSlot(t *testing.T) {
 	t.Parallel()
-	url := testkit.Postgres(t).Database(t) // its own, because the test bounds seconds
+	url := testkit.Postgres(t).PlainDatabase(t) // its own, because the test bounds seconds
 	nats := testkit.NATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	slot := "of_" + url[strings.LastIndexByte(url, '/')+1:strings.IndexByte(url, '?')]

@@ -26,7 +26,7 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 	for _, snapshot := range []string{`""`, "publish"} {
 		t.Run(snapshot, func(t *testing.T) {
 			pg := testkit.SharedPostgres(t)
-			url := pg.Database(t)
+			url := pg.PlainDatabase(t)
 			nats := inprocess.LeastPrivilegeNATS(t)
 			testkit.Exec(t, url, inprocess.OutboxTable)
 			ctx := context.Background()
@@ -57,7 +57,7 @@ func TestRowsCommittedDuringSlotCreationAreNotLost(t *testing.T) {
 // Debezium's table has no column with the creation time, so its new rows cannot be counted. Some of them may still be missing.
 func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, "CREATE TABLE outboxevent (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), seq bigint GENERATED ALWAYS AS IDENTITY (CACHE 1), "+
@@ -80,7 +80,7 @@ func TestSlotLostErrorNamesTablesWhoseRowsCannotBeCounted(t *testing.T) {
 
 func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
@@ -99,7 +99,7 @@ func TestRowsOlderThanASlotOfTheOperatorArePublishedAsAdvised(t *testing.T) {
 
 func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
@@ -131,7 +131,7 @@ func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 // instance then used that slot, rows committed between the two slots would be neither in its snapshot nor in the replication stream.
 func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
@@ -188,7 +188,7 @@ var deletingConfig = strings.Replace(inprocess.Config, "stream: OUTBOX}]", "stre
 
 func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, deletingConfig)
@@ -203,7 +203,7 @@ func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
 // The test follows the hint of the error.
 func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	testkit.Exec(t, url, insertRow)
@@ -257,7 +257,7 @@ func connections(t *testing.T, url string) []string {
 
 func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
@@ -317,7 +317,7 @@ func TestSealedStreamStopsTheBridge(t *testing.T) {
 // The stream was empty, so nothing is lost, and there is nothing to accept.
 func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
@@ -341,7 +341,7 @@ func TestStreamDeletedWhileEmptyIsRecreated(t *testing.T) {
 // The stream sequence in the checkpoint is before the messages in flight, so it may be before every message in the stream.
 func TestStreamDeletedWithItsFirstMessageStopsUntilAccepted(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
-	url := pg.Database(t)
+	url := pg.PlainDatabase(t)
 	nats := inprocess.LeastPrivilegeNATS(t)
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	js := nats.JetStream(t)

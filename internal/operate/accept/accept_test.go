@@ -215,7 +215,7 @@ func TestMessagesRemovedByRetentionDoNotStopTheBridge(t *testing.T) {
 func TestCloneOfTheDatabaseIsRefused(t *testing.T) {
 	t.Parallel()
 	s := inprocess.New(t, testkit.SharedPostgres(t), nil)
-	clone := testkit.SharedPostgres(t).Database(t)
+	clone := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, clone, inprocess.OutboxTable)
 	cfg := inprocess.Load(t, inprocess.Config+"slot: {name: clone}\n", map[string]string{"PG": clone, "NATS": s.NATS.URL()})
 	err := inprocess.Start(t, cfg).Wait(t, 20*time.Second)

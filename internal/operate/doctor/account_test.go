@@ -12,7 +12,7 @@ import (
 func TestLimitsOfAHostedAccountAreReported(t *testing.T) {
 	t.Parallel()
 	pg, h := testkit.SharedPostgres(t), testkit.StartHostedNATS(t)
-	s, js := newSetup(t, pg, h.Leaf, "hosted", pg.Database(t)), h.JetStream(t)
+	s, js := newSetup(t, pg, h.Leaf, "hosted", pg.PlainDatabase(t)), h.JetStream(t)
 	s.set("nats.jetstream_domain", testkit.HostedDomain)
 	s.set("streams[0].max_bytes", "2GiB")
 	s.find(s.runDoctor(), expected{check: "account-limits", level: doctor.Fail, seen: "for each stream"})

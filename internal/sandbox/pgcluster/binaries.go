@@ -2,6 +2,7 @@ package pgcluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -91,4 +92,15 @@ func hasPostGIS(bin string) bool {
 	}
 	_, err = os.Stat(filepath.Join(strings.TrimSpace(string(out)), "extension", "postgis.control"))
 	return err == nil
+}
+
+// Run runs one of the cluster's programs in its data folder, and returns what it has printed.
+func (c *Cluster) Run(ctx context.Context, program string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, program), args...)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = c.DataDir(), c.environment(), c.owner.attributes()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", program, err, out)
+	}
+	return string(out), nil
 }

@@ -52,7 +52,7 @@ func RequestParked(t testing.TB, natsURL, source string, what parking.Action, ch
 	if len(refs) == 0 {
 		t.Fatalf("no row to %s among %d in the bucket", what, len(rows))
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(time.Minute))
 	defer cancel()
 	requests, err := parking.Ask(ctx, conn, source, what, refs)
 	for _, r := range requests {

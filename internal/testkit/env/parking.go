@@ -147,7 +147,7 @@ func (p *Parking) RequestAndWait(what parking.Action, number string) string {
 	if len(asked.Rows) != 1 {
 		p.t.Fatalf("%d unresolved rows have the number %s: %s", len(asked.Rows), number, p.States())
 	}
-	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Patience(time.Minute))
 	defer cancel()
 	if err := asked.Wait(ctx, nil); err != nil {
 		p.t.Fatalf("%s %s: %v (%s)", what, number, err, p.States())

@@ -211,7 +211,7 @@ func (s *System) Rows(t testing.TB) int {
 // Stored returns how many messages of the source the stream has ever stored: its last stream sequence, without foreign
 // messages. It returns false if no server responds, or if the stream does not exist yet.
 func (s *System) Stored() (uint64, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(answerTimeout))
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -291,7 +291,7 @@ func (s *System) compare(t testing.TB) (*audit.Report, error) {
 	if s.Foreign() > 0 {
 		ledger.Source = Source
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), compareTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(compareTimeout))
 	defer cancel()
 	if err := ledger.Stored(ctx, s.JS, Stream); err != nil {
 		return nil, err
@@ -303,7 +303,7 @@ func (s *System) compare(t testing.TB) (*audit.Report, error) {
 // Ledger returns a ledger of the rows that are committed now.
 func (s *System) Ledger(t testing.TB) *audit.Ledger {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), compareTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(compareTimeout))
 	defer cancel()
 	conn, err := pgx.Connect(ctx, s.URL)
 	if err != nil {

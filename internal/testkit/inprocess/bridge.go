@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // Bridge is a running bridge.
@@ -70,7 +71,7 @@ func (b *Bridge) Wait(t *testing.T, timeout time.Duration) error {
 	case err := <-b.Done:
 		b.Done <- err
 		return err
-	case <-time.After(timeout):
+	case <-time.After(testkit.Patience(timeout)):
 		t.Fatal("the bridge does not end")
 		return nil
 	}

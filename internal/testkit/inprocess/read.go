@@ -13,7 +13,7 @@ import (
 // Messages returns the number of messages in a stream, or 0 if it cannot be read.
 func Messages(t *testing.T, js jetstream.JetStream, stream string) uint64 {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(5*time.Second))
 	defer cancel()
 	s, err := js.Stream(ctx, stream)
 	if err != nil {
@@ -25,7 +25,7 @@ func Messages(t *testing.T, js jetstream.JetStream, stream string) uint64 {
 // Stored returns the messages of a subject in the order of the stream.
 func Stored(t *testing.T, js jetstream.JetStream, subject string) (all []jetstream.Msg) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(20*time.Second))
 	defer cancel()
 	consumer, err := js.OrderedConsumer(ctx, "OUTBOX", jetstream.OrderedConsumerConfig{FilterSubjects: []string{subject}})
 	if err != nil {

@@ -27,7 +27,7 @@ type System struct {
 // New starts a System in a new database of pg. If stream is nil, the bridge creates the stream.
 func New(t *testing.T, pg *testkit.PG, stream *jetstream.StreamConfig) *System {
 	t.Helper()
-	s := &System{URL: pg.Database(t), NATS: LeastPrivilegeNATS(t)}
+	s := &System{URL: pg.PlainDatabase(t), NATS: LeastPrivilegeNATS(t)}
 	testkit.Exec(t, s.URL, OutboxTable)
 	if stream != nil {
 		stream.Name, stream.Subjects = "OUTBOX", []string{"outbox.>"}
@@ -60,7 +60,7 @@ func (s *System) WaitConfirmed(t *testing.T) {
 // StoredCounts returns how often the stream holds each row, by its number.
 func (s *System) StoredCounts(t *testing.T) map[int]int {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(10*time.Second))
 	defer cancel()
 	found := map[int]int{}
 	st, err := s.JS.Stream(ctx, "OUTBOX")

@@ -83,7 +83,7 @@ func Select(t testing.TB, url, query string) map[string]Row {
 // messages of some rows that differ. For wanted, see Apply.
 func Await(t testing.TB, timeout time.Duration, what string, want map[string]Row, read func() []*Message, wanted func(*Message) bool) {
 	t.Helper()
-	for end := time.Now().Add(timeout); ; <-time.After(300 * time.Millisecond) {
+	for end := time.Now().Add(testkit.Patience(timeout)); ; <-time.After(300 * time.Millisecond) {
 		messages := read()
 		got := Apply(messages, wanted)
 		keys := differing(got, want)

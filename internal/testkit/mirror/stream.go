@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // Message is a message about a table.
@@ -62,7 +64,7 @@ func (s *Stream) Of(t testing.TB, table string) []*Message {
 }
 
 func (s *Stream) read(t testing.TB) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(10*time.Second))
 	defer cancel()
 	stream, err := s.js.Stream(ctx, s.name)
 	if err != nil || stream.CachedInfo().State.LastSeq == s.last {

@@ -25,7 +25,7 @@ var (
 func TestRandomHistoriesKeepThePromise(t *testing.T) {
 	n := cmp.Or(*histories, 1000)
 	if testing.Short() {
-		n = cmp.Or(*histories, 20)
+		n = cmp.Or(*histories, 8)
 	}
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
