@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -54,6 +56,9 @@ func newRecoverCmd(s *settings) *cobra.Command {
 			return err
 		}
 		limitMemory(cfg)
+		if os.Getenv("GOGC") == "" {
+			debug.SetGCPercent(60) // it often runs beside a bridge, in the memory that the bridge leaves
+		}
 		text, prog := cmd.OutOrStdout(), newProgress(cmd.ErrOrStderr(), *asJSON)
 		if *asJSON {
 			text = io.Discard

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -25,9 +24,8 @@ const RequestedRows = 2500
 
 // ReadRequested reads rows from their table, until ctx expires or they exceed ReadBytes: at least one, and not always all. If a row is
 // nil, refused has the reason.
-func ReadRequested(ctx context.Context, res *instance.Resources, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	r := requested{Reader: NewReader(res), request: a, outbox: res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
-	defer r.SQL.Close(ctx)
+func (b *Reader) ReadRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
+	r := requested{Reader: b, request: a, outbox: b.Resources.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
 	refused = make([]string, len(keys))
 	if r.outbox == nil {
 		for i := range refused {

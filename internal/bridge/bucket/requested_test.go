@@ -38,7 +38,9 @@ outboxes: [{table: public.notes}]
 		t.Fatal(err)
 	}
 	b, request := instance.NewResources(src), &parking.Request{Table: "public.notes"}
-	rows, refused, err := ReadRequested(t.Context(), b, request, keys)
+	reader := NewReader(b)
+	defer reader.SQL.Close(t.Context())
+	rows, refused, err := reader.ReadRequested(t.Context(), request, keys)
 	if err != nil || len(rows) != 1 || rows[0] == nil {
 		t.Errorf("%d rows, refused %q, error %v; want only the first, which has 9 MiB", len(rows), refused, err)
 	}
@@ -49,7 +51,7 @@ outboxes: [{table: public.notes}]
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	rows, refused, err = ReadRequested(ctx, b, request, keys)
+	rows, refused, err = reader.ReadRequested(ctx, request, keys)
 	if err != nil || len(rows) != 1 || rows[0] != nil || !strings.Contains(refused[0], "took longer") {
 		t.Errorf("%d rows, refused %q, error %v; want the first row refused", len(rows), refused, err)
 	}

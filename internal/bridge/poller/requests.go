@@ -232,7 +232,9 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 	keys = keys[:min(len(keys), bucket.RequestedRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	rows, refused, err := bucket.ReadRequested(reading, p.res, r.Request, keys)
+	reader := bucket.NewReader(p.res)
+	rows, refused, err := reader.ReadRequested(reading, r.Request, keys)
+	reader.SQL.Close(ctx)
 	if err != nil {
 		return false, false, err
 	}

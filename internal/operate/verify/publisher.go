@@ -168,19 +168,11 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 		most = max(1, min(most, int(rate)))
 	}
 	began := time.Now()
-	send := func(table string, keys []string, more bool) error {
-		if len(keys) == 0 && done.Given == 0 {
+	finish := func() error {
+		if done.Given == 0 {
 			return nil
 		}
-		if err := retry.AtRate(ctx, began, done.Given, rate); err != nil {
-			return err
-		}
-		r.Action, r.Table, r.Keys, r.After, r.More = parking.Publish, table, keys, after.String(), more
-		if err := p.last.Next(ctx, r); err != nil {
-			return busyError(err)
-		}
-		given := done.Given
-		done.Given += int64(len(keys))
+		given := done.Given - int64(len(p.last.Keys))
 		progress := func() {
 			done.Rows = given + int64(p.last.Finished) - int64(len(done.Refused)+len(p.last.Refused))
 			if onPublished != nil {
@@ -192,8 +184,23 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 		}
 		progress()
 		for i, why := range p.last.Refused {
-			done.Refused[table+":"+event.KeyID(keys[i])] = why
+			done.Refused[p.last.Table+":"+event.KeyID(p.last.Keys[i])] = why
 		}
+		return nil
+	}
+	// send returns without waiting, so the next keys are read while the bridge publishes these.
+	send := func(table string, keys []string, more bool) error {
+		if err := finish(); err != nil || len(keys) == 0 {
+			return err
+		}
+		if err := retry.AtRate(ctx, began, done.Given, rate); err != nil {
+			return err
+		}
+		r.Action, r.Table, r.Keys, r.After, r.More = parking.Publish, table, keys, after.String(), more
+		if err := p.last.Next(ctx, r); err != nil {
+			return busyError(err)
+		}
+		done.Given += int64(len(keys))
 		return nil
 	}
 	var table string
@@ -211,7 +218,11 @@ func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], 
 		}
 		table, keys, size = row.table, append(keys, row.key), size+max(len(row.key), len(`"10000":"refused",`))
 	}
-	return done, send(table, keys, false)
+	if err := send(table, keys, false); err != nil {
+		return done, err
+	}
+	err = finish()
+	return done, err
 }
 
 // ownBridge is a bridge in this process, which runs because no other held the slot.

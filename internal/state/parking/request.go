@@ -277,7 +277,7 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 		if a.Done {
 			return nil
 		}
-		if a.answer == 0 {
+		if a.answer == 0 && time.Since(began) > 5*askEvery { // the request may be large, so it is not read while an answer is likely
 			if e, err := a.conn.Get(ctx, a.key); err != nil || e == nil {
 				return cmp.Or(err, fmt.Errorf("wait for request %s: %w", a.key, errGone))
 			}

@@ -83,7 +83,7 @@ func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
 func newParker(s *pipeline.Session) *Parker {
 	return &Parker{
 		session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
-		aggregates: map[*source.Outbox]int{},
+		aggregates: map[*source.Outbox]int{}, requests: requests{spareSQL: make(chan source.LazySQL)},
 	}
 }
 

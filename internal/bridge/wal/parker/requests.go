@@ -2,12 +2,14 @@ package parker
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -20,7 +22,8 @@ type requests struct {
 	asking     bool             // the next request is being read
 	after      uint64
 	askAt      time.Time
-	awaitsNext time.Time // until when nextRequestEvery applies
+	awaitsNext time.Time           // until when nextRequestEvery applies
+	spareSQL   chan source.LazySQL // see offerSQL
 }
 
 // activeRequest is a request that the session carries out.
@@ -38,7 +41,7 @@ type activeRequest struct {
 	ahead   *readAhead
 }
 
-// readAhead is the result of bucket.ReadRequested.
+// readAhead is the result of bucket.Reader.ReadRequested.
 type readAhead struct {
 	rows    []*inflight.Row
 	refused []string
@@ -260,7 +263,15 @@ func (s *Parker) publishNext(now time.Time) {
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		rows, refused, err := bucket.ReadRequested(bounded, s.session.Resources, &a.Request, keys[:min(len(keys), bucket.RequestedRows)])
+		reader := bucket.NewReader(s.session.Resources)
+		select {
+		case reader.SQL = <-s.spareSQL:
+		default:
+		}
+		rows, refused, err := reader.ReadRequested(bounded, &a.Request, keys[:min(len(keys), bucket.RequestedRows)])
+		var offering sync.WaitGroup
+		defer offering.Wait()
+		offering.Go(func() { s.offerSQL(ctx, reader.SQL) })
 		s.session.Post(ctx, func(now time.Time) error {
 			switch a.reading = false; {
 			case err == nil:
@@ -275,6 +286,18 @@ func (s *Parker) publishNext(now time.Time) {
 			return nil
 		})
 	})
+}
+
+// offerSQL hands a connection to the next read of requested rows, or closes it if none comes soon. A new backend would have to map
+// every page of the table's index again.
+func (s *Parker) offerSQL(ctx context.Context, sql source.LazySQL) {
+	select {
+	case s.spareSQL <- sql:
+		return
+	case <-time.After(2 * requestEvery):
+	case <-ctx.Done():
+	}
+	sql.Close(ctx)
 }
 
 func (s *Parker) publishRequested(a *activeRequest, rows []*inflight.Row, refused []string, now time.Time) {
