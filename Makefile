@@ -162,7 +162,7 @@ incidents: setup ## cause every incident in docs/incidents, and follow its guide
 	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all go test -count=1 -timeout 30m -v $(FLAGS) ./test/incidents
 
 recoveries: programs ## cause every pair of incidents beside supervised bridges, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost AT_ONCE=10); logs of failures go to bin/recoveries
-	RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
+	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel $(or $(AT_ONCE),10) -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
 
 retention: programs bin/released/70b98081/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)

@@ -139,9 +139,11 @@ func (s *system) tableDiffers(reads func(*message) bool) string {
 }
 
 // hasWitness reports whether anything shows that the stream once had more messages. If NATS is wiped, or restored with its buckets,
-// only a slot or the marks of polling can.
+// only a slot or the marks of polling can. Polling keeps its records in the bucket of parked rows.
 func (s *system) hasWitness() bool {
 	switch {
+	case s.mode == env.Delete && s.history.has(parkedDeleted):
+		return false
 	case !s.bucketsRestored && !s.history.has(natsWiped):
 		return true
 	case s.bucketsRestored && s.history.has(postgresRestored) || s.mode == env.Delete:
@@ -171,7 +173,7 @@ func (s *system) doubles(r *recovery) (faults []string) {
 func (s *system) repetitions(r *recovery) (faults []string) {
 	deliveries, repeated := map[string]int{}, map[string][]string{}
 	for _, m := range s.messages {
-		if m.destroyed && !r.witnessed || m.resent {
+		if m.destroyed && !r.witnessed || m.resent || m.unrecorded {
 			continue
 		}
 		table, what := piers, m.id

@@ -61,6 +61,8 @@ type message struct {
 	held      bool            // the stream had it when it was last read
 	consumed  bool            // the work queue's consumer has acknowledged it
 	destroyed bool            // an incident has removed it before its time
+	// unrecorded means that an incident has left no trace of it: it is gone, and neither the checkpoint nor the slot had passed it.
+	unrecorded bool
 }
 
 func (s *system) markBackup() { s.backedUp = len(s.rows) }
@@ -160,6 +162,22 @@ func (s *system) observeDestruction() {
 	s.observeAll()
 	for _, m := range held {
 		m.destroyed = !m.held && !m.consumed
+	}
+}
+
+// markUnrecorded is called after an incident. No plan can announce that the slot or a replay sends such messages again.
+func (s *system) markUnrecorded() {
+	if s.mode.Polls() || !s.hasKey(checkpoints, env.Source) {
+		return
+	}
+	saved, err := env.NewParking(s, s.URL, s.NATS).Operator().ReadCheckpoint(s.Context(), env.Source)
+	s.must(err)
+	const slotIsAhead = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE confirmed_flush_lsn > $1::text::pg_lsn AND wal_status <> 'lost')"
+	if testkit.Value[bool](s, s.URL, slotIsAhead, saved.Confirmable.String()) {
+		return
+	}
+	for _, m := range s.messages {
+		m.unrecorded = m.unrecorded || (m.destroyed || m.sequence > s.readTo) && m.sequence > saved.Streams[env.Stream].Seq
 	}
 }
 

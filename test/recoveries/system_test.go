@@ -223,6 +223,7 @@ func (s *system) strike(i incident) {
 		s.tell("incident: %s, with the bridges %s", i.name, meets)
 		i.cause(s)
 		s.witnessed = s.hasWitness()
+		s.markUnrecorded()
 	}
 	switch meets {
 	case running:

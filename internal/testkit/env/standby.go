@@ -16,7 +16,8 @@ func (s *System) AddStandby(t testing.TB) *testkit.PG {
 	s.Role.WatchPostgres(t, standby)
 	host := fmt.Sprintf("127.0.0.1:%d", s.PG.Port())
 	both := strings.NewReplacer(host, fmt.Sprintf("%s,127.0.0.1:%d", host, standby.Port()))
-	s.Config, s.URL = both.Replace(s.Config), both.Replace(s.URL)+"&target_session_attrs=read-write"
+	const primary = "&target_session_attrs=read-write"
+	s.Config, s.URL, s.Owner = both.Replace(s.Config), both.Replace(s.URL)+primary, both.Replace(s.Owner)+primary
 	return standby
 }
 
