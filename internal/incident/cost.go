@@ -107,10 +107,12 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	}
 }
 
-// sentAgain adds the rows that the slot sends a second time, and that the stream cannot show to be stored. counted means that those of a
+// sentAgain adds the rows that the slot or a replay sends a second time, and that the stream cannot show to be stored. counted means that those of a
 // lost stream are among the missing rows.
 func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
-	if s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !counted && (st.Emptied || st.Missing || s.diverges(CheckpointLost))) {
+	resends := s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !counted && (st.Emptied || st.Missing || s.diverges(CheckpointLost)))
+	replays := s.needsSlot() && counted && st.Trimmed && !st.Consumed && !st.Emptied // the rows after the checkpoint count as missing
+	if resends || replays {
 		which := "were published in the last seconds before the bridge ended"
 		if s.diverges(OtherDatabase) {
 			which = "were replicated into this database after its slot was created"

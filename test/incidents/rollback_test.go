@@ -44,6 +44,8 @@ func TestRestoreThatTheWALHasOutgrownIsReported(t *testing.T) {
 		_, text := bridge.Get(t, "/status")
 		return strings.Contains(text, "PostgreSQL was probably restored")
 	}, "the bridge reports the restore")
+	env.Stop(t, bridge)
+	s.Start(t).WaitLog(t, timeout, "a gap is open")
 	repair := s.Program.Start(t, testkit.Call{Args: []string{"verify", "--repair"}, Config: s.Config})
 	repair.Wait(t, timeout)
 	if missing := s.Compare(t).Missing; missing > 0 {

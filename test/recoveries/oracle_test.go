@@ -169,9 +169,10 @@ func (s *system) doubles(r *recovery) (faults []string) {
 	return faults
 }
 
-// repetitions returns the tables of which more was delivered again than was announced. What is published from a table needs a number.
+// repetitions returns the tables of which more was delivered again than was announced. A repeat needs a number in the plan, unless
+// it is sent in the ordinary way, or the slot had not confirmed its first message.
 func (s *system) repetitions(r *recovery) (faults []string) {
-	deliveries, repeated := map[string]int{}, map[string][]string{}
+	first, repeated := map[string]*message{}, map[string][]string{}
 	for _, m := range s.messages {
 		if m.destroyed && !r.witnessed || m.resent || m.unrecorded {
 			continue
@@ -180,7 +181,12 @@ func (s *system) repetitions(r *recovery) (faults []string) {
 		if m.row != nil {
 			table, what = m.row.outbox.name, fmt.Sprint(m.row.number)
 		}
-		if deliveries[what]++; deliveries[what] > 1 && (m.late != "" || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
+		if first[what] == nil {
+			first[what] = m
+			continue
+		}
+		recent := m.late == "" || !s.mode.Polls() && first[what].commit >= s.confirmed
+		if (!recent || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
 			repeated[table] = append(repeated[table], what)
 		}
 	}

@@ -221,6 +221,7 @@ func (s *system) strike(i incident) {
 	meets := i.meets[s.random.IntN(len(i.meets))]
 	cause := func() {
 		s.tell("incident: %s, with the bridges %s", i.name, meets)
+		s.markConfirmed()
 		i.cause(s)
 		s.witnessed = s.hasWitness()
 		s.markUnrecorded()

@@ -25,7 +25,7 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	return nil
 }
 
-// RefreshGap notices that a command has closed the gap. None is opened while a bridge runs, except by its own replay.
+// RefreshGap notices that a command has closed the gap. While a bridge runs, only that bridge opens one.
 func (r *Resources) RefreshGap(ctx context.Context) {
 	if r.hasGap.Load() {
 		_ = r.ShowGap(ctx) // after an error the gap is still reported

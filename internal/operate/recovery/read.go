@@ -121,6 +121,9 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
 	}
+	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
+		s.Gap = gap.String()
+	}
 	s.Counted = true
 	r.Plan = incident.Make(s)
 	return found.Close()

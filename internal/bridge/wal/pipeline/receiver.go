@@ -27,6 +27,7 @@ type receiver struct {
 	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
 	storedBefore  time.Time      // see history.CoveredBefore
 	rolledBack    atomic.Bool    // see checkRollback
+	recordSkipped func(since time.Time) error
 	out           *inflight.Queue
 	routed        *inflight.Queue // from the transformer to the loop
 	budget        *inflight.Budget
@@ -78,7 +79,9 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	case decoder.KindBegin:
 		s.begin = m.Begin
 		s.at = event.Position{Timeline: s.timeline(m.Begin.FinalLSN), Commit: m.Begin.FinalLSN}
-		s.checkRollback()
+		if err := s.checkRollback(); err != nil {
+			return err
+		}
 		if s.renumbered != nil && s.renumbered.Has(s.at.Commit) {
 			s.at.Index = renumberedIndex
 		}

@@ -1,10 +1,16 @@
 package pipeline
 
 import (
+	"context"
+	"time"
+
 	"github.com/nats-io/nuid"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -14,11 +20,33 @@ const (
 
 // checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were
 // restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the
-// bridge only reports it.
-func (s *receiver) checkRollback() {
-	if s.at.Compare(s.storedUpTo) <= 0 && s.begin.CommitTime.After(s.storedBefore) && !s.rolledBack.Swap(true) {
-		s.log.Error(rollbackWhy, "from", s.at.String(), "up_to", s.storedUpTo.String(), "hint", rollbackHint)
+// bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again.
+func (s *receiver) checkRollback() error {
+	if s.at.Compare(s.storedUpTo) > 0 || !s.begin.CommitTime.After(s.storedBefore) || s.rolledBack.Swap(true) {
+		return nil
 	}
+	s.log.Error(rollbackWhy, "from", s.at.String(), "up_to", s.storedUpTo.String(), "hint", rollbackHint)
+	return s.recordSkipped(s.begin.CommitTime)
+}
+
+// recordSkipped opens a gap for the rows that were committed from a time until now. The transaction ids of the checkpoint belong to the
+// lost history, so the gap has no floor.
+func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	sql, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	gap := &missing.Gap{Why: "PostgreSQL was probably restored", Since: since}
+	if err := gap.End(ctx, sql); err != nil {
+		return err
+	}
+	if err := s.Resources.Source.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+		return err
+	}
+	return s.Resources.ShowGap(ctx)
 }
 
 // reportRollback reports a rollback, and has each table copied once, because its changes were skipped too.

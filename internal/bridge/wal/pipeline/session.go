@@ -259,6 +259,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, history.CoveredBefore(&s.saved)
+	s.receiver.recordSkipped = func(since time.Time) error { return s.recordSkipped(ctx, since) }
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
 	}
