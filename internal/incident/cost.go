@@ -102,6 +102,9 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
+	if s.Gap != "" && s.Slot != Polled && o.Missing > 0 && st.Trimmed && !st.Consumed && !st.Emptied {
+		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "rows of " + o.Table + " that were published although they are in the gap, if the stream no longer has their messages"})
+	}
 	if s.Slot == Polled && (o.Pending > 0 || !o.Kept) && (st.Consumed || st.Trimmed || st.Emptied || st.Missing || s.diverges(BucketLost)) {
 		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
 	}

@@ -53,7 +53,6 @@ type recovery struct {
 // recover does what an operator does who knows no other command.
 func (s *system) recover() *recovery {
 	s.markKept()
-	s.markConfirmed()
 	r := &recovery{
 		uncounted: map[string]bool{}, twice: map[string]int{}, unexamined: map[string]int{}, doneBefore: map[string]int{},
 		witnessed: s.witnessed, hadCheckpoint: s.hasKey(checkpoints, env.Source),

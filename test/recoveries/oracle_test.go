@@ -16,6 +16,9 @@ import (
 // settleTimeout is how long the bridge may take for the last rows. A poller may first have to wait for the lease of a killed one.
 const settleTimeout = 40 * time.Second
 
+// lastSeconds is how far the record of what was published may lag behind.
+const lastSeconds = 10 * time.Second
+
 // check ends the writing, and compares the record with the announcements.
 func (s *system) check(r *recovery) {
 	s.app.stop()
@@ -170,7 +173,7 @@ func (s *system) doubles(r *recovery) (faults []string) {
 }
 
 // repetitions returns the tables of which more was delivered again than was announced. A repeat needs a number in the plan, unless
-// it is sent in the ordinary way, or the slot had not confirmed its first message.
+// it is sent in the ordinary way, or its first message is from the last seconds before the incidents, or later.
 func (s *system) repetitions(r *recovery) (faults []string) {
 	first, repeated := map[string]*message{}, map[string][]string{}
 	for _, m := range s.messages {
@@ -185,7 +188,7 @@ func (s *system) repetitions(r *recovery) (faults []string) {
 			first[what] = m
 			continue
 		}
-		recent := m.late == "" || !s.mode.Polls() && first[what].commit >= s.confirmed
+		recent := m.late == "" || !s.mode.Polls() && first[what].storedAt.After(s.struckAt.Add(-lastSeconds))
 		if (!recent || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
 			repeated[table] = append(repeated[table], what)
 		}

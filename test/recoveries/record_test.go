@@ -10,8 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
@@ -25,12 +23,12 @@ const foreignSubject = "outbox.other.x"
 type record struct {
 	rows      []*row // by number, from 1
 	messages  []*message
-	backedUp  int         // rows in the backup of PostgreSQL
-	recovered int         // rows that were committed when the recovery ended
-	planned   bool        // recover has printed a plan
-	restored  bool        // PostgreSQL was restored
-	readTo    uint64      // the last stream sequence that was read
-	confirmed decoder.LSN // of the slot, when it was last seen before the recovery
+	backedUp  int       // rows in the backup of PostgreSQL
+	recovered int       // rows that were committed when the recovery ended
+	planned   bool      // recover has printed a plan
+	restored  bool      // PostgreSQL was restored
+	readTo    uint64    // the last stream sequence that was read
+	struckAt  time.Time // when the first incident happened
 }
 
 // row is a row that was committed to an outbox.
@@ -66,7 +64,6 @@ type message struct {
 	destroyed bool            // an incident has removed it before its time
 	// unrecorded means that an incident has left no trace of it: it is gone, and neither the checkpoint nor the slot had passed it.
 	unrecorded bool
-	commit     decoder.LSN // zero if it was published from its table
 }
 
 func (s *system) markBackup() { s.backedUp = len(s.rows) }
@@ -132,8 +129,7 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 		}
 	}
 	m := &message{sequence: stored.Sequence, storedAt: stored.Time, id: stored.Header.Get("Nats-Msg-Id"), late: stored.Header.Get("Tidegate-Late")}
-	position, _ := event.ParsePosition(stored.Header.Get(event.HeaderPosition))
-	m.commit, m.resent = position.Commit, s.isResent(m)
+	m.resent = s.isResent(m)
 	s.messages = append(s.messages, m)
 	s.tell("  stored %d: %s %s %s", m.sequence, m.id, m.late, stored.Data)
 	if s.table && strings.HasPrefix(m.id, env.Source+"/"+piers+"/") {
@@ -167,15 +163,6 @@ func (s *system) observeDestruction() {
 	s.observeAll()
 	for _, m := range held {
 		m.destroyed = !m.held && !m.consumed
-	}
-}
-
-// markConfirmed notes how far the slot has come, if there is one.
-func (s *system) markConfirmed() {
-	for _, lsn := range testkit.Column[string](s, s.URL, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL") {
-		var err error
-		s.confirmed, err = decoder.ParseLSN(lsn)
-		s.must(err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package recoveries_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -221,7 +222,7 @@ func (s *system) strike(i incident) {
 	meets := i.meets[s.random.IntN(len(i.meets))]
 	cause := func() {
 		s.tell("incident: %s, with the bridges %s", i.name, meets)
-		s.markConfirmed()
+		s.struckAt = cmp.Or(s.struckAt, time.Now())
 		i.cause(s)
 		s.witnessed = s.hasWitness()
 		s.markUnrecorded()

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
@@ -280,7 +281,7 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 		return errorpolicy.FromNATS(err)
 	}
 	if (now == nil) != (a.found == nil) || now != nil && !now.WrittenAt.Equal(a.found.WrittenAt) {
-		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("accept divergence: the checkpoint was written in the meantime"), Hint: stopAll}
+		return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: %w", errWritten), Hint: stopAll}
 	}
 	if err := a.recordGap(ctx, gap); err != nil {
 		return err
@@ -294,6 +295,17 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	return errorpolicy.FromNATS(points.Save(ctx, a.Next))
 }
 
+var (
+	errWritten = errors.New("the checkpoint was written in the meantime")
+	errRunning = errors.New("a bridge is running")
+)
+
+// IsOvertaken reports whether Read or Apply has failed because a bridge took the slot after it was seen to be free.
+func IsOvertaken(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.Is(err, errWritten) || errors.Is(err, errRunning) || errors.As(err, &refusal) && refusal.Code == "55006" // object_in_use
+}
+
 const stopAll = "stop all instances of the bridge first"
 
 // checkFree returns an error if a process holds the slot.
@@ -302,7 +314,7 @@ func (a *Acceptance) checkFree(srv *slot.Server) error {
 		return nil
 	}
 	return &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: slot %s is held by pid %d: a bridge is running", a.source.Slot.Slot, srv.Slot.ActivePID),
+		Code: exitcode.Usage, Err: fmt.Errorf("accept divergence: slot %s is held by pid %d: %w", a.source.Slot.Slot, srv.Slot.ActivePID, errRunning),
 		Hint: stopAll,
 	}
 }

@@ -37,7 +37,7 @@ func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 	for !r.Blocked() {
 		again, err := r.carryOut(ctx, &done)
 		stuck := isStuck(err) && r.State.Slot == incident.Free
-		if !again && !stuck {
+		if !again && !stuck && !r.isOvertaken(err) {
 			done.Done = err == nil && !r.Has(incident.FixTable)
 			return done, errorpolicy.ToExit(err)
 		}

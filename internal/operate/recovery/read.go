@@ -40,10 +40,11 @@ type Recovery struct {
 	*incident.Plan
 	State incident.State
 
-	o        Options
-	verifier *verify.Verifier
-	accepted *accept.Acceptance
-	memory   missing.Memory // so that each stream is read once
+	o         Options
+	verifier  *verify.Verifier
+	accepted  *accept.Acceptance
+	memory    missing.Memory // so that each stream is read once
+	overtaken int            // see isOvertaken
 }
 
 // Read inspects the source, counts the rows that its streams lack, and makes the plan. It changes nothing. Errors are
@@ -74,15 +75,28 @@ func (r *Recovery) Close() {
 func (r *Recovery) read(ctx context.Context, stuck bool) error {
 	for try := 1; ; try++ {
 		err := r.readOnce(ctx, stuck)
+		if r.isOvertaken(err) {
+			continue
+		}
 		if !errors.Is(err, verify.ErrNoBridge) { // it held the slot only for a moment, as one does that ends at each start
 			return err
 		}
-		if try == 2 {
+		if try >= 2 {
 			r.State.Rival = "stop the bridge: it takes slot " + r.State.SlotName + " again and again, and publishes nothing; its log says why"
 			r.Plan = incident.Make(&r.State)
 			return nil
 		}
 	}
+}
+
+// isOvertaken reports whether to look again, because a supervisor has started a bridge meanwhile. It does so only a few times.
+func (r *Recovery) isOvertaken(err error) bool {
+	const most = 5
+	if !accept.IsOvertaken(err) {
+		return false
+	}
+	r.overtaken++
+	return r.overtaken <= most
 }
 
 func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
