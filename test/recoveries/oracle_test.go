@@ -16,8 +16,8 @@ import (
 // settleTimeout is how long the bridge may take for the last rows. A poller may first have to wait for the lease of a killed one.
 const settleTimeout = 40 * time.Second
 
-// lastSeconds is how far the record of what was published may lag behind.
-const lastSeconds = 10 * time.Second
+// recordLag is how far the record of what was published may lag behind.
+const recordLag = 10 * time.Second
 
 // check ends the writing, and compares the record with the announcements.
 func (s *system) check(r *recovery) {
@@ -188,7 +188,7 @@ func (s *system) repetitions(r *recovery) (faults []string) {
 			first[what] = m
 			continue
 		}
-		recent := m.late == "" || !s.mode.Polls() && first[what].storedAt.After(s.struckAt.Add(-lastSeconds))
+		recent := m.late == "" || !s.mode.Polls() && first[what].storedAt.After(s.struckAt.Add(-recordLag))
 		if (!recent || !r.uncounted[table]) && !slices.Contains(repeated[table], what) {
 			repeated[table] = append(repeated[table], what)
 		}
