@@ -77,7 +77,7 @@ func TestClientsOfOneSessionKeepTheirSettings(t *testing.T) {
 }
 
 func TestMigrationsShareOneSession(t *testing.T) {
-	direct := testkit.SharedPostgres(t).PlainDatabase(t)
+	direct := testkit.SharedPostgres(t).Database(t)
 	pooled := testkit.PgBouncer(t, direct, "default_pool_size = 1")
 	var all sync.WaitGroup
 	for range 3 {

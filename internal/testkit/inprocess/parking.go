@@ -20,7 +20,7 @@ type Parking struct {
 // NewParking creates the outboxes of the migrations in a new database of pg. It starts no bridge.
 func NewParking(t *testing.T, pg *testkit.PG) *Parking {
 	t.Helper()
-	p := &Parking{Parking: env.NewParking(t, pg.PlainDatabase(t), LeastPrivilegeNATS(t))}
+	p := &Parking{Parking: env.NewParking(t, pg.Database(t), LeastPrivilegeNATS(t))}
 	if _, err := migrations.Up(t.Context(), p.URL, migrations.Options{}); err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ func newTestReceiver(t *testing.T) *testReceiver {
 		out: inflight.NewQueue(), routed: inflight.NewQueue(), budget: inflight.NewBudget(1 << 20), pool: new(inflight.Pool), metrics: metrics.New("s"),
 		log: discard, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
 	}
-	s.geometry = inflight.NewTxGeometry(s.budget)
+	s.geometry, s.storedBefore = inflight.NewTxGeometry(s.budget), time.Unix(2, 0) // after each commit
 	return &testReceiver{receiver: s, t: t, lsn: 0x1000, last: new(decoder.Message)}
 }
 
