@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -61,10 +63,11 @@ func (s *system) recover() *recovery {
 	testkit.Eventually(s, 2*timeout, func() bool {
 		s.announce(r)
 		if kill {
-			kill = !s.killRecovery()
+			kill = !s.killRecovery(r)
 			s.announce(r)
 		}
 		code, p := s.runRecover("--yes")
+		r.add(p) // a bridge may have changed the state since the dry run
 		if code == 0 && !p.Done {
 			s.Error("recover --yes ends with 0, but is not done")
 		}
@@ -136,6 +139,11 @@ func (s *system) announce(r *recovery) {
 	if code == exitToDo && len(p.Steps) == 0 {
 		s.Errorf("recover ends with %d, and has no steps", code)
 	}
+	r.add(p)
+}
+
+// add adds the announcements of a plan.
+func (r *recovery) add(p *plan) {
 	r.lost = append(r.lost, p.Lost...)
 	raise(r.twice, p.Twice)
 	for _, a := range p.Twice {
@@ -232,7 +240,7 @@ func (s *system) runJSON(result any, command ...string) (code int) {
 }
 
 // killRecovery kills recover --yes at a line of its output. It returns false if the command only asks for a person.
-func (s *system) killRecovery() bool {
+func (s *system) killRecovery(r *recovery) bool {
 	s.tell("tidegate recover --yes")
 	p := s.Program.Start(s, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config, Env: s.Env})
 	lines := func() int {
@@ -251,6 +259,12 @@ func (s *system) killRecovery() bool {
 	}
 	code := p.Wait(s, timeout)
 	s.tell("exit code %d\n%s", code, p.Log())
+	printed := &plan{}
+	for _, found := range regexp.MustCompile(`(\d+) rows? of (\S+), under the same message id`).FindAllStringSubmatch(p.Log(), -1) {
+		rows, _ := strconv.Atoi(found[1])
+		printed.Twice = append(printed.Twice, announcement{Table: found[2], Rows: rows})
+	}
+	r.add(printed)
 	if code > 0 && code != exitToDo {
 		s.Fatalf("recover --yes ends with %d:\n%s", code, p.Log())
 	}
