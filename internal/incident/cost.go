@@ -98,6 +98,8 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
 	case s.All:
 		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")
+	case st.InDoubt && !s.Dismiss:
+		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since. --dismiss leaves them out")
 	case !s.Dismiss:
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}

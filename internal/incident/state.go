@@ -75,6 +75,8 @@ type Stream struct {
 	Create   bool // the configuration lets the bridge create it
 	// Emptied means that the stream has lost messages, which consumers may have read before.
 	Emptied bool
+	// InDoubt means that the open gap concerns what it may have lost, even if nothing shows when.
+	InDoubt bool
 	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
 	Consumed bool
 	Trimmed  bool // it has removed older messages

@@ -149,6 +149,9 @@ func (a *Acceptance) readStreams(ctx context.Context) error {
 		}
 		s.Missing, s.Trimmed, s.Consumed = st == nil, state.First > 1, st != nil && st.Retention != jetstream.LimitsPolicy
 		s.Emptied = a.whole != nil && !a.whole.Losses[sc.Name].Since.IsZero() || open != nil && !open.Losses[sc.Name].Since.IsZero()
+		if open != nil {
+			_, s.InDoubt = open.Losses[sc.Name]
+		}
 		if state.Messages > 0 {
 			s.FirstAt = state.FirstAt
 		}
