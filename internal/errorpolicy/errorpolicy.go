@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -16,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
-	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
 // These errors end a session. The next session resolves them.
@@ -81,20 +79,6 @@ func ToExit(err error) error {
 	return &exitcode.Error{Code: code, Err: err, Hint: cmp.Or(hint, "try again, or run tidegate doctor")}
 }
 
-// Policy is Fatal for consecutive sessions. It allows one retry after errors that may be accidental: malformed bytes may have
-// been damaged in transit, and a walsender that does not hold the slot may have ended while it was inspected.
-type Policy struct{ doubtful bool }
-
-// Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process.
-func (p *Policy) Fatal(err error) error {
-	again := p.doubtful
-	p.doubtful = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
-	if p.doubtful && !again {
-		return nil
-	}
-	return Fatal(err)
-}
-
 // The values of the label side of tidegate_reconnects_total.
 const (
 	SidePostgres = "postgres"
@@ -112,7 +96,7 @@ func Reason(err error) (side, reason string) {
 		return SidePostgres, "frozen"
 	case errors.Is(err, ErrConcurrentStart), is[*slot.ActiveError](err), IsConflict(err):
 		return SidePostgres, "taken"
-	case is[NATSError](err):
+	case is[NATSError](err), isAnswerOfNATS(err), IsNotCovered(err):
 		_, reason = publish.Classify(err)
 		return SideNATS, reason
 	}

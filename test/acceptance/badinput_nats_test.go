@@ -82,34 +82,6 @@ func TestUnsuitableStreamIsRefusedBeforeTheSlotIsCreated(t *testing.T) {
 	s.wantRecovery(t, change{"TIDEGATE_SLOT_SNAPSHOT": "publish"})
 }
 
-// TestRemovedStreamSubjectIsDrift removes the outbox's subjects from the stream while rows are published.
-func TestRemovedStreamSubjectIsDrift(t *testing.T) {
-	t.Parallel()
-	s := sharedSystem(t)
-	p := s.startWith(t, change{"TIDEGATE_PUBLISH_ACK_TIMEOUT": "300ms"})
-	s.insert(t, 3)
-	s.awaitStored(t, 20*time.Second)
-	narrow := func(subjects ...string) {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		stream, err := s.js.Stream(ctx, "OUTBOX")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := stream.CachedInfo().Config
-		c.Subjects = subjects
-		if _, err := s.js.UpdateStream(ctx, c); err != nil {
-			t.Fatal(err)
-		}
-	}
-	narrow("outbox.nothing.*")
-	s.insert(t, 2)
-	code := p.Wait(t, 30*time.Second)
-	refusal{exitcode.Drift, []string{"stream OUTBOX", "outbox."}, "nats stream edit OUTBOX"}.check(t, code, p.Log())
-	narrow("outbox.*.*")
-	s.wantRecovery(t, nil)
-}
-
 func TestServerWithoutJetStreamIsRefused(t *testing.T) {
 	t.Parallel()
 	s := sharedSystem(t)

@@ -297,34 +297,3 @@ func TestNothingIsConfirmedAfterAnUncommittedPublicationChange(t *testing.T) {
 	testkit.Exec(t, d.url, insertRow)
 	d.wantDrift(t, before, "does not publish inserts")
 }
-
-// A stream that no longer covers the subject does not acknowledge, just like one that is electing a leader.
-func TestNarrowedStreamSubjectsStopTheBridge(t *testing.T) {
-	t.Parallel()
-	d := newDriftEnv(t, inprocess.OutboxTable)
-	narrow := func(subjects ...string) {
-		st, err := d.js.Stream(t.Context(), "OUTBOX")
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg := st.CachedInfo().Config
-		cfg.Subjects = subjects
-		if _, err := d.js.UpdateStream(t.Context(), cfg); err != nil {
-			t.Fatal(err)
-		}
-	}
-	st, err := d.js.Stream(t.Context(), "OUTBOX")
-	if err != nil {
-		t.Fatal(err)
-	}
-	whole := st.CachedInfo().Config.Subjects
-	narrow("elsewhere")
-	before := d.execInTx(t, insertRow)
-	d.wantDrift(t, before, "OUTBOX")
-	narrow(whole...)
-	d.run(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, d.js, "OUTBOX") == 2 }, "the row is stored")
-	if err := d.End(t); err != nil {
-		t.Fatal(err)
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -24,7 +25,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
-	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -37,6 +37,7 @@ type Relay struct {
 	lastReport slotReport
 	unsent     unsentWatch
 	polled     poller.Streams
+	began      atomic.Bool // a session has begun to publish, or to stand by, since the last error
 
 	replay       *oldrows.ReplayOptions // nil if this is not a replay
 	replaySeenAt time.Time              // when the replay that this instance stands by for last wrote its checkpoint
@@ -62,6 +63,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src)}
 	b.lastReport.rounds, b.unsent.rounds = newRounds(), newRounds()
 	b.Resources.Began = func() { // the slot may have been reported as free or missing
+		b.began.Store(true)
 		b.lastReport.outdated()
 		b.unsent.outdated()
 	}
@@ -129,6 +131,9 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return stopped(err)
 		}
+		if b.began.Swap(false) && !b.oneShot && b.replay == nil { // a command reports its errors at once
+			judge.Running()
+		}
 		if errors.Is(err, pipeline.ErrReplayed) {
 			if b.replay.Missing == 0 {
 				return nil
@@ -160,7 +165,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		}
 		b.Resources.Health.Report(health.ProblemSession, err.Error())
 		log := b.Resources.Log
-		if hint := publish.Explain(err); side == string(errorpolicy.SideNATS) && hint != "" {
+		if hint := errorpolicy.WaitingHint(err); hint != "" {
 			log = log.With("hint", hint)
 		}
 		log.Warn("session failed; retrying", "error", err, "retry_in", delay.Round(time.Millisecond).String())

@@ -23,6 +23,7 @@ var errStartAgain = errors.New("start again")
 func (b *Relay) standBy(ctx context.Context) error {
 	b.Resources.Metrics.Active.Set(0)
 	b.Resources.Health.Clear(health.ProblemSession)
+	b.began.Store(true)
 	last := 0
 	err := slot.WaitFree(ctx, b.Resources.Source.Slot, func(h slot.Holder) {
 		b.Resources.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))

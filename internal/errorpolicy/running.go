@@ -1,0 +1,120 @@
+package errorpolicy
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+	"github.com/tidegate-cdc/tidegate/slot/wire"
+)
+
+// Policy judges the errors of consecutive sessions. Until the bridge is running, it is Fatal, so that a wrong set-up fails at once. From then
+// on, an error of a server or of the network ends the process only if waiting cannot help. docs/operations.md lists those errors.
+type Policy struct {
+	running   bool
+	doubtful  bool // the last error may have been accidental
+	uncovered bool // a stream has lost a subject since the last session began to publish
+}
+
+// Running records that the bridge has begun to publish, or to stand by.
+func (p *Policy) Running() { p.running, p.uncovered = true, false }
+
+// Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process. It allows one retry after errors that
+// may be accidental: malformed bytes may have been damaged in transit, and a walsender that does not hold the slot may have ended while it
+// was inspected.
+func (p *Policy) Fatal(err error) error {
+	again := p.doubtful
+	p.doubtful = errors.Is(err, wire.ErrMalformed) || errors.Is(err, decoder.ErrMalformed) || errors.Is(err, slot.ErrNotHeld)
+	if p.doubtful && !again {
+		return nil
+	}
+	p.uncovered = p.uncovered || IsNotCovered(err)
+	fatal := Fatal(err)
+	if fatal == nil || p.running && p.mayPass(err, exitcode.Code(fatal)) {
+		return nil
+	}
+	return fatal
+}
+
+// mayPass reports whether an error for which Fatal has an exit code may pass by itself. A session can end with several errors, so each
+// reason to end is looked for first.
+func (p *Policy) mayPass(err error, code int) bool {
+	switch {
+	case IsCoded(err), IsLost(err), IsDrift(err):
+		return false
+	case code == exitcode.Postgres:
+		return mayPassInPostgres(err)
+	case code == exitcode.NATS:
+		return p.mayPassInNATS(err)
+	case code == exitcode.Drift:
+		return IsNotCovered(err) && !IsSchema(err)
+	}
+	return code == exitcode.Unexpected && isAnswerOfNATS(err)
+}
+
+// lastingStates returns the SQLSTATEs that end a running bridge.
+func lastingStates() []string {
+	return []string{
+		"42501",                   // the role lacks a privilege
+		"3F000", "42P01", "42703", // a schema, table or column does not exist
+		"22021", "22P05", // a value cannot be converted to UTF-8
+		"58P01", // a file is missing, such as WAL that the slot needs
+	}
+}
+
+func mayPassInPostgres(err error) bool {
+	var (
+		server  *pgconn.PgError
+		refused *slot.RefusedError
+	)
+	switch {
+	case errors.As(err, &server):
+		return !slices.Contains(lastingStates(), server.Code)
+	case errors.As(err, &refused): // without a cause, one of our own checks has failed
+		return refused.Err != nil || refused.Check == slot.CheckServer || IsSynchronous(err)
+	}
+	return !is[*slot.CreateTimeoutError](err)
+}
+
+func (p *Policy) mayPassInNATS(err error) bool {
+	var stream *publish.StreamError
+	_, reason := publish.Classify(err)
+	switch {
+	case is[*publish.RefusedError](err), is[*publish.CheckpointError](err), reason == publish.ReasonLost, reason == publish.ReasonPermission:
+		return false
+	case errors.As(err, &stream): // without a cause, the stream's settings are unfit
+		return stream.Err != nil || p.uncovered
+	}
+	return isAnswerOfNATS(err)
+}
+
+func isAnswerOfNATS(err error) bool {
+	return is[*publish.AckError](err) || is[jetstream.JetStreamError](err) || errors.Is(err, publish.ErrNotAck)
+}
+
+// IsSynchronous reports whether the bridge's walsender would count as a synchronous standby.
+func IsSynchronous(err error) bool {
+	var refused *slot.RefusedError
+	return errors.As(err, &refused) && refused.Check == slot.CheckSynchronous
+}
+
+// WaitingHint returns what an operator can do about an error that a running bridge waits out, or "".
+func WaitingHint(err error) string {
+	switch side, _ := Reason(err); {
+	case IsSynchronous(err):
+		return "the bridge stays disconnected meanwhile. Patroni sets * while it has no synchronous replica: bring one back. Otherwise name the real standbys"
+	case IsNotCovered(err):
+		return "if a controller such as NACK or Terraform owns the stream, add the subject to its list: see docs/high-availability.md"
+	case side == SideNATS:
+		return publish.Explain(err)
+	case slot.Transient(err):
+		return ""
+	}
+	return slot.Explain(err)
+}
