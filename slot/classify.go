@@ -164,17 +164,9 @@ func transientCode(code string) bool {
 	return strings.HasPrefix(code, "08") || strings.HasPrefix(code, "57P") || strings.HasPrefix(code, "53")
 }
 
-// poolerOutage matches the messages of a PgBouncer that is full, is stopping, or cannot reach the server. All of its errors have the
-// same SQLSTATE.
-var poolerOutage = regexp.MustCompile(`^(\w+_timeout|(query|connect|idle transaction|transaction) timeout)|server conn crashed|` +
-	`server login has been failing|cannot connect|connect failed|no more connections allowed|client connections exceeded|shutting down|` +
-	`is disabled|does not allow connections|database (removed|configuration changed)|pause mode|the database system is|` +
-	`server connection closed|server DNS lookup failed|server (idle timeout|lifetime over|got dirty)|connect string changed|` +
-	`(send|response from) (auth_query|login query)`)
-
 // transientInPooler reports whether a pooler has no session to offer for now, or has begun to lead to a standby.
 func transientInPooler(pe *pgconn.PgError) bool {
-	return pe.Code == "08P01" && poolerOutage.MatchString(pe.Message) ||
+	return pgsession.PoolerIsOut(pe) ||
 		pe.Code == "0A000" && strings.Contains(pe.Message, "read-write mode during recovery")
 }
 

@@ -41,9 +41,9 @@ func (c *Config) Login(ctx context.Context, url string, connect func(url string)
 	}
 	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
 	switch {
-	case err == nil:
+	case err == nil, ctx.Err() == nil && !login.NeedsSecret(err): // an outage between two refusals does not count as refused time
 		c.credentials.refusals.Accepted(url)
-	case login.IsRefusal(err) && (url == c.Postgres.URL || url == c.Postgres.ReplicationURL): // the primary stands in for lookup_url
+	case login.NeedsSecret(err) && (url == c.Postgres.URL || url == c.Postgres.ReplicationURL): // the primary stands in for lookup_url
 		c.credentials.refusals.Refused(url, c.postgresLimit(url), exitcode.Postgres, err)
 	}
 	return err

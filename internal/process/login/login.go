@@ -31,9 +31,15 @@ func Retry(ctx context.Context, isRefusal func(error) bool, try func() error) er
 
 // LapsedError means that a login that has worked in this process fails now. It counts as an outage: it is a net.Error, and does not
 // wrap its cause, which would count as permanent.
-type LapsedError struct{ cause string }
+type LapsedError struct {
+	cause  string
+	secret bool // see NeedsSecret
+}
 
 func (e *LapsedError) Error() string {
+	if !e.secret {
+		return "the login to PostgreSQL no longer works: " + e.cause
+	}
 	return "the login to PostgreSQL no longer works; renew the password or certificate: " + e.cause
 }
 

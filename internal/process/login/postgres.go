@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -53,7 +54,7 @@ func (p *Postgres) Do(ctx context.Context, name string, current func() Credentia
 		err = fmt.Errorf("%w; %w", err, c.Outdated)
 	}
 	if _, worked := p.worked.Load(name); worked {
-		return &LapsedError{err.Error()}
+		return &LapsedError{err.Error(), NeedsSecret(err)}
 	}
 	return err
 }
@@ -126,12 +127,22 @@ func withoutURL(err error) error {
 	return unavailable(why, "check the files that postgres.url names")
 }
 
-// poolerRefusal matches the messages with which poolers refuse a login. They have no SQLSTATE of their own. PgBouncer also reports
-// a "config error" if it loses the server while it looks the password up.
-var poolerRefusal = regexp.MustCompile(`(?i)authentication|password|login|bouncer config error`)
-
-// IsRefusal reports whether Do has failed for its credentials.
-func IsRefusal(err error) bool { return IsLapsed(err) || isRefusal(err) }
+// NeedsSecret reports whether Do has failed in a way that another secret may end. No secret helps against a rule of pg_hba.conf.
+func NeedsSecret(err error) bool {
+	var (
+		lapsed *LapsedError
+		server *pgconn.PgError
+	)
+	switch {
+	case errors.As(err, &lapsed):
+		return lapsed.secret
+	case !isRefusal(err):
+		return false
+	case errors.As(err, &server):
+		return strings.HasPrefix(server.Code, "28") && !strings.Contains(server.Message, "pg_hba.conf") || pgsession.PoolerRefusesSecret(server)
+	}
+	return true
+}
 
 // isRefusal reports whether another password or certificate may help.
 func isRefusal(err error) bool {
@@ -143,7 +154,7 @@ func isRefusal(err error) bool {
 	case !errors.As(err, &connect):
 		return errors.Is(err, errUnavailable)
 	case errors.As(err, &server):
-		return strings.HasPrefix(server.Code, "28") || (server.Code == "08P01" || server.Code == "XX000") && poolerRefusal.MatchString(server.Message)
+		return strings.HasPrefix(server.Code, "28") || pgsession.PoolerRefusesLogin(server)
 	}
 	return isTLSRefusal(err)
 }
