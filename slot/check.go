@@ -39,7 +39,7 @@ func (s *Server) Problems(c Config) (all []error) {
 		all = append(all, &RefusedError{
 			Check: CheckSynchronous,
 			Seen:  fmt.Sprintf("it is %q, which matches the bridge's application_name %s: commits would wait for NATS", s.SynchronousNames, AppName(c.Slot)),
-			Fix:   "ALTER SYSTEM SET synchronous_standby_names = '<the names of the real standbys>'; SELECT pg_reload_conf()",
+			Fix:   "ALTER SYSTEM SET synchronous_standby_names = '<the names of the real standbys>'; SELECT pg_reload_conf(). Under Patroni, bring a synchronous replica back instead",
 		})
 	}
 	if s.Slot != nil {

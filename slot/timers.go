@@ -197,8 +197,9 @@ func (s *Stream) status(now time.Time, reply bool) error {
 			return err
 		}
 	}
-	write, flush, apply := s.pos.Status()
-	s.out = appendStatus(s.out[:0], write, flush, apply, now, reply)
+	// What was only received is not reported as written. With synchronous_commit = remote_write, that could release a waiting commit.
+	_, flush, apply := s.pos.Status()
+	s.out = appendStatus(s.out[:0], flush, flush, apply, now, reply)
 	_ = s.conn.SetWriteDeadline(now.Add(writeTimeout))
 	if _, err := s.conn.Write(s.out); err != nil {
 		return fmt.Errorf("send status: %w", err)

@@ -40,6 +40,7 @@ type Monitor struct {
 	lastGood         Point             // the start of the last check that found no change
 	confirmedAtStart decoder.LSN       // the slot's confirmed_flush_lsn when the session began
 	createdAt        map[string]string // by table: the column with the creation time of its rows
+	held             *heldCheck        // see verifyReplicated
 	warned           [][2]string       // the tables and columns that warnUnsent has logged
 
 	verified atomic.Pointer[Catalog]
@@ -96,6 +97,7 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	}
 	defer m.release()
 	m.verified.Store(nil)
+	m.held = nil
 	if server := fmt.Sprintf("%s/%d", srv.SystemID, srv.DatabaseOID); m.server != server {
 		m.server, m.baseline, m.last, m.lastGood = server, nil, nil, Point{}
 	}
@@ -131,7 +133,7 @@ func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
 	return nil
 }
 
-// check compares once. If it returns nil, everything before its start may be confirmed. A *slot.DriftError in an *exitcode.Error
+// check compares once. If it returns nil, everything before its start may be confirmed once it is replicated. A *slot.DriftError in an *exitcode.Error
 // is drift. Any other error leaves the result unknown.
 func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -156,10 +158,14 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	if m.lastGood == (Point{}) {
 		m.lastGood = Point{now.At, now.LSN}
 	}
+	waiting, err := m.readWaiting(ctx, sql)
+	if err != nil {
+		return err
+	}
 	if now.Open(last) {
 		return errAltering
 	}
-	return m.verify(now, horizon)
+	return m.verifyReplicated(&heldCheck{now, horizon, waiting})
 }
 
 // compare returns an error if a change leaves rows out or may have done so. Rows of a table
@@ -212,7 +218,7 @@ func (m *Monitor) Check(ctx context.Context) error {
 // watchEvery is the interval of checks in Watch.
 const watchEvery = time.Second
 
-// Watch checks when due returns true, at most once a second, until ctx ends, a check finds drift, or due returns an error. Other
+// Watch checks when due returns true, at most once a second, until ctx ends, a check finds drift or a synchronous bridge, or due returns an error. Other
 // outcomes are passed to report.
 func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report func(error)) error {
 	defer m.Disconnect()
@@ -238,7 +244,7 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errorpolicy.IsDrift(err):
+		case errorpolicy.IsDrift(err), errorpolicy.IsSynchronous(err):
 			return err
 		case err != nil && !failed:
 			m.source.Log.Warn("drift check failed; nothing is confirmed", "error", err)
