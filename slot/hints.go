@@ -90,7 +90,7 @@ var serverHints = []serverHint{
 	{"55000", "requires a database connection", fixDirect},
 	{"55000", "recovery is in progress", "this server is a standby: list the primary in postgres.url"},
 	{"55000", "synchronized", "this server is a standby whose slot is synchronized from the primary: list the primary in postgres.url"},
-	{"0A000", "", "this server is a standby: list the primary in postgres.url"},
+	{"0A000", "recovery", "this server is a standby: list the primary in postgres.url"},
 	{"42501", "output plugin", "output_plugin_libraries does not allow pgoutput: add it (the default includes it)"},
 	{"42501", "permission denied for database", "GRANT CONNECT ON DATABASE <database> TO <role>; creating a publication also needs GRANT CREATE"},
 	{"42501", "must be owner of table", "run CREATE PUBLICATION as the table's owner, or grant the owner's role to this one"},

@@ -2,14 +2,17 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // NewGuard returns a guard that has seen no server yet.
@@ -21,7 +24,25 @@ func (s *Source) NewGuard() *owner.Guard {
 func (s *Source) ReadServer(ctx context.Context, sql *pgx.Conn) (owner.Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
-	return owner.Read(ctx, sql, !s.Polls())
+	here, err := owner.Read(ctx, sql)
+	if err == nil && !s.Polls() {
+		here.Timeline, err = s.readTimeline(ctx, sql)
+	}
+	return here, err
+}
+
+// readTimeline returns the timeline of a primary, or 0. If the server refuses the function for that, as Aurora is reported to, it asks a
+// replication connection, which takes one of the server's walsenders for a moment.
+func (s *Source) readTimeline(ctx context.Context, sql *pgx.Conn) (timeline uint32, err error) {
+	err = sql.QueryRow(ctx, "SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END").Scan(&timeline)
+	if !errors.As(err, new(*pgconn.PgError)) {
+		return timeline, err
+	}
+	stream, err := slot.Connect(ctx, s.Slot)
+	if err != nil {
+		return 0, err
+	}
+	return stream.System().Timeline, stream.Close()
 }
 
 // FindRival is Guard.Check, with a line in the log if it has to wait.

@@ -2,6 +2,8 @@ package relay
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -30,6 +32,11 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = poller.Run(ctx, b.Resources, &b.polled)
 	}
 	b.polled.Save(ctx, b.Resources, err)
+	if errors.Is(err, context.Canceled) && b.Resources.Link.State().Up {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = b.Resources.Guard.Release(ctx, b.Resources.Conn) // otherwise the next start may wait for some seconds
+	}
 	return err
 }
 

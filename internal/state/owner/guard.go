@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -78,7 +79,7 @@ const Separate = "give it a source.name, streams and NATS credentials of its own
 
 // Hint returns what to change.
 func (e *RivalError) Hint() string {
-	return "if this is another database, such as a copy of production, " + Separate + ". If it replaces the other server, stop the bridge there first"
+	return "if this is another database, such as a copy of production, " + Separate + ". If it replaces the other server, first stop all instances that use that one, which a rolling update does not do"
 }
 
 // Exit returns the error with its exit code.
@@ -99,7 +100,7 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 		lease = pollLease
 	}
 	left := min(lease, lease-time.Since(first.At))
-	if left < -clockDoubt {
+	if left < -clockDoubt || here.Succeeds(&first.Server) {
 		g.outlive(first)
 		return nil, nil
 	}
@@ -190,6 +191,21 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 			return true, err
 		}
 	}
+}
+
+// Release notes in the claim of a polling source that this process has stopped cleanly, if the claim is its own.
+func (g *Guard) Release(ctx context.Context, conn *publish.Conn) error {
+	var last claim
+	m, err := get(ctx, conn, parking.OwnerKey(g.Source), &last)
+	if host, _ := os.Hostname(); m == nil || last.Bridge != host || !g.Reached(&last.Server) {
+		return err
+	}
+	last.Stopped = true
+	data, err := json.Marshal(last)
+	if err == nil {
+		_, err = conn.Put(ctx, parking.OwnerKey(g.Source), data, m.Seq)
+	}
+	return err
 }
 
 // hasOutlived reports whether Check has seen a claim expire.

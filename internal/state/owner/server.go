@@ -20,27 +20,28 @@ type Server struct {
 	Started  time.Time `json:"started"`
 	OID      uint32    `json:"oid"`
 	Timeline uint32    `json:"timeline,omitempty"` // only with a slot
+	Stopped  bool      `json:"stopped,omitempty"`  // in a claim: its bridge has stopped cleanly
 
-	// These are for people.
 	Database string `json:"database"`
 	Address  string `json:"address"` // as the bridge has reached it
 	Bridge   string `json:"bridge"`  // the host name of the bridge
 }
 
-// Read returns the server of a connection. Only a primary has a timeline to read.
-func Read(ctx context.Context, sql *pgx.Conn, withTimeline bool) (s Server, err error) {
-	timeline := "0"
-	if withTimeline {
-		timeline = "CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END"
-	}
-	err = sql.QueryRow(ctx, "SELECT pg_postmaster_start_time(), oid, datname, "+timeline+" FROM pg_database WHERE datname = current_database()").
-		Scan(&s.Started, &s.OID, &s.Database, &s.Timeline)
+// Read returns the server of a connection, without its timeline.
+func Read(ctx context.Context, sql *pgx.Conn) (s Server, err error) {
+	err = sql.QueryRow(ctx, "SELECT pg_postmaster_start_time(), oid, datname FROM pg_database WHERE datname = current_database()").Scan(&s.Started, &s.OID, &s.Database)
 	if err != nil {
 		return s, fmt.Errorf("read when the server was started: %w", err)
 	}
 	s.Started, s.Address = s.Started.UTC(), sql.PgConn().Conn().RemoteAddr().String()
-	s.Bridge, _ = os.Hostname() // it is only shown
+	s.Bridge, _ = os.Hostname() // without it, a start waits as it does on another host
 	return s, nil
+}
+
+// Succeeds reports whether a bridge at s is the one that has stopped cleanly at former, after a restart of the server. A copy of the
+// database has another address, or its bridge another host.
+func (s *Server) Succeeds(former *Server) bool {
+	return former.Stopped && s.Bridge != "" && s.Bridge == former.Bridge && s.Address == former.Address && s.OID == former.OID
 }
 
 // Is reports whether both are the same database of the same running server.

@@ -157,8 +157,13 @@ func (s *Session) finalCheckpoint(why error) error {
 	drifted := s.checkDriftLast(why)
 	now := time.Now()
 	c := s.nextCheckpoint(now)
+	stops := errors.Is(why, context.Canceled)
+	if here := s.Resources.Server; stops { // so that the next start need not wait, even if PostgreSQL has restarted
+		here.Stopped = true
+		c.checkpoint.Server = here.Encode()
+	}
 	kept := !c.catalog.Changed(s.catalog) || errors.Is(why, errorpolicy.ErrShutdown) // a new catalog must not delay PostgreSQL's shutdown
-	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept && s.TablesSaved() && (!s.horizonMoved() || !errors.Is(why, context.Canceled)) {
+	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept && s.TablesSaved() && !stops {
 		s.confirm()
 		return drifted
 	}
