@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -23,21 +25,31 @@ type StandbySlot struct {
 	Retained Number `json:"retained_bytes"`
 	// Doubt is why the slot may still be needed. It is "" if the slot is certainly left over.
 	Doubt string `json:"doubt,omitempty"`
+
+	confirmed decoder.LSN
+	copied    bool // it is a current copy of the primary's slot
 }
+
+// HasPatroni is an SQL condition: Patroni manages the server. It keeps a session open, whose name every role may see.
+const HasPatroni = `EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'Patroni' OR application_name LIKE 'Patroni %')`
 
 func (s StandbySlot) String() string {
 	return fmt.Sprintf("standby %s has a slot %s of its own, which retains %s of WAL there; the primary's slot of the same name cannot be copied to it",
 		s.Host, s.Slot, Size(s.Retained))
 }
 
-// Advice returns what to do. Its statement drops nothing on a primary.
+// Advice returns what to do. Its statement drops nothing on a primary, and no slot that has advanced since.
 func (s StandbySlot) Advice() string {
 	if s.Doubt != "" {
 		return fmt.Sprintf("find out what slot %s on %s is for: %s", s.Slot, s.Host, s.Doubt)
 	}
 	return fmt.Sprintf("it is left over, as after a switchover; run on %s: "+
-		"SELECT pg_drop_replication_slot('%s') WHERE pg_is_in_recovery()", s.Host, s.Slot)
+		"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE pg_is_in_recovery() AND slot_name = '%s' AND coalesce(confirmed_flush_lsn, '0/0') = '%s'",
+		s.Host, s.Slot, s.confirmed)
 }
+
+// copyLag is how much WAL a copy that Patroni or pg_failover_slots advances may be behind without being reported.
+const copyLag = 256 << 20
 
 // standbyTimeout bounds the look at one host.
 const standbyTimeout = 3 * time.Second
@@ -45,6 +57,17 @@ const standbyTimeout = 3 * time.Second
 // StandbySlots looks at each host in the connection string of primary, if it lists several. Each error in unseen names a host that could not
 // be read. If primary is a standby itself, nothing is found.
 func StandbySlots(ctx context.Context, primary *pgx.Conn, name string) (found []StandbySlot, unseen []error) {
+	found, unseen = readStandbys(ctx, primary, name)
+	return slices.DeleteFunc(found, func(s StandbySlot) bool { return s.copied }), unseen
+}
+
+// IsCopied reports whether a standby in the connection string of primary has a current copy of a slot.
+func IsCopied(ctx context.Context, primary *pgx.Conn, name string) bool {
+	found, _ := readStandbys(ctx, primary, name)
+	return slices.ContainsFunc(found, func(s StandbySlot) bool { return s.copied })
+}
+
+func readStandbys(ctx context.Context, primary *pgx.Conn, name string) (found []StandbySlot, unseen []error) {
 	hosts := eachHost(primary.Config())
 	if len(hosts) < 2 {
 		return nil, nil
@@ -103,12 +126,16 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 		return nil, err
 	}
 	const query = `SELECT coalesce((to_jsonb(s) ->> 'synced')::bool, false), active, coalesce(datoid, 0),
-		coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::float8 FROM pg_replication_slots s WHERE slot_name = $1`
-	var synced, active bool
+		coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::float8,
+		` + HasPatroni + ` OR EXISTS (SELECT FROM pg_settings WHERE name LIKE 'pg\_failover\_slots.%') FROM pg_replication_slots s WHERE slot_name = $1`
+	var active, managed bool
 	var database uint32
-	s := &StandbySlot{Host: address(c), Slot: name}
-	if err := conn.QueryRow(ctx, query, name).Scan(&synced, &active, &database, &s.Retained); err != nil || synced {
+	s := &StandbySlot{Host: address(c), Slot: name, confirmed: there.Slot.Confirmed}
+	if err := conn.QueryRow(ctx, query, name).Scan(&s.copied, &active, &database, &s.Retained, &managed); err != nil {
 		return nil, err
+	}
+	if s.copied {
+		return s, nil
 	}
 	switch {
 	case there.SystemID == "" || ours.SystemID == "":
@@ -119,6 +146,33 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 		s.Doubt = "a process is reading it"
 	case ours.Slot == nil:
 		s.Doubt = "the primary has no slot of that name"
+	default:
+		s.judge(ctx, c.ConnString(), ours.Slot, managed && !there.Slot.Lost())
 	}
 	return s, nil
+}
+
+// judge tells a slot that is left over from a copy. Patroni and pg_failover_slots do not mark their copies, but advance them. A slot that a
+// former primary has kept cannot be confirmed beyond the promotion of its successor. managed means that one of these programs runs there.
+func (s *StandbySlot) judge(ctx context.Context, url string, ours *slot.State, managed bool) {
+	advanced, err := isAfterPromotion(ctx, slot.Config{URL: url, Slot: s.Slot, Publication: s.Slot}, s.confirmed)
+	switch {
+	case (advanced || managed) && s.confirmed+copyLag >= ours.Confirmed:
+		s.copied = true
+	case advanced || managed:
+		s.Doubt = "it seems to be the copy that a failover needs, but it is far behind; check whether Patroni or pg_failover_slots still advances it"
+	case err != nil:
+		s.Doubt = "if Patroni or pg_failover_slots advances it, a failover needs it; only a replication connection can show that, and it has failed: " + err.Error()
+	}
+}
+
+// isAfterPromotion reports whether an LSN belongs to the present timeline of the primary.
+func isAfterPromotion(ctx context.Context, c slot.Config, lsn decoder.LSN) (bool, error) {
+	stream, err := slot.Connect(ctx, c)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = stream.Close() }()
+	history, err := stream.History(ctx)
+	return err == nil && lsn > 0 && history.At(lsn-1) == history.Current(), err
 }

@@ -85,6 +85,12 @@ func serverChecks() []check {
 			checkStandbys,
 		},
 		{
+			"postgres-patroni", "whether Patroni manages the server, and whether it lists the slot or a replica has a copy of it", "Patroni drops an idle slot that it does not list, and does not copy it to the replicas",
+			"list the slot under Patroni's `slots`: see [high availability](high-availability.md#patroni)",
+			[]need{withSlot(), sql, server},
+			checkPatroni,
+		},
+		{
 			"postgres-transactions", "open and prepared transactions that have written", "slot creation waits for them, and an existing slot retains all WAL since they began",
 			"end them",
 			[]need{withSlot(), sql, server, writable},

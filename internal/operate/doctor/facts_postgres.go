@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -27,6 +28,7 @@ type database struct {
 	walsenders                    int
 	standbys                      []string // application names of physical walsenders
 	slotsync                      bool     // a standby synchronizes slots
+	patroni                       bool     // it manages the server
 }
 
 // slotRow is a row of pg_replication_slots. Columns that the server's version lacks stay zero.
@@ -95,9 +97,9 @@ func (f *Facts) readDatabase(ctx context.Context) error {
 	const role = `SELECT current_user::text, r.rolsuper, r.rolbypassrls, has_database_privilege(current_database(), 'CREATE'),
 		r.rolreplication OR EXISTS (SELECT FROM pg_roles g WHERE g.rolname = 'rds_replication' AND pg_has_role(current_user, g.oid, 'USAGE')),
 		pg_has_role(current_user, 'pg_monitor', 'USAGE') OR pg_has_role(current_user, 'pg_read_all_stats', 'USAGE'),
-		pg_backend_pid()
+		pg_backend_pid(), ` + slotmonitor.HasPatroni + `
 		FROM pg_roles r WHERE r.rolname = current_user`
-	err := f.sql.QueryRow(ctx, role).Scan(&d.role, &d.super, &d.bypassRLS, &d.create, &d.replication, &d.monitor, &d.backend)
+	err := f.sql.QueryRow(ctx, role).Scan(&d.role, &d.super, &d.bypassRLS, &d.create, &d.replication, &d.monitor, &d.backend, &d.patroni)
 	if err != nil {
 		return err
 	}

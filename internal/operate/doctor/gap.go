@@ -15,6 +15,9 @@ import (
 
 // replaceSlot returns the steps that create the slot, again or for the first time, and publish the rows that no slot has sent.
 func (f *Facts) replaceSlot() []Step {
+	if f.mayBePatronis() {
+		return f.keepPatroniSlot()
+	}
 	if f.checkpoint == nil {
 		return append(f.leaveSlot(), f.copyOlder()...)
 	}
@@ -47,6 +50,8 @@ func (f *Facts) keepsRows() bool {
 // false or the slot holds rows that have been deleted from the table.
 func (f *Facts) publishOlder() []Step {
 	switch {
+	case f.mayBePatronis():
+		return f.keepPatroniSlot()
 	case f.server.Slot == nil, f.config.Slot.Create && f.keepsRows():
 		return append(f.leaveSlot(), f.copyOlder()...)
 	case !f.keepsRows():

@@ -33,6 +33,9 @@ func checkProvider(_ context.Context, f *Facts) []Finding {
 
 // setting returns the steps that change a server setting.
 func (f *Facts) setting(name, value string, restart bool) []Step {
+	if f.database.patroni && f.provider == own {
+		return patroniSetting(name, value, restart)
+	}
 	if f.provider != own {
 		fix := step(Do, "set the parameter %s = %s in the managed service's settings", name, value)
 		if restart {

@@ -69,6 +69,9 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 	if r == nil {
 		return one(ok("commits do not wait for the bridge"))
 	}
+	if f.database.patroni && f.server.SynchronousNames == "*" {
+		return one(found(Fail, r.Seen, step(Do, "bring a replica back: Patroni sets * while none is synchronous. A running bridge waits until then")))
+	}
 	return one(found(Fail, r.Seen, f.setting("synchronous_standby_names", f.otherStandbys(), false)...))
 }
 
@@ -229,6 +232,8 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 	switch {
 	case len(f.database.standbys) == 0:
 		return one(ok("no physical standby is connected"))
+	case f.database.patroni && (ours == nil || !ours.Failover):
+		return one(ok("Patroni copies the slots that it lists (postgres-patroni)"))
 	case f.server.Version < 170000:
 		return one(ok("before PostgreSQL 17 a promoted standby has no slot: see %s", guide))
 	case ours == nil:

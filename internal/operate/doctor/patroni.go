@@ -1,0 +1,83 @@
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+)
+
+const patroniGuide = "docs/high-availability.md"
+
+// checkPatroni checks that Patroni keeps the slot. SQL shows Patroni's settings only to a superuser, but a copy of the slot proves them too.
+func checkPatroni(ctx context.Context, f *Facts) []Finding {
+	name := f.slot.Slot
+	if !f.database.patroni {
+		return one(ok("no session of Patroni is connected"))
+	}
+	if slotmonitor.IsCopied(ctx, f.sql, name) {
+		return one(ok("Patroni manages the server, and a replica has a current copy of slot %s", name))
+	}
+	seen := fmt.Sprintf("Patroni manages the server, and nothing shows that it lists slot %s", name)
+	if listed, known := f.patroniLists(ctx); listed {
+		return one(ok("Patroni manages the server, and lists slot %s", name))
+	} else if known {
+		seen = fmt.Sprintf("Patroni manages the server, and does not list slot %s", name)
+	}
+	return one(found(Warn, seen, f.listInPatroni()...))
+}
+
+// patroniLists reads Patroni's copy of its settings in the data folder.
+func (f *Facts) patroniLists(ctx context.Context) (listed, known bool) {
+	var text []byte
+	var settings struct {
+		Slots map[string]json.RawMessage `json:"slots"`
+	}
+	if !f.database.super || f.sql.QueryRow(ctx, "SELECT pg_read_binary_file('patroni.dynamic.json')").Scan(&text) != nil || json.Unmarshal(text, &settings) != nil {
+		return false, false
+	}
+	return settings.Slots[f.slot.Slot] != nil, true
+}
+
+// listInPatroni returns the steps after which Patroni keeps the slot, and copies it to the replicas.
+func (f *Facts) listInPatroni() (fix []Step) {
+	if f.server.Slot == nil {
+		fix = append(fix, step(Do, "start the bridge first, so that it creates the slot after the publication"))
+	}
+	if f.server.Version >= 170000 {
+		fix = append(fix, step(Do, "from PostgreSQL 17 on, decide who copies the slot: see %s", patroniGuide))
+	}
+	key := "slots." + f.slot.Slot
+	return append(fix,
+		step(Do, "unless it is listed: patronictl edit-config -s %[1]s.type=logical -s %[1]s.plugin=pgoutput -s %s; with an operator, add it to Patroni's slots in the manifest",
+			key, shquote.Word(key+".database="+f.server.Database)),
+		step(Do, "list the replicas in postgres.url, so that doctor sees their copies of the slot"))
+}
+
+// mayBePatronis reports whether Patroni may have created the slot before the first start.
+func (f *Facts) mayBePatronis() bool {
+	return f.database.patroni && f.checkpoint == nil && f.checkpointErr == nil && f.usableSlot() && f.server.Slot.ActivePID == 0
+}
+
+// keepPatroniSlot returns the steps of a first start on such a slot. Patroni would drop a slot of another name.
+func (f *Facts) keepPatroniSlot() []Step {
+	fix := []Step{step(Do, "if Patroni has created slot %s for this source before the publication, drop it once the publication exists, and Patroni creates it again: "+
+		"SELECT pg_drop_replication_slot(%s)", f.slot.Slot, pgquote.Literal(f.slot.Slot))}
+	fix = append(append(fix, f.orderRows()...), step(Config, "slot.snapshot: skip"))
+	if f.keepsRows() {
+		fix = append(fix, step(Command, "tidegate verify --repair --all"))
+	}
+	return append(fix, step(Do, "keep slot.name if Patroni lists this slot: it drops slots that it does not list (%s)", patroniGuide))
+}
+
+// patroniSetting returns the steps that change a server setting which Patroni manages.
+func patroniSetting(name, value string, restart bool) []Step {
+	fix := []Step{step(Do, "patronictl edit-config -p %s; with an operator, set that parameter in the manifest", shquote.Word(name+"="+value))}
+	if restart {
+		fix = append(fix, step(Restart, "restart PostgreSQL with patronictl restart"))
+	}
+	return fix
+}
