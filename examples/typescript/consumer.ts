@@ -14,6 +14,9 @@ if (!Number.isInteger(partitions) || partitions < 0) throw new Error("the argume
 const subjects = partitions > 0 ? Array.from({ length: partitions }, (_, i) => prefix + i) : [`${prefix}*`];
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
+// A lost connection is an event that ends the process unless someone listens. The pool replaces it, and the message comes again.
+pool.on("error", (error) => console.error(`PostgreSQL: ${error}`));
+pool.on("connect", (db) => db.on("error", () => {}));
 const nats = await connect({ servers: process.env.NATS_URL, maxReconnectAttempts: -1 });
 const manager = await jetstreamManager(nats);
 if (partitions > 0) {
