@@ -55,6 +55,7 @@ SLOW := \
 	./cmd/tidegate \
 	./internal/operate/doctor \
 	./test/owner \
+	./test/unattended \
 	./test/faults \
 	./test/incidents \
 	./test/repair \
@@ -177,8 +178,9 @@ faults: setup ## inject faults with a slot and with polling, and count lost even
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
-chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
-	$(if $(filter own hosted mapped shared due tables,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
+chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
+	$(if $(filter-out patroni%,$(ONLY)),,@scripts/setup.sh patroni)
+	$(if $(filter own hosted mapped shared due tables patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
 		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
 lint: setup $(LINT) ## check the format, the lint rules and go.mod

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
-# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
+# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
 # `setup.sh page` installs only Node.js, which builds the console's page, and
 # `setup.sh release` only what builds a release.
 set -euo pipefail
@@ -129,6 +129,9 @@ if [ "${1:-}" = lint ]; then
 	need_python mypy
 	install_ruff
 fi
+if [ "${1:-}" = patroni ]; then
+	command -v patroni_raft_controller >/dev/null || missing+=(Patroni)
+fi
 if [ "${1:-}" = gis ]; then
 	command -v ogr2ogr >/dev/null || missing+=(GDAL)
 fi
@@ -154,6 +157,7 @@ for what in "${missing[@]}"; do
 	psycopg | mypy) packages+=("python3-$what") ;;
 	Chromium) packages+=(chromium) ;;
 	ShellCheck) packages+=(shellcheck) ;;
+	Patroni) packages+=(patroni python3-pysyncobj) ;;
 	GDAL) packages+=(gdal-bin) ;;
 	PostgreSQL) packages+=("postgresql-$(offered_version)") ;;
 	PostGIS)
