@@ -3,6 +3,7 @@ package errorpolicy
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
@@ -17,13 +18,12 @@ import (
 // Policy judges the errors of consecutive sessions. Until the bridge is running, it is Fatal, so that a wrong set-up fails at once. From then
 // on, an error of a server or of the network ends the process only if waiting cannot help. docs/operations.md lists those errors.
 type Policy struct {
-	running   bool
-	doubtful  bool // the last error may have been accidental
-	uncovered bool // a stream has lost a subject since the last session began to publish
+	running  bool
+	doubtful bool // the last error may have been accidental
 }
 
 // Running records that the bridge has begun to publish, or to stand by.
-func (p *Policy) Running() { p.running, p.uncovered = true, false }
+func (p *Policy) Running() { p.running = true }
 
 // Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process. It allows one retry after errors that
 // may be accidental: malformed bytes may have been damaged in transit, and a walsender that does not hold the slot may have ended while it
@@ -34,9 +34,8 @@ func (p *Policy) Fatal(err error) error {
 	if p.doubtful && !again {
 		return nil
 	}
-	p.uncovered = p.uncovered || IsNotCovered(err)
 	fatal := Fatal(err)
-	if fatal == nil || p.running && p.mayPass(err, exitcode.Code(fatal)) {
+	if fatal == nil || p.running && mayPass(err, exitcode.Code(fatal)) {
 		return nil
 	}
 	return fatal
@@ -44,14 +43,14 @@ func (p *Policy) Fatal(err error) error {
 
 // mayPass reports whether an error for which Fatal has an exit code may pass by itself. A session can end with several errors, so each
 // reason to end is looked for first.
-func (p *Policy) mayPass(err error, code int) bool {
+func mayPass(err error, code int) bool {
 	switch {
 	case IsCoded(err), IsLost(err), IsDrift(err):
 		return false
 	case code == exitcode.Postgres:
 		return mayPassInPostgres(err)
 	case code == exitcode.NATS:
-		return p.mayPassInNATS(err)
+		return mayPassInNATS(err)
 	case code == exitcode.Drift:
 		return IsNotCovered(err) && !IsSchema(err)
 	}
@@ -63,6 +62,8 @@ func lastingStates() []string {
 	return []string{
 		"42501",                   // the role lacks a privilege
 		"3F000", "42P01", "42703", // a schema, table or column does not exist
+		"42804", "42883", // a column has a type that does not fit
+		"54000",          // a row is too large to be sent
 		"22021", "22P05", // a value cannot be converted to UTF-8
 		"58P01", // a file is missing, such as WAL that the slot needs
 	}
@@ -82,14 +83,16 @@ func mayPassInPostgres(err error) bool {
 	return !is[*slot.CreateTimeoutError](err)
 }
 
-func (p *Policy) mayPassInNATS(err error) bool {
+func mayPassInNATS(err error) bool {
 	var stream *publish.StreamError
-	_, reason := publish.Classify(err)
+	class, reason := publish.Classify(err)
 	switch {
 	case is[*publish.RefusedError](err), is[*publish.CheckpointError](err), reason == publish.ReasonLost, reason == publish.ReasonPermission:
 		return false
+	case class == publish.Poison: // a record of the bridge is too large
+		return false
 	case errors.As(err, &stream): // without a cause, the stream's settings are unfit
-		return stream.Err != nil || p.uncovered
+		return stream.Err != nil || strings.HasPrefix(stream.Reason, "none of its subjects covers")
 	}
 	return isAnswerOfNATS(err)
 }

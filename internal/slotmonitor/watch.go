@@ -2,12 +2,14 @@ package slotmonitor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
@@ -216,7 +218,7 @@ func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if err == nil {
 		return "", nil
 	}
-	if slot.Transient(err) {
+	if server := (*pgconn.PgError)(nil); slot.Transient(err) || errors.As(err, &server) && server.Code == "57014" { // query_canceled
 		return "", err
 	}
 	return err.Error(), nil

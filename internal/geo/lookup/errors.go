@@ -43,7 +43,7 @@ func classify(doing string, err error) error {
 		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint}
 	}
 	switch class := pg.Code[:min(2, len(pg.Code))]; {
-	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58":
+	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58", class == "72", class == "F0":
 		return fmt.Errorf("%s: %w", doing, err)
 	case pg.Code == "42501" && strings.Contains(pg.Message, "row-level security"):
 		return refuse(exitcode.Postgres, "row-level security hides features, which then look deleted: "+

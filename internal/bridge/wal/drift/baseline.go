@@ -128,5 +128,9 @@ func (m *Monitor) checkTwice(ctx context.Context, sql *pgx.Conn) (found *history
 	if err != nil {
 		return nil, nil, err
 	}
-	return found, m.verified.Load().JSON, nil
+	accepted, err := newCatalog(m.last) // a check is not verified while commits wait for a standby
+	if err != nil {
+		return nil, nil, err
+	}
+	return found, accepted.JSON, nil
 }

@@ -19,13 +19,13 @@ import (
 type heldCheck struct {
 	catalog *slot.Catalog
 	horizon history.Horizon
-	waiting []string // the ids of the transactions whose commits waited for a standby
+	waiting []string // the commits that waited for a standby, by process and time, because COMMIT PREPARED shows no id
 }
 
 // readWaiting returns the transactions whose commits wait for a synchronous standby, as far as the role may see them. If the bridge would
 // count as such a standby, the error is a *slot.RefusedError.
 func (m *Monitor) readWaiting(ctx context.Context, sql *pgx.Conn) (waiting []string, err error) {
-	const query = `SELECT names, ARRAY(SELECT backend_xid::text FROM pg_stat_activity WHERE names <> '' AND wait_event = 'SyncRep' AND backend_xid IS NOT NULL)
+	const query = `SELECT names, ARRAY(SELECT concat(pid, ' ', xact_start, ' ', query_start) FROM pg_stat_activity WHERE names <> '' AND wait_event = 'SyncRep')
 		FROM current_setting('synchronous_standby_names') AS names`
 	srv := slot.Server{WALLevel: "logical"}
 	if err := sql.QueryRow(ctx, query).Scan(&srv.SynchronousNames, &waiting); err != nil {
@@ -43,7 +43,7 @@ func (m *Monitor) verifyReplicated(now *heldCheck) error {
 	case passed == nil:
 		m.held = now
 		return nil
-	case slices.ContainsFunc(passed.waiting, func(xid string) bool { return slices.Contains(now.waiting, xid) }):
+	case slices.ContainsFunc(passed.waiting, func(commit string) bool { return slices.Contains(now.waiting, commit) }):
 		return nil
 	default:
 		m.held = now
