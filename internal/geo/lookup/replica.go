@@ -78,12 +78,14 @@ func (r *replica) awaitReplay(ctx context.Context, primary *Lookup, rows []*Row)
 	for _, row := range rows {
 		last = max(last, row.Commit)
 	}
-	for poll := newBackoff(time.Millisecond); ; {
+	for poll, behind := newBackoff(time.Millisecond), false; ; behind = true {
 		// The function returns the end of the last replayed record. If that is beyond the start of the commit record, the commit
 		// is replayed. A server that was promoted since is no longer in recovery, and has its own history. It counts as behind,
 		// and reconnect checks it anew.
 		replayed, err := r.session.one(ctx, "SELECT (pg_catalog.pg_is_in_recovery() AND pg_catalog.pg_last_wal_replay_lsn() > $1::pg_catalog.pg_lsn)::text", last.String())
 		switch {
+		case err != nil && behind && ctx.Err() != nil: // the time may also run out during a query
+			return errBehind
 		case err != nil:
 			return err
 		case replayed == "true":

@@ -145,7 +145,7 @@ func (p *replicaFixture) testStandbyWaitsForTheCommit(t *testing.T) {
 }
 
 func (p *replicaFixture) testPrimaryAnswersForASlowStandby(t *testing.T) {
-	p.lookup.SetReplica(100*time.Millisecond, 0)
+	p.lookup.SetReplica(2*time.Second, 0) // it always runs out, because the replay is paused
 	row := p.commitBeforeReplay("3")
 	p.wantBatch(row, 1)
 	p.wantBatch(row, 1)
