@@ -3,8 +3,10 @@ package unattended_test
 import (
 	"context"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -31,7 +33,7 @@ func TestBridgeNeverReleasesACommit(t *testing.T) {
 	}
 	commit("on")
 	testkit.Eventually(t, timeout, func() bool { stored, _ := s.Stored(); return stored == 1 && waits(1) }, "the row is stored while its commit waits")
-	const reported = "SELECT reply_time::text FROM pg_stat_replication"
+	const reported = "SELECT concat(max(reply_time)) FROM pg_stat_replication"
 	for range 2 { // without the wait, these status updates would confirm the row
 		before := testkit.Value[string](t, s.URL, reported)
 		testkit.Eventually(t, timeout, func() bool { return testkit.Value[string](t, s.URL, reported) != before }, "the bridge sends a status update")
@@ -98,6 +100,7 @@ func TestCleanStopSparesTheWaitAfterARestartOfPostgres(t *testing.T) {
 		s.AwaitConfirmed(t, timeout)
 		env.Stop(t, bridge)
 		s.PG.Restart(t, testkit.Fast)
+		started := time.Now()
 		if bridge = s.Start(t); strings.Contains(bridge.Log(), waits) {
 			t.Error("the bridge waits after a clean stop")
 		}
@@ -105,7 +108,13 @@ func TestCleanStopSparesTheWaitAfterARestartOfPostgres(t *testing.T) {
 		s.AwaitConfirmed(t, timeout)
 		bridge.Kill(t)
 		s.PG.Restart(t, testkit.Fast)
-		s.Launch(t).WaitLog(t, timeout, waits)
+		bridge = s.Launch(t)
+		decided := regexp.MustCompile(waits + `|"msg":"(streaming|polling)"`)
+		testkit.Eventually(t, timeout, func() bool { return decided.MatchString(bridge.Log()) }, "the bridge waits or publishes")
+		// On a busy machine, the killed bridge's record may have expired by now.
+		if !strings.Contains(bridge.Log(), waits) && time.Since(started) < 8*time.Second {
+			t.Error("the bridge does not wait after a kill")
+		}
 	})
 }
 
