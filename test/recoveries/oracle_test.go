@@ -160,11 +160,12 @@ func (s *system) doubles(r *recovery) (faults []string) {
 	held := map[string]*message{}
 	for _, m := range s.messages {
 		// Without its notes, polling does not look for a pending row in the stream.
-		forgotten := s.mode.Polls() && s.history.has(parkedDeleted) && s.history.has(postgresRestored) && m.row != nil && r.uncounted[m.row.outbox.name]
-		if !m.held || forgotten {
+		unnoted := s.mode.Polls() && s.history.has(parkedDeleted) && s.history.has(postgresRestored) && m.row != nil
+		if !m.held || unnoted && r.uncounted[m.row.outbox.name] {
 			continue
 		}
-		if first := held[m.id]; first != nil && (first.row == m.row || !s.hasReusedID(m.row, r)) {
+		// Nor does anything show the restore then, once new rows have reused the ids of all undone ones. Only verify reports those.
+		if first := held[m.id]; first != nil && (first.row == m.row || !unnoted && !s.hasReusedID(m.row, r)) {
 			faults = append(faults, fmt.Sprintf("the stream holds %s twice, at %d and %d", m.id, first.sequence, m.sequence))
 		}
 		held[m.id] = m
