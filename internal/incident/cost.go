@@ -74,6 +74,9 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	}
 	if o.Extra > 0 && s.ForeignEvents == 0 {
 		p.lose("foreign_events", o.Table, o.Extra, "stream %s holds %s without a row in %s; tidegate verify --list lists them", o.Stream, plural(o.Extra, "message"), o.Table)
+	} else if o.ReusesIDs && s.Slot == Missing && s.ForeignEvents == 0 { // a restore on the same timeline may have left no other trace
+		p.lose("foreign_events", o.Table, 0, "if PostgreSQL was restored, new rows of %s may have the ids of undone events, and then count as published. "+
+			"tidegate replay --redeliver sends them", o.Table)
 	}
 	if s.Dismiss && o.Doubtful > 0 {
 		p.lose("dismissed", o.Table, o.Doubtful, "dismissed: %s of %s that may never have been published", plural(o.Doubtful, "row"), o.Table)

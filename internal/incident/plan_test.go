@@ -209,3 +209,13 @@ func TestCostsAreAnnounced(t *testing.T) {
 		}
 	}
 }
+
+// A restore on the same timeline drops the slot, and may leave no other trace once new rows have taken the ids of the undone ones.
+func TestMissingSlotWarnsOfReusedIDs(t *testing.T) {
+	for slot, want := range map[Slot]bool{Missing: true, Lost: false} {
+		p := Make(&State{Slot: slot, Counted: true, Outboxes: []Outbox{{Table: "t", Kept: true, ReusesIDs: true}}})
+		if got := strings.Contains(fmt.Sprint(p.Lost), "the ids of undone events"); got != want {
+			t.Errorf("slot %d: not restored: %v", slot, p.Lost)
+		}
+	}
+}

@@ -96,6 +96,7 @@ type Outbox struct {
 	Table, Stream string
 	Kept          bool // published rows stay in the table
 	Unordered     bool // no column defines the order of its rows
+	ReusesIDs     bool // after a restore, a new row can get the message id of an undone one
 
 	Missing  int64 // rows that the stream lacks and should have
 	Doubtful int64 // rows that it lacks, and that may have been published before

@@ -57,6 +57,9 @@ func (t *Table) CreatedName() string {
 	return ""
 }
 
+// ReusesIDs reports whether message ids consist only of a number, which a restored sequence gives out again.
+func (t *Table) ReusesIDs() bool { return t.CreatedName() == "" && isInteger(t.typeOf(t.IDName())) }
+
 // CreatedInMillis reports whether that column holds milliseconds since 1970.
 func (t *Table) CreatedInMillis() bool { return isInteger(t.typeOf(t.CreatedName())) }
 

@@ -174,7 +174,7 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 				return err
 			}
 			if r.State.Grants = append(r.State.Grants, grants...); len(grants) == 0 {
-				if out.Unordered, err = isUnordered(ctx, sql, o); err != nil {
+				if err := readColumns(ctx, sql, o, &out); err != nil {
 					return err
 				}
 			}
@@ -197,13 +197,15 @@ func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, 
 	return source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+t.Unpublished())
 }
 
-func isUnordered(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (bool, error) {
+// readColumns adds what an outbox's columns cannot show.
+func readColumns(ctx context.Context, sql *pgx.Conn, o *source.Outbox, out *incident.Outbox) error {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {
-		return false, err
+		return err
 	}
 	_, unordered := t.Order()
-	return unordered != nil, nil
+	out.Unordered, out.ReusesIDs = unordered != nil, t.ReusesIDs()
+	return nil
 }
 
 func grantsToRead(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (grants []string, err error) {
