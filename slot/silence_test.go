@@ -37,7 +37,7 @@ func TestIdleServerThatAnswersIsNotSilent(t *testing.T) {
 	r.stop(t)
 }
 
-// stopWhileDecoding returns a stream whose walsender waits for a lock while it decodes a transaction of which it sends nothing.
+// stopWhileDecoding returns a stream whose walsender waits for a lock while it decodes a transaction. That transaction sends no message.
 func stopWhileDecoding(t *testing.T) (s *Stream, resume func()) {
 	t.Helper()
 	c := newSlot(t, testkit.Postgres(t))

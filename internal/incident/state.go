@@ -75,7 +75,7 @@ type Stream struct {
 	Create   bool // the configuration lets the bridge create it
 	// Emptied means that the stream has lost messages, which consumers may have read before.
 	Emptied bool
-	// InDoubt means that the open gap concerns what it may have lost, even if nothing shows when.
+	// InDoubt means that the open gap lists this stream as one that may have lost messages, even if the time is not known.
 	InDoubt bool
 	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
 	Consumed bool

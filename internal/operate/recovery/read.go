@@ -197,7 +197,7 @@ func countPending(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (int64, 
 	return source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+t.Unpublished())
 }
 
-// readColumns adds what an outbox's columns cannot show.
+// readColumns notes whether an outbox lacks a column for the order of its rows, and whether its message ids can be reused.
 func readColumns(ctx context.Context, sql *pgx.Conn, o *source.Outbox, out *incident.Outbox) error {
 	t, err := o.Fitting(ctx, sql)
 	if t == nil {
