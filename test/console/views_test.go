@@ -47,13 +47,18 @@ func TestDemoShowsEveryView(t *testing.T) {
 			}
 			b.open(view)
 			b.await(time.Minute, ready[view])
-			picture := do(b, chromedp.CaptureScreenshot())
-			if folder := os.Getenv("SCREENSHOTS"); folder != "" {
-				name := filepath.Join(folder, "console-"+strings.ToLower(view)+"-"+scheme+".png")
-				if err := os.WriteFile(name, picture, 0o644); err != nil {
-					t.Error(err)
-				}
-			}
+			b.screenshot(strings.ToLower(view) + "-" + scheme)
+		}
+	}
+}
+
+// screenshot takes a picture of the page, and writes it if SCREENSHOTS names a folder.
+func (b *browser) screenshot(name string) {
+	b.Helper()
+	picture := do(b, chromedp.CaptureScreenshot())
+	if folder := os.Getenv("SCREENSHOTS"); folder != "" {
+		if err := os.WriteFile(filepath.Join(folder, "console-"+name+".png"), picture, 0o644); err != nil {
+			b.Error(err)
 		}
 	}
 }

@@ -5,6 +5,7 @@
 //	live.go    the stream of messages to open pages, which share one reader
 //	status.go  the state of all parts
 //	verdict.go what is wrong, and what to run
+//	history.go the last hour of the charts
 //	tail.go    the newest events, sampled
 //	api.go     single requests
 package console
@@ -91,7 +92,7 @@ func (s *Server) URL() string {
 // headerTimeout is how long a client may take to send the headers of a request.
 const headerTimeout = 5 * time.Second
 
-// Serve answers requests until ctx ends.
+// Serve answers requests and records the history until ctx ends.
 func (s *Server) Serve(ctx context.Context) error {
 	srv := &http.Server{
 		Handler: s.allow(s.routes()), ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: 32 << 10,
@@ -100,7 +101,10 @@ func (s *Server) Serve(ctx context.Context) error {
 	}
 	stop := context.AfterFunc(ctx, func() { srv.Close() })
 	defer stop()
+	sampling, stopSampling := context.WithCancel(ctx)
+	s.work.Go(func() { every(sampling, idleEvery, func() { s.sampleIdle(sampling) }) })
 	err := srv.Serve(s.listener)
+	stopSampling()
 	s.pages.close()
 	s.work.Wait()
 	s.nats.close()

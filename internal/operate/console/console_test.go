@@ -48,6 +48,7 @@ func load(t *testing.T, postgres, nats string) *config.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	cfg.HTTP.Listen = freeAddress(t) // a console asks this address from its start
 	return cfg
 }
 
@@ -246,10 +247,9 @@ func TestConsoleFollowsABridgeThroughFailures(t *testing.T) {
 		return testkit.Value[string](t, db, fmt.Sprintf("INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '%s', '%[1]s', jsonb_build_object('pad', repeat('x', %d))) RETURNING id::text", typ, size))
 	}
 	cfg := load(t, db, server.URL())
-	cfg.HTTP.Listen = freeAddress(t)
 	b := open(t, cfg, console.Options{})
 	p := b.watch(t)
-	if got := p.finding(t, "No bridge is running"); !slices.Equal(got, []string{"tidegate run"}) {
+	if got := p.finding(t, "The bridge has not been started yet"); !slices.Equal(got, []string{"tidegate run"}) {
 		t.Errorf("without a bridge the console suggests %q", got)
 	}
 	runBridge(t, cfg)
@@ -350,7 +350,7 @@ func TestOperatorPermissionsSufficeForTheConsole(t *testing.T) {
 	cfg := load(t, db, "nats://127.0.0.1:1")
 	cfg.NATS.InboxPrefix = "_INBOX_tidegate.app"
 	name := testkit.Value[string](t, db, "SELECT current_database()::text") // slot names are unique in the whole server
-	cfg.Slot.Name, cfg.Slot.Publication, cfg.HTTP.Listen = name, name, freeAddress(t)
+	cfg.Slot.Name, cfg.Slot.Publication = name, name
 	rights, err := grants.NATS(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -409,10 +409,16 @@ func wantNoGoroutinesLeft(t *testing.T, b *browser, p *page) {
 	t.Helper()
 	p.close()
 	b.CloseIdleConnections()
-	serving := func() int {
+	serving := func() (n int) {
 		stacks := make([]byte, 4<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		return bytes.Count(stacks, []byte("console.(*Server).live(")) + bytes.Count(stacks, []byte("console.every("))
+		for stack := range strings.SplitSeq(string(stacks), "\n\n") {
+			reads := strings.Contains(stack, "console.every(") && !strings.Contains(stack, "console.(*Server).Serve.") // Serve records the history
+			if reads || strings.Contains(stack, "console.(*Server).live(") {
+				n++
+			}
+		}
+		return n
 	}
 	var open []*page
 	for range 20 {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// pages passes messages to all open pages. While no page is open, nothing is read from any server.
+// pages passes messages to all open pages. While no page is open, only the samples for the history are read.
 type pages struct {
 	mu     sync.Mutex
 	open   map[chan []byte]bool
@@ -17,6 +17,8 @@ type pages struct {
 	status []byte             // the last message of each kind, for a page that is opened later
 	recent []*Event
 	closed bool
+
+	history history // it is kept when the last page leaves
 }
 
 // waiting is how many messages may wait for a slow page. One that is slower is disconnected, and connects again.
@@ -32,6 +34,9 @@ func (p *pages) join(start func() context.CancelFunc) chan []byte {
 	page := make(chan []byte, waiting)
 	if p.stop == nil {
 		p.open, p.stop = map[chan []byte]bool{}, start()
+	}
+	if len(p.history) > 0 {
+		page <- message("history", p.history)
 	}
 	if p.status != nil {
 		page <- p.status
@@ -52,6 +57,13 @@ func (p *pages) leave(page chan []byte) {
 		p.stop()
 		p.stop, p.status, p.recent = nil, nil, nil
 	}
+}
+
+// anyOpen reports whether a page is open.
+func (p *pages) anyOpen() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.open) > 0
 }
 
 func (p *pages) close() {
@@ -156,8 +168,12 @@ func (s *Server) read() context.CancelFunc {
 	t := &tail{Server: s, seen: map[string]uint64{}}
 	s.work.Go(func() {
 		every(ctx, statusEvery, func() {
-			m := message("status", s.status(ctx, t))
-			s.pages.send(ctx, m, func() { s.pages.status = m })
+			st := s.status(ctx, t)
+			m := message("status", st)
+			s.pages.send(ctx, m, func() {
+				s.pages.status = m
+				s.pages.history.add(st.Sample)
+			})
 		})
 	})
 	s.work.Go(func() {

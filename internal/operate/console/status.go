@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -30,17 +30,20 @@ type statusJSON struct {
 	WAL      *walJSON     `json:"wal"`
 	Backlog  *backlogJSON `json:"backlog"`
 	Tables   []tableJSON  `json:"tables,omitempty"`
+	Sample   sample       `json:"sample"`
 }
 
 type tableJSON struct {
 	changes.Status
-	Copied string `json:"copied"`
-	Saved  bool   `json:"from_checkpoint"`
+	StateText string `json:"state_text"` // State for a person, which also says if the table is stopped
+	Copied    string `json:"copied"`
+	Saved     bool   `json:"from_checkpoint"`
 }
 
 type partJSON struct {
-	Up   bool   `json:"up"`
-	Text string `json:"text"`
+	Up    bool   `json:"up"`
+	Level level  `json:"level"`
+	Text  string `json:"text"`
 }
 
 type bridgeJSON struct {
@@ -76,12 +79,14 @@ type walJSON struct {
 	Growth    slotmonitor.Number `json:"growth_per_s"`
 	ETA       slotmonitor.Number `json:"eta_s"`
 	Cause     string             `json:"cause"`
+	Lost      bool               `json:"lost"` // the slot
 }
 
 type backlogJSON struct {
 	Rows   slotmonitor.Number `json:"rows"`
 	More   bool               `json:"more"`
 	Oldest slotmonitor.Number `json:"oldest_s"`
+	AtMost bool               `json:"at_most"` // nothing reads the slot, so Rows is an upper bound
 
 	NotDue     int  `json:"not_due,omitempty"`
 	MoreNotDue bool `json:"more_not_due,omitempty"`
@@ -104,16 +109,18 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	both.Wait()
 	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
-	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f)
+	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f, s.Options.Bridge)
+	out.judgeParts(&f)
+	out.Sample = sampleOf(out.At, &f)
 	b := f.Backlog
 	if f.Slot != nil {
 		b = f.Slot.Backlog
 	}
 	if b != nil {
-		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, b.NotDue, b.MoreNotDue}
+		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, f.Slot != nil && !f.Slot.Active, b.NotDue, b.MoreNotDue}
 	}
 	if r := f.Slot; r != nil && r.Exists {
-		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA}
+		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA, Lost: r.Level == slotmonitor.Lost}
 		if len(r.Causes) > 0 {
 			out.WAL.Cause = r.Causes[0].Text
 		}
@@ -129,7 +136,7 @@ func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []table
 	}
 	st := status.Read(ctx, s.config, s.Options.Bridge)
 	for _, t := range st.Tables {
-		tables = append(tables, tableJSON{t, t.Copied(), st.TablesSaved})
+		tables = append(tables, tableJSON{t, st.Facts.TableState(t), t.Copied(), st.TablesSaved})
 	}
 	return st.Facts, tables
 }
@@ -138,7 +145,7 @@ func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 	out := natsJSON{Streams: []streamJSON{}}
 	conn, err := s.nats.answering(ctx)
 	if err != nil {
-		f.NATSErr, out.Text = err, err.Error()
+		f.NATSErr, out.Text = err, screen.Cause(err.Error())
 		return out
 	}
 	out.Up, out.Text = true, "nats-server "+conn.ServerVersion()
@@ -161,7 +168,7 @@ func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {
 func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) partJSON {
 	if f.PostgresErr != nil {
 		t.postgres = ""
-		return partJSON{Text: f.PostgresErr.Error()}
+		return partJSON{Text: screen.Cause(f.PostgresErr.Error())}
 	}
 	if t.postgres == "" {
 		if sql, err := slot.ConnectSQL(ctx, s.src.Slot, "console"); err == nil {
@@ -182,20 +189,21 @@ func (s *Server) postgresPart(ctx context.Context, f *status.Facts, t *tail) par
 		}
 		text += ", slot " + r.Slot + " " + state
 	}
-	return partJSON{true, text}
+	return partJSON{Up: true, Text: text}
 }
 
-func bridgePart(f *status.Facts) bridgeJSON {
+func bridgePart(f *status.Facts, address string) bridgeJSON {
 	b := f.Bridge
 	if b == nil {
-		return bridgeJSON{partJSON: partJSON{Text: f.BridgeUnknown}}
+		text := "no answer at " + address
+		if strings.HasPrefix(f.BridgeUnknown, address+" serves ") { // the bridge of another source has answered
+			text = f.BridgeUnknown
+		}
+		return bridgeJSON{partJSON: partJSON{Text: text}}
 	}
 	text := b.Role
 	if b.Holder != "" {
 		text += ", " + b.Holder
 	}
-	if len(b.Problems) > 0 {
-		text = cmp.Or(b.Problems[0].Why, text)
-	}
-	return bridgeJSON{partJSON{true, text}, &b.Role, &b.Rows, &b.Rate, &b.Parked, &b.Waiting}
+	return bridgeJSON{partJSON{Up: true, Text: text}, &b.Role, &b.Rows, &b.Rate, &b.Parked, &b.Waiting}
 }

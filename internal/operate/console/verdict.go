@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
@@ -43,29 +41,46 @@ var differences = map[status.Kind]struct {
 	bad  bool                     // regardless of its level
 	hide func(*status.Facts) bool // another finding explains it
 }{
-	status.NoBridge:         {bad: true}, // the console was told where the bridge is
-	status.PostgresDown:     {bad: true}, // the console cannot work without it
-	status.Drift:            {bad: true},
-	status.SlotMissing:      {bad: true, hide: func(f *status.Facts) bool { return f.Bridge == nil }},
-	status.Problem:          {hide: serverIsDown},
-	status.Restriction:      {hide: serverIsDown},
-	status.StreamUnreadable: {hide: serverIsDown},
+	status.NoBridge:          {bad: true}, // the console was told where the bridge is
+	status.PostgresDown:      {bad: true}, // the console cannot work without it
+	status.Drift:             {bad: true},
+	status.GapOpen:           {bad: true}, // consumers lack events until it is closed
+	status.SlotMissing:       {bad: true, hide: func(f *status.Facts) bool { return f.Bridge == nil && !f.HasCheckpoint }},
+	status.Problem:           {hide: serverIsDown},
+	status.BridgeWithoutNATS: {hide: serverIsDown},
+	status.NotStored:         {hide: serverIsDown},
+	status.Restriction:       {hide: serverIsDown},
+	status.StreamUnreadable:  {hide: serverIsDown},
 }
 
 func serverIsDown(f *status.Facts) bool { return f.NATSErr != nil || f.PostgresErr != nil }
 
+// levelOf returns the level that a finding has on the page.
+func levelOf(found *status.Finding) level {
+	switch {
+	case differences[found.Kind].bad || found.Level.Bad():
+		return bad
+	case found.Level == slotmonitor.OK:
+		return isOK
+	}
+	return warn
+}
+
+// findingsOf returns the findings that are not ok on the page, the worst first.
+func findingsOf(f *status.Facts) []status.Finding {
+	all := slices.DeleteFunc(status.ByUrgency(f), func(found status.Finding) bool { return levelOf(&found) == isOK })
+	slices.SortStableFunc(all, func(a, b status.Finding) int { return cmp.Compare(levelOf(&a), levelOf(&b)) }) // bad is before warn
+	return all
+}
+
 // verdictOf returns the findings of package status, as the page shows them.
 func verdictOf(f *status.Facts) verdict {
 	all := []finding{}
-	for _, found := range status.Judge(f) {
-		d := differences[found.Kind]
-		if found.Level == slotmonitor.OK && !d.bad || d.hide != nil && d.hide(f) {
+	for _, found := range findingsOf(f) {
+		if hide := differences[found.Kind].hide; hide != nil && hide(f) {
 			continue
 		}
-		shown := finding{warn, found.Title, found.Why, []fix{}}
-		if d.bad || found.Level.Bad() {
-			shown.Level = bad
-		}
+		shown := finding{levelOf(&found), found.Title, found.Why, []fix{}}
 		if found.Hint != "" {
 			shown.Fixes = append(shown.Fixes, fix{"text", found.Hint})
 		}
@@ -74,12 +89,35 @@ func verdictOf(f *status.Facts) verdict {
 		}
 		all = append(all, shown)
 	}
-	slices.SortStableFunc(all, func(a, b finding) int { return cmp.Compare(a.Level, b.Level) }) // bad is before warn
-	switch {
-	case len(all) > 0:
-		return verdict{all[0].Level, all[0].Title, all}
-	case f.Bridge.Role == string(health.RoleStandby):
-		return verdict{isOK, "This bridge stands by, and another one publishes", all}
+	if len(all) == 0 {
+		return verdict{isOK, status.Healthy(f), all}
 	}
-	return verdict{isOK, "Events are being published", all}
+	return verdict{all[0].Level, all[0].Title, all}
+}
+
+// partOf returns the part that a kind of finding concerns.
+func (out *statusJSON) partOf(kind status.Kind) *partJSON {
+	switch kind {
+	case status.PostgresDown, status.SlotLost, status.SlotMissing, status.SlotRetains, status.Drift, status.CaptureFails:
+		return &out.Postgres
+	case status.GapOpen, status.StreamUnreadable, status.NATSDown, status.NotStored:
+		return &out.NATS.partJSON
+	default:
+		return &out.Bridge.partJSON
+	}
+}
+
+// judgeParts gives each part the level and the title of its worst finding, even of one that the verdict hides. A part that is not up
+// keeps its text, which names the cause.
+func (out *statusJSON) judgeParts(f *status.Facts) {
+	out.Postgres.Level, out.Bridge.Level, out.NATS.Level = isOK, isOK, isOK
+	for _, found := range findingsOf(f) {
+		part := out.partOf(found.Kind)
+		if part.Level != isOK {
+			continue
+		}
+		if part.Level = levelOf(&found); part.Up {
+			part.Text = found.Title
+		}
+	}
 }

@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 
 const maxEvents = 500;
-const maxHistory = 1200;
+const historySpan = 3600_000; // ms, as in history.go
 const silence = 15_000; // ms; the server sends a status every 2 s, or up to 8 s apart while PostgreSQL or NATS do not answer
 
 export const live = {
@@ -16,7 +16,7 @@ export const live = {
   arrived: 0, // events since the page was opened, with those that were not sent to it
   sampledAt: 0, // when the server last left events out
   features: [], // events that have a place, the newest first, each with the time when it arrived here
-  history: [], // one point for each status: {t, retained, rate, p50, p99, backlog}
+  history: [], // the samples of the last hour, the oldest first: {at_ms, retained, rate, backlog}
 };
 
 const listeners = new Set();
@@ -76,35 +76,9 @@ function addEvents(batch) {
 function addStatus(status) {
   if (live.status && status.verdict.level !== live.status.verdict.level) live.levelSince = status.at;
   live.status = status;
-  const { wal, bridge, latency_ms: latency, backlog } = status;
-  live.history.push({
-    t: Date.parse(status.at) / 1000,
-    retained: wal?.retained ?? null,
-    rate: bridge?.rate ?? null,
-    p50: latency?.p50 ?? null,
-    p99: latency?.p99 ?? null,
-    backlog: backlog?.rows ?? null,
-  });
-  if (live.history.length > maxHistory) {
-    // The older half keeps every second point: the page shows hours without growing.
-    live.history = live.history.filter((_, i) => i > maxHistory / 2 || i % 2);
-  }
+  const now = status.sample.at_ms;
+  live.history = [...live.history.filter((old) => old.at_ms >= now - historySpan && old.at_ms < now), status.sample];
 }
-
-const store = "tidegate-history";
-
-function restoreHistory() {
-  try {
-    const saved = JSON.parse(sessionStorage.getItem(store));
-    if (saved?.source === live.hello.source && !live.history.length) live.history = saved.history;
-  } catch {} // without storage the charts begin now
-}
-
-addEventListener("pagehide", () => {
-  try {
-    sessionStorage.setItem(store, JSON.stringify({ source: live.hello?.source, history: live.history }));
-  } catch {}
-});
 
 let source;
 let heard = 0;
@@ -127,10 +101,8 @@ function connect() {
       f(JSON.parse(message.data));
       changed();
     });
-  on("hello", (hello) => {
-    live.hello = hello;
-    restoreHistory();
-  });
+  on("hello", (hello) => (live.hello = hello));
+  on("history", (history) => (live.history = history));
   on("status", addStatus);
   on("events", addEvents);
   source.onerror = async () => {

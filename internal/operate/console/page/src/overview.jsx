@@ -14,7 +14,7 @@ export function Overview() {
       <Verdict verdict={status.verdict} at={status.at} />
       <Path status={status} />
       <div class="charts">
-        {hello?.polls ? <Backlog backlog={status.backlog} /> : <Retained wal={status.wal ?? {}} />}
+        {hello?.polls ? <Backlog backlog={status.backlog} /> : status.wal?.lost ? <Lost /> : <Retained wal={status.wal ?? {}} />}
         <Rate status={status} />
       </div>
       {status.tables && <Tables tables={status.tables} />}
@@ -23,11 +23,12 @@ export function Overview() {
 }
 
 function Tables({ tables }) {
+  const saved = tables.some((t) => t.from_checkpoint && (t.state_text === t.state || t.copied)); // a stop is not read from the checkpoint
   return (
     <section class="card">
       <header>
         <h2>Tables</h2>
-        {tables[0].from_checkpoint && <span class="muted">as of the last checkpoint</span>}
+        {saved && <span class="muted">as of the last checkpoint</span>}
       </header>
       <table class="headers">
         <tbody>
@@ -35,7 +36,7 @@ function Tables({ tables }) {
             <tr key={t.table}>
               <th scope="row">{t.table}</th>
               <td>
-                <b>{t.state}</b> {[t.problem, t.copied].filter(Boolean).join("; ")}
+                <b>{t.state_text}</b> {[t.problem, t.copied].filter(Boolean).join("; ")}
               </td>
             </tr>
           ))}
@@ -93,7 +94,7 @@ function Path({ status }) {
       <Stop name="PostgreSQL" part={postgres}>
         <Fact
           value={backlogText(backlog)}
-          label={backlog?.oldest_s > 0 ? `unconfirmed, oldest ${duration(backlog.oldest_s)}` : "unconfirmed"}
+          label={backlog?.oldest_s > 0 ? `unpublished, oldest ${duration(backlog.oldest_s).replaceAll(" ", "\u00a0")}` : "unpublished"}
           warn={backlog?.oldest_s > 60}
         />
       </Stop>
@@ -125,14 +126,15 @@ function Path({ status }) {
 
 function backlogText(backlog) {
   if (backlog?.rows == null) return unknown;
-  return backlog.more ? `${count(backlog.rows)}+ rows` : plural(backlog.rows, "row");
+  if (backlog.more) return `${count(backlog.rows)}+ rows`;
+  return (backlog.at_most && backlog.rows > 0 ? "at most " : "") + plural(backlog.rows, "row");
 }
 
 function Stop({ name, part, children }) {
   return (
-    <div class={`stop ${part?.up === false ? "down" : ""}`}>
+    <div class={`stop ${part?.level ?? ""}`}>
       <h2>
-        <Level level={part == null ? "unknown" : part.up ? "ok" : "bad"} /> {name}
+        <Level level={part?.level} /> {name}
       </h2>
       <p title={part?.text}>{part?.text}</p>
       <div class="facts">{children}</div>
@@ -169,28 +171,42 @@ function Arrow({ value, label, moving, title }) {
 
 const hour = 3600;
 
-// Retained shows the WAL that the slot retains, its limit if that is near, and when it will be reached.
+const seconds = (sample) => sample.at_ms / 1000;
+
+function Lost() {
+  return (
+    <section class="card">
+      <header>
+        <h2>Retained WAL</h2>
+      </header>
+      <p class="empty">No WAL is retained, because the slot is lost.</p>
+    </section>
+  );
+}
+
+// Retained shows the WAL that the slot retains, its limit if that is near, and a forecast if the limit is reached within a day.
 function Retained({ wal }) {
-  const { history } = useLive();
-  const { retained, limit, growth_per_s: growth, eta_s: eta } = wal;
-  const last = history.at(-1)?.t;
-  const [data, max] = useMemo(() => {
-    const times = history.map((p) => p.t);
+  const { history, status } = useLive();
+  const { retained, limit, eta_s: eta } = wal;
+  const now = seconds(status.sample);
+  const soon = eta != null && eta <= 24 * hour && retained != null && limit != null;
+  const ahead = soon && eta > 0;
+  const [data, max, near] = useMemo(() => {
+    const times = history.map(seconds);
     const values = history.map((p) => p.retained);
     const forecast = values.map(() => null);
-    if (eta != null && retained != null && growth > 0 && times.length) {
-      const ahead = Math.min(eta, 24 * hour) * 1.05;
+    if (ahead) {
       forecast[forecast.length - 1] = retained;
-      times.push(last + ahead);
+      times.push(now + eta);
       values.push(null);
-      forecast.push(retained + growth * ahead);
+      forecast.push(limit);
     }
     const highest = Math.max(...values, ...forecast, 1);
     const near = limit != null && limit < 4 * highest;
-    return [[times, values, forecast, times.map(() => (near ? limit : null))], near ? Math.max(limit, highest) * 1.1 : highest * 1.2];
-  }, [last]);
+    return [[times, values, forecast, times.map(() => (near ? limit : null))], near ? Math.max(limit, highest) * 1.1 : highest * 1.2, near];
+  }, [history, status]);
   const used = limit ? retained / limit : null;
-  const level = used > 0.9 || (eta != null && eta < hour) ? "bad" : used > 0.5 || (eta != null && eta < 24 * hour) ? "warn" : "";
+  const level = used > 0.9 || eta < hour ? "bad" : "warn";
   return (
     <section class="card">
       <header>
@@ -203,9 +219,9 @@ function Retained({ wal }) {
               ? `${(100 * used).toFixed(used < 0.1 ? 1 : 0)} % of the limit, ${bytes(limit)}`
               : "no limit"}
         </span>
-        {eta != null && (
+        {soon && (
           <span class={`eta ${level}`}>
-            limit reached in {duration(eta)}, at {time((last + eta) * 1000, { seconds: false })}
+            limit reached in {duration(eta)}, at {time((now + eta) * 1000, { seconds: false })}
           </span>
         )}
       </header>
@@ -221,6 +237,12 @@ function Retained({ wal }) {
         format={bytes}
         sizes
       />
+      {near && (
+        <p class="key muted">
+          {ahead && <span class="forecast">forecast at the present growth</span>}
+          <span class="limit">limit</span>
+        </p>
+      )}
       {wal.cause && <p class="muted">{wal.cause}</p>}
     </section>
   );
@@ -234,8 +256,7 @@ function notDueText(backlog) {
 // Backlog takes the place of retained WAL with source.kind: poll, which has no slot.
 function Backlog({ backlog }) {
   const { history } = useLive();
-  const last = history.at(-1)?.t;
-  const data = useMemo(() => [history.map((p) => p.t), history.map((p) => p.backlog)], [last]);
+  const data = useMemo(() => [history.map(seconds), history.map((p) => p.backlog)], [history]);
   return (
     <section class="card">
       <header>
@@ -255,8 +276,7 @@ function Backlog({ backlog }) {
 
 function Rate({ status }) {
   const { history } = useLive();
-  const last = history.at(-1)?.t;
-  const data = useMemo(() => [history.map((p) => p.t), history.map((p) => p.rate)], [last]);
+  const data = useMemo(() => [history.map(seconds), history.map((p) => p.rate)], [history]);
   return (
     <section class="card">
       <header>
