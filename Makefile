@@ -62,6 +62,7 @@ SLOW := \
 	./test/recoveries \
 	./test/retention \
 	./test/outboxes \
+	./test/transcripts \
 	./test/names \
 	./test/upgrade \
 	./internal/bridge/wal/parker \

@@ -44,13 +44,13 @@ func followQuickStart(t *testing.T, flags string) {
 	}
 	sh := newShell(t)
 	grants := commands[1][1]
-	sh.want(commands[0][1]+flags, 0, `\nnext: tidegate init --sql \| psql .*superuser\n$`)
+	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*superuser\n$`)
 	for _, role := range []string{"app", "other"} {
 		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" may not run this script.*\nHINT: +Run it as a superuser")
 	}
 	sh.want(grants, 0, `next: tidegate doctor\n$`)
 	sh.want(strings.Replace(grants, "postgres@", "app@", 1), 0, `next: tidegate doctor\n$`)
-	sh.want(commands[2][1], 0, `\nnext: tidegate run\n$`)
+	sh.want(commands[2][1], 0, `\nNext: tidegate run\n$`)
 	bridge := sh.start("exec " + commands[3][1])
 	bridge.WaitLog(t, time.Minute, "tidegate explain ID")
 

@@ -81,7 +81,7 @@ func (e *LostError) Error() string {
 
 // Hint returns how to recover the messages, or continue without them.
 func (e *LostError) Hint() string {
-	return "restore the stream with every message that it has acknowledged, and start again. Otherwise " + incident.StreamLost.Advice()
+	return incident.StreamLost.Advice() + ". Or, if a backup has every message, restore the stream from it and start again"
 }
 
 // LostCheckpointError means that the checkpoint was deleted, or is older than the one that was last read or written.

@@ -82,7 +82,7 @@ func (c *Catalog) Compare(now *Catalog) error {
 		if table != "" {
 			object = "table " + table
 		}
-		return &DriftError{Object: object, Seen: seen, Fix: "nothing to fix in PostgreSQL", Tables: c.namesOr(table)}
+		return &DriftError{Object: object, Seen: seen, Fix: "leave the publication as it is now", Tables: c.namesOr(table)}
 	}
 	switch {
 	case now.name != c.name:

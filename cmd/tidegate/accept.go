@@ -1,11 +1,9 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"text/tabwriter"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,10 +12,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // acceptFlags holds the flags of accept.
-type acceptFlags struct{ yes, list, json *bool }
+type acceptFlags struct{ yes, list *bool }
 
 func newAcceptCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
@@ -37,103 +36,102 @@ func newAcceptCmd(s *settings) *cobra.Command {
 	}
 	s.addFlags(cmd)
 	flags := acceptFlags{
-		yes:  cmd.Flags().Bool("yes", false, "write the rebased checkpoint"),
+		yes:  cmd.Flags().Bool("yes", false, "accept the loss, so that the bridge can start again"),
 		list: cmd.Flags().Bool("list", false, "print all events that are in the streams but not in the database, not only the first 20"),
-		json: addJSON(cmd),
 	}
+	addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, _, err := s.load(cmd)
 		if err != nil {
 			return err
 		}
-		end := showElapsed(cmd.ErrOrStderr(), "comparing database, streams and checkpoint")
-		a, err := accept.Check(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
+		end := s.working("comparing database, streams and checkpoint")
+		a, err := accept.Check(cmd.Context(), cfg, s.logger(cmd, cfg.Log))
 		end()
 		if err != nil {
 			return err
 		}
 		defer a.Close()
-		return acceptPlan(cmd.Context(), a, flags, cmd.OutOrStdout())
+		return acceptPlan(cmd, s, a, flags)
 	}
 	return cmd
 }
 
-func acceptPlan(ctx context.Context, a *accept.Acceptance, flags acceptFlags, w io.Writer) error {
+func acceptPlan(cmd *cobra.Command, s *settings, a *accept.Acceptance, flags acceptFlags) error {
 	found := len(a.Findings) > 0
 	accepted := found && *flags.yes
 	if accepted {
-		if err := a.Apply(ctx); err != nil {
+		if err := a.Apply(cmd.Context()); err != nil {
 			return err
 		}
 	}
-	if err := printAcceptance(w, a, flags, accepted); err != nil {
-		return err
+	printAcceptance(s.out, a, *flags.list, accepted)
+	if s.json {
+		if err := printJSON(cmd.OutOrStdout(), map[string]any{
+			"source": a.Source, "findings": findingsJSON(a.Findings), "events": a.Events,
+			"continues_from": a.From, "accepted": accepted, "gap": a.Gap(), "needs_replay": a.NoSlot != nil,
+		}); err != nil {
+			return err
+		}
 	}
 	if found && !accepted {
-		return &exitcode.Error{
+		return s.conclude(&exitcode.Error{
 			Code: exitcode.Found, Err: errors.New("accept divergence: nothing was written"),
-			Hint: "if you accept this loss, run tidegate accept --yes; tidegate recover also restores what it can",
-		}
+			Hint: "tidegate recover restores what it can; tidegate accept --yes accepts the loss instead",
+		})
 	}
 	return nil
 }
 
-func printAcceptance(w io.Writer, a *accept.Acceptance, flags acceptFlags, accepted bool) error {
-	if *flags.json {
-		return printJSON(w, map[string]any{
-			"source": a.Source, "findings": findingsJSON(a.Findings), "events": a.Events,
-			"continues_from": a.From, "accepted": accepted, "gap": a.Gap(), "needs_replay": a.NoSlot != nil,
-		})
+func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bool) {
+	switch {
+	case len(a.Findings) == 0:
+		out.Verdict(screen.Good, "", "There is nothing to accept: database, streams and checkpoint of source "+a.Source+" agree.")
+		return
+	case accepted:
+		out.Verdict(screen.Doubtful, "", "Accepted the loss below, so the bridge can start again. No missing row was published.")
+	default:
+		out.Verdict(screen.Bad, "", "Events may be lost, so the bridge does not start. Nothing was changed.")
 	}
-	if len(a.Findings) == 0 {
-		_, err := fmt.Fprintf(w, "nothing to accept: database, streams and checkpoint of source %s agree\n", a.Source)
-		return err
-	}
+	out.Break()
 	for _, f := range a.Findings {
-		fmt.Fprintf(w, "found: %s\n", f.What)
+		out.Labelled(screen.Plain, "found: ", f.What)
 		if f.Lost != "" {
-			fmt.Fprintf(w, "  lost: %s\n", f.Lost)
+			out.Labelled(screen.Plain, "  lost: ", f.Lost)
 		}
 	}
-	if err := printEvents(w, a.Events, *flags.list); err != nil {
-		return err
-	}
+	printEvents(out, a.Events, list)
 	if gap := a.Gap(); gap != "" {
-		fmt.Fprintf(w, "gap: %s. Once the bridge runs, %s\n", gap, source.GapHint)
+		out.Say("gap: %s. Once the bridge runs, %s", gap, source.GapHint)
 	}
 	switch {
 	case accepted && a.NoSlot != nil:
-		fmt.Fprintln(w, "accepted: the slot is lost or missing, so run tidegate recover or tidegate replay --missing next")
-	case accepted && a.From == "":
-		fmt.Fprintln(w, "accepted: tidegate run resumes with the unpublished rows")
+		out.Next("the slot is lost or missing, so run tidegate recover or tidegate replay --missing")
 	case accepted:
-		fmt.Fprintf(w, "accepted: tidegate run resumes from LSN %s\n", a.From)
+		out.Next("start the bridge with tidegate run. To publish the missing rows that are still in their tables, then run tidegate verify --repair --all")
 	}
-	return nil
 }
 
 // shownEvents is how many events are printed without --list.
 const shownEvents = 20
 
-func printEvents(w io.Writer, events []history.Event, all bool) error {
+func printEvents(out *screen.Screen, events []history.Event, all bool) {
 	if len(events) == 0 {
-		return nil
+		return
 	}
-	fmt.Fprintf(w, "%s in the streams that the database does not have:\n", count(len(events), "event", "events"))
+	out.Say("%s in the streams that the database does not have:", count(len(events), "event", "events"))
 	shown := events
 	if !all {
 		shown = events[:min(len(events), shownEvents)]
 	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "STREAM\tSEQUENCE\tSUBJECT\tID\tPOSITION\tCOMMITTED AT")
+	var table [][]string
 	for _, e := range shown {
-		fmt.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\n", e.Stream, e.Seq, printable([]byte(e.Subject)), printable([]byte(e.MsgID)), e.Position, e.CommittedAt.UTC().Format(time.RFC3339))
+		table = append(table, []string{
+			e.Stream, strconv.FormatUint(e.Seq, 10), screen.Printable(e.Subject), screen.Printable(e.MsgID), fmt.Sprint(e.Position), e.CommittedAt.UTC().Format(time.RFC3339),
+		})
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
+	out.Table([]string{"STREAM", "SEQUENCE", "SUBJECT", "ID", "POSITION", "COMMITTED AT"}, table)
 	if len(shown) < len(events) {
-		fmt.Fprintf(w, "… and %d more: tidegate accept --list\n", len(events)-len(shown))
+		out.Say("… and %d more: tidegate accept --list", len(events)-len(shown))
 	}
-	return nil
 }

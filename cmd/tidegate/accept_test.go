@@ -4,11 +4,16 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
@@ -17,21 +22,17 @@ func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
 		plan.Events = append(plan.Events, history.Event{Stream: "S", Seq: uint64(n + 1), Subject: "x.a", MsgID: fmt.Sprint("app/t/", n+1)})
 	}
 	for _, tc := range []struct {
-		list, asJSON, accepted bool
-		want                   []string
-		events                 int
+		list, accepted bool
+		want           []string
+		events         int
 	}{
 		{want: []string{"found: timeline 1 ended", "lost: 25 events", "25 events in the streams", "and 5 more"}, events: 20},
 		{list: true, events: 25},
-		{accepted: true, want: []string{"tidegate run resumes from LSN 0/5100"}, events: 20},
-		{asJSON: true, want: []string{`"continues_from": "0/5100"`, `"accepted": false`, `"lost": "25 events"`, `"given_up": "25 events"`}, events: 25},
+		{accepted: true, want: []string{"Accepted the loss", "Next: start the bridge"}, events: 20},
 	} {
 		var out bytes.Buffer
-		yes := false
-		err := printAcceptance(&out, &accept.Acceptance{Plan: plan}, acceptFlags{&yes, &tc.list, &tc.asJSON}, tc.accepted)
-		if err != nil {
-			t.Fatal(err)
-		}
+		screen, _, _ := screen.New(&out, &out)
+		printAcceptance(screen, &accept.Acceptance{Plan: plan}, tc.list, tc.accepted)
 		text := out.String()
 		for _, s := range tc.want {
 			if !strings.Contains(text, s) {
@@ -41,8 +42,14 @@ func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
 		if n := strings.Count(text, "app/t/"); n != tc.events {
 			t.Errorf("%+v: %d events in\n%s", tc, n, text)
 		}
-		if tc.asJSON && !json.Valid(out.Bytes()) {
-			t.Errorf("invalid JSON: %s", text)
-		}
 	}
+	var out bytes.Buffer
+	cmd, no := &cobra.Command{}, false
+	cmd.SetOut(&out)
+	s := &settings{json: true}
+	s.out, _, _ = screen.New(io.Discard, io.Discard)
+	if err := acceptPlan(cmd, s, &accept.Acceptance{Plan: plan}, acceptFlags{&no, &no}); exitcode.Code(err) != exitcode.Found || !json.Valid(out.Bytes()) {
+		t.Errorf("%v: %s", err, &out)
+	}
+	wantAll(t, out.String(), []string{`"continues_from": "0/5100"`, `"accepted": false`, `"lost": "25 events"`, `"given_up": "25 events"`, "app/t/24"})
 }

@@ -68,8 +68,8 @@ func newAreaCmd(s *settings) *cobra.Command {
 			})
 		}
 		if cover.Resolution < f.options.Resolution {
-			fmt.Fprintf(cmd.ErrOrStderr(), "tidegate: the cells have resolution %d, not %d, and the filters also match features up to %s outside the area; --max allows more filters\n",
-				cover.Resolution, f.options.Resolution, distance(cover.Margin))
+			s.errs.Warn(fmt.Sprintf("the cells have resolution %d, not %d, and the filters also match features up to %s outside the area; --max allows more filters",
+				cover.Resolution, f.options.Resolution, distance(cover.Margin)))
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), strings.Join(cover.Filters, "\n"))
 		return err
@@ -137,7 +137,7 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	subject, resolution := cmd.Flags().Changed("subject"), cmd.Flags().Changed("resolution")
 	if subject && resolution && f.outbox+f.table == "" {
 		if !cmd.Flags().Changed("markers") {
-			fmt.Fprintln(cmd.ErrOrStderr(), "tidegate: no filter for markers, such as truncated, is added; use --markers for a table, or --markers=false for an outbox")
+			s.errs.Warn("no filter for markers, such as truncated, is added; use --markers for a table, or --markers=false for an outbox")
 		}
 		return nil
 	}
@@ -206,7 +206,7 @@ func (f *areaFlags) chooseOutbox(outboxes []config.Outbox) (*config.Outbox, erro
 	switch {
 	case len(names) == 0:
 		return nil, &exitcode.Error{
-			Code: exitcode.Usage, Err: errors.New("tidegate area: the configuration has no outbox of kind feature"),
+			Code: exitcode.Usage, Err: errors.New("tidegate area: the configuration publishes no map features"),
 			Hint: "name another with --config, or use --subject and --resolution, such as --subject 'geo.*.*.{h3}' --resolution 8",
 		}
 	case chosen == nil:

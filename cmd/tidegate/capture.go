@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -67,7 +68,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 		if *remove {
 			run = c.Remove
 		}
-		end := showElapsed(cmd.ErrOrStderr(), "waiting for "+c.Table+", and changing its triggers")
+		end := m.settings.working("waiting for " + c.Table + ", and changing its triggers")
 		r, err := loggedIn(cmd.Context(), cfg, run)
 		end()
 		if err != nil {
@@ -76,7 +77,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), r)
 		}
-		printCaptured(cmd, r)
+		printCaptured(m.settings, r)
 		return nil
 	}
 	return cmd
@@ -93,23 +94,22 @@ func explainCapture(err error) error {
 	return explained
 }
 
-func printCaptured(cmd *cobra.Command, r *migrations.Captured) {
-	w := cmd.OutOrStdout()
+func printCaptured(s *settings, r *migrations.Captured) {
 	switch {
 	case r.Outbox != "":
-		fmt.Fprintf(w, "changes of %s are written to %s\n", r.Table, r.Outbox)
+		s.out.Verdict(screen.Good, "", "From now on, triggers write each change of "+r.Table+" to "+r.Outbox+".")
 	case r.Changed:
-		fmt.Fprintf(w, "changes of %s are no longer captured\n", r.Table)
+		s.out.Verdict(screen.Good, "", "Removed the triggers: changes of "+r.Table+" are no longer written to an outbox.")
 	default:
-		fmt.Fprintf(w, "nothing to do: changes of %s are not captured\n", r.Table)
+		s.out.Verdict(screen.Good, "", "Nothing to do: "+r.Table+" has no capture triggers.")
 	}
 	if r.Published > 0 {
-		fmt.Fprintf(w, "published %s that waited in tidegate.uncaptured\n", count(int(r.Published), "change", "changes"))
+		s.out.Say("Wrote the events of %s for which that had failed.", count(r.Published, "earlier change", "earlier changes"))
 	}
 	if r.Waiting > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s of %s without an event in tidegate.uncaptured, where column problem says why\n", count(int(r.Waiting), "change", "changes"), r.Table)
+		warn(s.errs, "no event could be written for "+count(r.Waiting, "change", "changes")+" of "+r.Table, "SELECT problem FROM tidegate.uncaptured; -- says why")
 	}
 	if r.Warning != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+r.Warning)
+		s.errs.Warn(r.Warning)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 func newConfigCmd(s *settings) *cobra.Command {
@@ -61,13 +62,13 @@ func newConfigCheckCmd(s *settings) *cobra.Command {
 			return err
 		}
 		for _, p := range warnings {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n  what to do: %s\n", p, p.Hint)
+			warn(s.errs, p.String(), p.Hint)
 		}
 		inputs := count(len(cfg.Outboxes), "outbox", "outboxes")
 		if len(cfg.Tables) > 0 {
 			inputs += ", " + count(len(cfg.Tables), "table", "tables")
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "configuration is ok: source %s, %s, %s\n", cfg.Source.Name, inputs, count(len(cfg.Streams), "stream", "streams"))
+		s.out.Verdict(screen.Good, "", fmt.Sprintf("The configuration is ok: source %s, %s, %s.", cfg.Source.Name, inputs, count(len(cfg.Streams), "stream", "streams")))
 		return nil
 	}
 	return cmd
@@ -86,11 +87,4 @@ func printProblems(w io.Writer, warnings []config.Problem, err error) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: errReported}
 	}
 	return nil
-}
-
-func count(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }

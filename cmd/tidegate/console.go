@@ -49,6 +49,9 @@ func newConsoleCmd(s *settings) *cobra.Command {
 		if _, err := fmt.Fprintln(cmd.OutOrStdout(), server.URL()); err != nil {
 			return err
 		}
+		if s.errs.IsTerminal() {
+			s.errs.Say("Open this address in a browser. Ctrl-C ends the console, and does not affect the bridge.")
+		}
 		return server.Serve(cmd.Context())
 	}
 	return cmd

@@ -3,41 +3,40 @@ package main
 // This file holds the flags, values and JSON fields that are kept for users of earlier releases. docs/deprecated.md lists them.
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-func warnDeprecated(cmd *cobra.Command, what, instead string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is deprecated: %s\n", what, instead)
+func warnDeprecated(errs *screen.Screen, what, instead string) {
+	errs.Warn(what + " is deprecated: " + instead)
 }
 
 // addNoWait adds --no-wait, which overrides --timeout.
 func (q *parkedRequest) addNoWait(cmd *cobra.Command) {
 	const instead = "use --timeout 0"
 	noWait := cmd.Flags().Bool("no-wait", false, "deprecated: "+instead)
-	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
+	cmd.PreRun = func(*cobra.Command, []string) {
 		if *noWait {
-			warnDeprecated(cmd, "--no-wait", instead)
+			warnDeprecated(q.settings.errs, "--no-wait", instead)
 			q.timeout = 0
 		}
 	}
 }
 
 // currentStates returns the values of --state with the deprecated ones replaced, or left out if no row can be in such a state.
-func currentStates(cmd *cobra.Command, given []string) (states []string) {
+func currentStates(errs *screen.Screen, given []string) (states []string) {
 	for _, state := range given {
 		switch state {
 		case "held":
-			warnDeprecated(cmd, "--state held", "use --state waiting")
+			warnDeprecated(errs, "--state held", "use --state waiting")
 			states = append(states, string(parking.Waiting))
 		case "retry", "discard", "releasing":
-			warnDeprecated(cmd, "--state "+state, "it selects no row; use --state parked,waiting for rows that are not yet released or discarded")
+			warnDeprecated(errs, "--state "+state, "it selects no row; use --state parked,waiting for rows that are not yet released or discarded")
 		default:
 			states = append(states, state)
 		}

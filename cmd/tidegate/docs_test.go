@@ -39,8 +39,11 @@ const commandsHead = `<!-- Generated from the commands' own help by "go generate
 # Commands
 
 %s
-Results go to standard output, the log and errors to standard error. An error is one line with the cause, and if possible a second line
-with what to do. The first SIGINT or SIGTERM ends a command cleanly, the second at once.
+A command prints its verdict, the facts that explain it, and the next step to standard output. Warnings, errors and progress go to standard error.
+A terminal gets colours, unless NO_COLOR is set, and wrapped lines. The wording may change in any release, so scripts should use --json and the exit code.
+
+Only run, monitor, maintain --every and replay --follow write a log. The other commands write one with --log-level or --json.
+The first SIGINT or SIGTERM ends a command cleanly, the second at once.
 
 | Exit code | Meaning |
 |---|---|

@@ -25,7 +25,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 	var o doctor.Options
 	cmd.Flags().StringVar(&o.Provider, "provider", "", "where PostgreSQL runs: "+strings.Join(doctor.Providers(), ", ")+" (default: detected)")
 	cmd.Flags().StringVar(&o.Monitor, "nats-monitor", "", "URL of nats-server's monitoring port, for settings that clients cannot read: http://HOST:8222")
-	passed := cmd.Flags().Bool("all", false, "also list the checks that passed")
+	passed := cmd.Flags().Bool("all", false, "list every check, with the reason and the fix of each that did not pass")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Provider != "" && !slices.Contains(doctor.Providers(), o.Provider) {
@@ -38,7 +38,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		end := showElapsed(cmd.ErrOrStderr(), "checking PostgreSQL and NATS")
+		end := s.working("checking PostgreSQL and NATS")
 		all, err := doctor.Run(cmd.Context(), cfg, o)
 		end()
 		if err != nil {
@@ -46,9 +46,9 @@ func newDoctorCmd(s *settings) *cobra.Command {
 		}
 		if *asJSON {
 			err = printJSON(cmd.OutOrStdout(), map[string]any{"findings": all})
-		} else if err = doctor.Print(cmd.OutOrStdout(), all, *passed); err == nil {
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "next:", afterDoctor(cmd, all))
 		}
+		doctor.Print(s.out, all, *passed)
+		s.out.Next(afterDoctor(cmd, all))
 		if err == nil && doctor.Failed(all)+doctor.TimedOut(all) > 0 {
 			return &exitcode.Error{Code: exitcode.Found, Err: errReported}
 		}
@@ -64,6 +64,8 @@ func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
 		next = "fix what failed, then tidegate doctor"
 	} else if doctor.TimedOut(all) > 0 {
 		next = "find out why checks timed out, then tidegate doctor"
+	} else if doctor.BridgeRuns(all) {
+		return ""
 	}
 	if file := cmd.Flag("config"); file.Changed {
 		next += " --config " + shquote.Quoted(file.Value.String())

@@ -46,7 +46,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
-		end := showElapsed(cmd.ErrOrStderr(), "searching the table, the stream and the parked rows")
+		end := s.working("searching the table, the stream and the parked rows")
 		x, err := explain.Row(ctx, src, args[0])
 		end()
 		switch {
@@ -62,13 +62,13 @@ func newExplainCmd(s *settings) *cobra.Command {
 		if *asJSON {
 			err = printJSON(cmd.OutOrStdout(), render.Explained(x))
 		} else {
-			err = printExplained(cmd.OutOrStdout(), x, shown)
+			printExplained(s.out, x, shown)
 		}
 		if err == nil && x.State == explain.StateNowhere {
-			err = &exitcode.Error{
+			err = s.conclude(&exitcode.Error{
 				Code: exitcode.Found, Err: fmt.Errorf("explain %s:%s: %s", x.Table, x.ID, x.Detail),
-				Hint: "its transaction may have been rolled back; otherwise check the id (of the outbox row, not its feature; of a published table, schema.table:key), and the configured database and stream",
-			}
+				Hint: "check the id: it is that of the outbox row, or schema.table:key for a published table. If it is right, the transaction may have been rolled back",
+			})
 		}
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -32,7 +33,7 @@ func TestExplanationIsPrintedAsTextAndAsJSON(t *testing.T) {
 				Copies: []*publish.Message{{Stream: "S", Seq: 7, Subject: "x.b", Header: stored, At: at}},
 			},
 			[]string{
-				"state    published\n", "stored   S sequence 7 at 2026-05-01T12:00:00Z, subject x.b, position app/1-2-3, late: parked\n", "subject  x.a\n",
+				"state    published\n", "stored   S sequence 7 at 2026-05-01T12:00:00Z, subject x.b, late: parked\n", "subject  x.a\n",
 				"header   Nats-Msg-Id: app/t/1\n", "(6000 bytes: --full prints them all)",
 			},
 			[]string{`"sequence": 7`, `"late": "parked"`, `"subject": "x.a"`, `"parked": null`},
@@ -42,13 +43,13 @@ func TestExplanationIsPrintedAsTextAndAsJSON(t *testing.T) {
 			explain.Explanation{
 				InTable: true, State: "parked", Detail: "too \x1b[31m large", Refused: "column a: must not be null", Parked: &parking.Row{Queue: 3, State: parking.Parked, ParkedAt: at},
 			},
-			[]string{`detail      too \x1b[31m large` + "\n", "parked row  3, parked, since 2026-05-01T12:00:00Z: tidegate parked show 3\n", "message     none: column a: must not be null\n"},
+			[]string{`PARKED  too \x1b[31m large` + "\n", "parked row  3, parked, since 2026-05-01T12:00:00Z\n", "Next: tidegate parked show 3\n", "message     none: column a: must not be null\n"},
 			[]string{`"refused": "column a: must not be null"`, `"message": null`, `"stored": []`},
 		},
 		{
 			"not in the table",
 			explain.Explanation{State: explain.StateNowhere, Notes: []string{"there is no stream S"}},
-			[]string{"note     there is no stream S\n", "message  unknown: the row is not in its table\n"},
+			[]string{"NOT FOUND", "note   there is no stream S\n"},
 			[]string{`"in_table": false`, `"state": "nowhere"`},
 		},
 		{
@@ -60,9 +61,8 @@ func TestExplanationIsPrintedAsTextAndAsJSON(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var text, asJSON bytes.Buffer
-			if err := printExplained(&text, &tt.x, shownBody); err != nil {
-				t.Fatal(err)
-			}
+			out, _, _ := screen.New(&text, &text)
+			printExplained(out, &tt.x, shownBody)
 			if err := printJSON(&asJSON, render.Explained(&tt.x)); err != nil || !json.Valid(asJSON.Bytes()) {
 				t.Fatalf("%v: %s", err, asJSON.String())
 			}

@@ -1,72 +1,85 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
-	"io"
-	"text/tabwriter"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // shownBody is how many characters of a body explain prints without --full.
 const shownBody = 2000
 
-func printExplained(w io.Writer, x *explain.Explanation, shown int) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "row\t%s:%s\n", x.Table, printable([]byte(x.ID)))
-	fmt.Fprintf(t, "state\t%s\n", x.State)
-	if x.Detail != "" {
-		fmt.Fprintf(t, "detail\t%s\n", printable([]byte(x.Detail)))
+func printExplained(out *screen.Screen, x *explain.Explanation, shown int) {
+	tone, label := screen.Doubtful, strings.ToUpper(x.State)
+	switch x.State {
+	case explain.StatePublished:
+		tone = screen.Good
+	case explain.StateNowhere:
+		tone, label = screen.Bad, "NOT FOUND"
+	case explain.StateDoneBefore:
+		label = "NOT TAKEN OVER"
+	}
+	out.Verdict(tone, label, cmp.Or(x.Detail, "the row is "+x.State))
+	var facts screen.Facts
+	facts.AddValue("row", x.Table+":"+x.ID)
+	if !out.IsTerminal() {
+		facts.Add("state", "%s", x.State)
 	}
 	for _, c := range x.Copies {
-		fmt.Fprintf(t, "stored\t%s sequence %d at %s, subject %s%s\n", c.Stream, c.Seq, render.Time(c.At), printable([]byte(c.Subject)), placeText(c))
+		facts.Add("stored", "%s sequence %d at %s, subject %s%s", c.Stream, c.Seq, render.Time(c.At), screen.Printable(c.Subject), lateText(c))
 	}
 	if p := x.Parked; p != nil {
-		fmt.Fprintf(t, "parked row\t%d, %s, since %s: tidegate parked show %[1]d\n", p.Queue, p.State, render.Time(p.ParkedAt))
+		facts.Add("parked row", "%d, %s, since %s", p.Queue, p.State, render.Time(p.ParkedAt))
 	}
 	for _, note := range x.Notes {
-		fmt.Fprintf(t, "note\t%s\n", printable([]byte(note)))
+		facts.Add("note", "%s", note)
 	}
-	switch {
-	case x.IsKey:
-		fmt.Fprintf(t, "in table\t%t\n", x.InTable)
-	case !x.InTable:
-		fmt.Fprintf(t, "message\tunknown: the row is not in its table\n")
-	case x.Message == nil:
-		fmt.Fprintf(t, "message\tnone: %s\n", printable([]byte(x.Refused)))
-	default:
-		if x.Refused != "" {
-			fmt.Fprintf(t, "refused\t%s\n", printable([]byte(x.Refused)))
-		}
-		if x.Left != "" {
-			fmt.Fprintf(t, "left\t%s, where a message with action left is published first, Nats-Msg-Id %s%s\n", printable([]byte(x.Left)), printable([]byte(x.MsgID)), event.LeftMark)
-		}
-		fmt.Fprintf(t, "subject\t%s\n", printable([]byte(x.Message.Subject)))
-		for _, h := range x.Message.Headers {
-			fmt.Fprintf(t, "header\t%s: %s\n", h.Name, printable([]byte(h.Value)))
-		}
-		fmt.Fprintf(t, "body\t%s\n", bodyText(x.Message.Body, shown))
+	addMessage(&facts, x, shown)
+	out.Facts("", facts)
+	if p := x.Parked; p != nil && p.State.Unresolved() {
+		out.Next(fmt.Sprintf("tidegate parked show %d", p.Queue))
 	}
-	return t.Flush()
 }
 
-// placeText returns the position of a stored message, and its Tidegate-Late header.
-func placeText(c *publish.Message) (text string) {
-	if p := c.Header.Get(event.HeaderPosition); p != "" {
-		text += ", position " + printable([]byte(p))
+func addMessage(facts *screen.Facts, x *explain.Explanation, shown int) {
+	switch {
+	case x.IsKey:
+		facts.Add("in table", "%t", x.InTable)
+	case x.State == explain.StateNowhere:
+	case !x.InTable:
+		facts.Add("message", "unknown: the row is not in its table")
+	case x.Message == nil:
+		facts.Add("message", "none: %s", x.Refused)
+	default:
+		facts.AddAll("refused", x.Refused)
+		if x.Left != "" {
+			facts.Add("left", "%s, where a message with action left is published first, Nats-Msg-Id %s%s", screen.Printable(x.Left), screen.Printable(x.MsgID), event.LeftMark)
+		}
+		facts.AddValue("subject", x.Message.Subject)
+		for _, h := range x.Message.Headers {
+			facts.AddValue("header", h.Name+": "+h.Value)
+		}
+		facts.AddValue("body", bodyText(x.Message.Body, shown))
 	}
+}
+
+// lateText returns the Tidegate-Late header of a stored message.
+func lateText(c *publish.Message) string {
 	if late := c.Header.Get(event.HeaderLate); late != "" {
-		text += ", late: " + printable([]byte(late))
+		return ", late: " + screen.Printable(late)
 	}
-	return text
+	return ""
 }
 
 func bodyText(body []byte, shown int) string {
-	text := printable(body)
+	text := screen.Printable(string(body))
 	if shown == 0 || utf8.RuneCountInString(text) <= shown {
 		return text
 	}

@@ -17,10 +17,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // initFlags holds the flags of init.
 type initFlags struct {
+	settings *settings
+
 	url, output, provider, role, format, kind, passwordFile string
 	outboxes, tables                                        []string
 	force, sql, nats, namesSlot, annotated                  bool
@@ -31,7 +34,7 @@ type initFlags struct {
 }
 
 func newInitCmd(s *settings) *cobra.Command {
-	var f initFlags
+	f := initFlags{settings: s}
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Write a configuration file, or the SQL and NATS permissions that tidegate needs",
@@ -119,7 +122,12 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	}
 	name := cmp.Or(f.output, "-")
 	if err = f.write(cmd, name, text); err == nil && name != "-" {
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "wrote %s\n", name)
+		s.errs.Verdict(screen.Good, "", "Wrote "+name+".")
+		if f.sql {
+			s.errs.Next("run it with psql in the database, as a superuser or the service's administrator")
+		} else {
+			s.errs.Next("give these permissions to the users in NATS; docs/security.md shows how")
+		}
 	}
 	return err
 }
@@ -188,7 +196,8 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	if asJSON {
 		return printJSON(cmd.OutOrStdout(), r)
 	}
-	return r.print(cmd.ErrOrStderr())
+	r.print(f.settings.errs)
+	return nil
 }
 
 var natsLogin = regexp.MustCompile(`[^/,]*@`)

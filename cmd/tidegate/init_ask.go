@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // prompter puts init's questions to the user.
@@ -21,7 +21,7 @@ type prompter struct {
 
 // newPrompter returns a prompter that asks only on a terminal, and never if quiet is set.
 func newPrompter(in io.Reader, out io.Writer, quiet bool) *prompter {
-	if f, ok := in.(*os.File); ok && !quiet && terminal(f) != nil && terminal(out) != nil { // the null device passes too, and answers nothing
+	if !quiet && screen.IsTerminal(in) && screen.IsTerminal(out) {
 		return &prompter{bufio.NewReader(in), out}
 	}
 	return &prompter{out: out}
@@ -40,9 +40,9 @@ func (a *prompter) about(ctx context.Context, f *detect.Find) error {
 }
 
 func (a *prompter) choose(ctx context.Context, table string, q config.Question) (*config.Answer, error) {
-	fmt.Fprintln(a.out, printable([]byte(table+": "+q.Text)))
+	fmt.Fprintln(a.out, screen.Printable(table+": "+q.Text))
 	for i, answer := range q.Answers {
-		fmt.Fprintf(a.out, "  %d  %s\n", i+1, printable([]byte(answer.Meaning)))
+		fmt.Fprintf(a.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
 	}
 	for {
 		fmt.Fprint(a.out, "Type a number, or press Enter to decide in the file: ")

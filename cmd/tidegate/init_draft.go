@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -47,7 +48,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	if err != nil {
 		return config.Draft{}, err
 	}
-	end := showElapsed(ask.out, "searching the database for outboxes")
+	end := f.settings.working("searching the database for outboxes")
 	seen, err := readDatabase(ctx, f.url, f.outboxes, f.tables)
 	end()
 	if err != nil {
@@ -112,7 +113,7 @@ func (s *seen) addTables(d *config.Draft, polls bool) error {
 			return usage("init: --table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/capture.md")
 		}
 		if slices.ContainsFunc(s.finds, func(f detect.Find) bool { return f.Table == t.Name }) {
-			return usage("init: "+printable([]byte(t.Name))+" is given with --table and with --outbox", "keep one of the two")
+			return usage("init: "+screen.Printable(t.Name)+" is given with --table and with --outbox", "keep one of the two")
 		}
 		d.Tables = append(d.Tables, t.Item())
 	}
@@ -153,7 +154,7 @@ func (s *seen) holdRows(why string, mayPoll bool) (polls bool, note string) {
 // keepUsable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a requested table is skipped.
 func (s *seen) keepUsable(polls, requested bool) error {
 	refuse := func(t detect.Skipped, hint string) error {
-		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + printable([]byte(t.Table+": "+t.Reason))), Hint: hint}
+		return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("init: " + screen.Printable(t.Table+": "+t.Reason)), Hint: hint}
 	}
 	if requested && len(s.skipped) > 0 {
 		return refuse(s.skipped[0], "see docs/your-outbox.md, which also shows how to map a table by hand")
@@ -269,7 +270,7 @@ func readDatabase(ctx context.Context, at string, outboxes, tables []string) (s 
 		}
 	}
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {
-		return s, usage("init: "+printable([]byte(refused.Error())), printable([]byte(refused.Fix)))
+		return s, usage("init: "+screen.Printable(refused.Error()), screen.Printable(refused.Fix))
 	}
 	if usage := new(*exitcode.Error); errors.As(err, usage) {
 		return s, err

@@ -2,14 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
@@ -17,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -47,6 +45,8 @@ type foundOutbox struct {
 	Questions []config.Question `json:"questions,omitempty"` // those that are open
 	Message   *render.Message   `json:"message"`             // of the newest row that would be published, or else of the newest row
 	Problem   string            `json:"problem,omitempty"`   // why it has none
+
+	own bool // tidegate migrate has created it, so nothing was guessed
 }
 
 type skippedTable struct {
@@ -59,7 +59,7 @@ func (r *initReport) add(s seen) {
 	for _, f := range s.finds {
 		r.Outboxes = append(r.Outboxes, foundOutbox{
 			Table: f.Table, Kind: f.Kind, Framework: f.Framework, Guessed: f.Keys, Existing: f.Existing(), Notes: append([]string{}, f.Notes...),
-			Questions: f.Questions,
+			Questions: f.Questions, own: f.Own,
 		})
 	}
 	for _, t := range s.tables {
@@ -124,88 +124,123 @@ func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
 	}
 }
 
+const noRow = "none yet"
+
 func newestMessage(ctx context.Context, src *source.Source, table string) (m *render.Message, problem string) {
 	x, err := explain.Newest(ctx, src, table)
 	switch {
 	case err != nil:
 		return nil, "cannot be shown: " + oneLine(err).Error()
 	case x == nil:
-		return nil, "none yet"
+		return nil, noRow
 	case x.Refused != "":
 		problem = "would be parked: " + x.Refused
 	}
 	return render.Explained(x).Message, problem
 }
 
-// print writes the report for a terminal. Names and values come from the database, so all are made printable.
-func (r *initReport) print(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for _, o := range slices.Concat(r.Outboxes, r.Tables) {
-		o.print(t)
+// print prints what was written, what each table will send, and what to do next.
+func (r *initReport) print(out *screen.Screen) {
+	all := slices.Concat(r.Outboxes, r.Tables)
+	switch {
+	case r.File == "-":
+	case slices.ContainsFunc(all, func(o foundOutbox) bool { return len(o.Questions) > 0 }):
+		out.Verdict(screen.Doubtful, "", "Wrote "+r.File+", with questions for you. The database was not changed.")
+	case len(all) == 0:
+		out.Verdict(screen.Doubtful, "", "Wrote "+r.File+", with the default outbox public.outbox.")
+	default:
+		out.Verdict(screen.Good, "", "Wrote "+r.File+". The database was not changed.")
+	}
+	for i := range all {
+		all[i].print(out)
 	}
 	for _, s := range r.Skipped {
-		fmt.Fprintf(t, "skipped %s: %s; the configuration has it as a comment\n", printable([]byte(s.Table)), printable([]byte(s.Reason)))
+		out.Say("skipped %s: %s; the configuration has it as a comment", s.Table, s.Reason)
 	}
 	for _, note := range r.Notes {
-		fmt.Fprintln(t, printable([]byte(note)))
+		out.Say("%s", note)
 	}
-	if r.File != "-" {
-		fmt.Fprintf(t, "wrote %s\nnext: %s\n", r.File, r.Next)
-	}
-	return t.Flush()
+	out.Next(r.Next)
 }
 
-func (o *foundOutbox) print(w io.Writer) {
-	lines := func(label string, texts ...string) {
-		for _, text := range texts {
-			if text != "" {
-				fmt.Fprintf(w, "  %s\t%s\n", label, printable([]byte(text)))
-				label = ""
-			}
-		}
-	}
-	what, row := "an outbox of kind "+o.Kind, "newest row"
+func (o *foundOutbox) print(out *screen.Screen) {
+	what := map[string]string{"event": "an outbox of events", "feature": "an outbox of map features", "table": "a table whose changes are published"}[o.Kind]
+	var facts screen.Facts
+	facts.AddAll("framework", o.Framework)
+	label := "guessed"
 	if o.Kind == "table" {
-		what, row = "a table whose changes are published", "a row"
+		label = "publishes"
 	}
-	if o.Plan != nil && o.Plan.Publish > 0 {
-		row = "a row to publish"
-	}
-	fmt.Fprintf(w, "found %s, %s\n", printable([]byte(o.Table)), what)
-	lines("framework", o.Framework)
-	var guessed []string
 	for _, key := range slices.Sorted(maps.Keys(o.Guessed)) {
-		guessed = append(guessed, key+": "+config.InlineYAML(o.Guessed[key]))
-	}
-	lines("guessed", guessed...)
-	message := []string{o.Problem}
-	if m := o.Message; m != nil {
-		message = append(message, "subject "+m.Subject)
-		for _, h := range m.Headers {
-			message = append(message, "header  "+cut(h.Name+": "+h.Value, shownBody))
+		if !o.own {
+			facts.AddValue(label, key+": "+config.InlineYAML(o.Guessed[key])+remarkOn(key, o.Guessed[key]))
+			label = ""
 		}
-		body := "in base64: " + m.Base64
-		if m.Body != nil {
-			body = *m.Body
-		}
-		message = append(message, "body    "+cut(body, shownBody))
 	}
-	lines(row, message...)
+	o.addMessage(&facts)
 	if p := o.Plan; p == nil {
-		lines("existing rows", o.Existing)
+		facts.AddAll("existing rows", o.Existing)
 	} else {
-		lines("first start", p.Rows()...)
-		lines("check", p.Doubts()...)
-		lines("polling then", p.Writes)
-		lines("goes nowhere", strings.Join(p.Unused, ", "))
+		facts.AddAll("first start", p.Rows()...)
+		facts.AddAll("check", p.Doubts()...)
+		facts.AddAll("polling then", p.Writes)
+		facts.AddAll("not published", columnsText(p.Unused))
 	}
 	for _, note := range o.Notes {
-		lines("note", note)
+		facts.AddAll("note", note)
 	}
 	for _, q := range o.Questions {
-		lines("question", q.Text)
+		facts.AddAll("question", q.Text)
 	}
-	fmt.Fprintln(w)
+	out.Facts("found "+o.Table+", "+what, facts)
+}
+
+// remarkOn explains a guess that does not speak for itself.
+func remarkOn(key string, value any) string {
+	switch {
+	case strings.HasPrefix(key, "columns.") && value == "":
+		return "  # the table has no such column"
+	case key == "published.pending":
+		return "  # rows with one of these values will be published"
+	}
+	return ""
+}
+
+func columnsText(names []string) string {
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "the column " + names[0]
+	}
+	return "the columns " + strings.Join(names, ", ")
+}
+
+// addMessage adds the message of one row, or why there is none. An empty table needs no word.
+func (o *foundOutbox) addMessage(facts *screen.Facts) {
+	label := "newest row"
+	if o.Kind == "table" {
+		label = "a row"
+	} else if o.Plan != nil && o.Plan.Publish > 0 {
+		label = "a row to publish"
+	}
+	if o.Problem != "" && o.Problem != noRow {
+		facts.AddAll(label, o.Problem)
+		label = ""
+	}
+	m := o.Message
+	if m == nil {
+		return
+	}
+	facts.AddValue(label, "subject "+m.Subject)
+	for _, h := range m.Headers {
+		facts.AddValue("", "header  "+cut(h.Name+": "+h.Value, shownBody))
+	}
+	body := "in base64: " + m.Base64
+	if m.Body != nil {
+		body = *m.Body
+	}
+	facts.AddValue("", "body    "+cut(body, shownBody))
 }
 
 // next returns what to do after the file is written.
@@ -223,7 +258,7 @@ func (f *initFlags) next(r *initReport) string {
 	case f.url == "":
 		return "set postgres.url and nats.url in the file, then " + doctor
 	case len(r.Outboxes)+len(r.Tables) == 0:
-		return "this command again with --force, and --outbox NAME or --table NAME; or first create an outbox: tidegate migrate up --url " + shquote.Quoted(url)
+		return "create an outbox with tidegate migrate up --url " + shquote.Quoted(url) + ", and repeat this command with --force; or add --outbox NAME or --table NAME to it"
 	case !r.needsGrants:
 		return first + doctor
 	case f.provider != "self":

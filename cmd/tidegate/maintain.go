@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 func newMaintainCmd(s *settings) *cobra.Command {
@@ -51,7 +50,7 @@ func newMaintainCmd(s *settings) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if m.Source, err = source.New(cfg, newLogger(cmd.ErrOrStderr(), cfg.Log)); err != nil {
+		if m.Source, err = source.New(cfg, s.logger(cmd, cfg.Log)); err != nil {
 			return err
 		}
 		if *every > 0 {
@@ -60,48 +59,64 @@ func newMaintainCmd(s *settings) *cobra.Command {
 			}
 			return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return maintainEvery(ctx, m, *every) })
 		}
-		prog := newProgress(cmd.ErrOrStderr(), *asJSON)
-		m.Progress = prog.show
+		m.Progress = func(doing string, rows int64) { s.progress.Set(doing, rows, 0) }
+		end := s.working("reading the outboxes")
 		results, err := m.Run(cmd.Context())
-		prog.end()
+		end()
 		if *asJSON && results != nil {
 			return errors.Join(err, printJSON(cmd.OutOrStdout(), map[string]any{"outboxes": results, "dry_run": m.DryRun}))
 		}
-		printMaintained(cmd.OutOrStdout(), results, m.DryRun)
+		printMaintained(s.out, results, m.DryRun, err == nil)
 		return err
 	}
 	return cmd
 }
 
-func printMaintained(w io.Writer, results []*maintain.Result, dryRun bool) {
-	if results != nil && len(results) == 0 {
-		fmt.Fprintln(w, "nothing to maintain: the configuration has no outbox")
+// printMaintained prints what was done with each outbox. The verdict of a run that is not complete is its error.
+func printMaintained(out *screen.Screen, results []*maintain.Result, dryRun, complete bool) {
+	var total int64
+	for _, r := range results {
+		total += r.Deleted
 	}
 	deleted, created, dropped := "deleted", "created", "dropped"
+	switch {
+	case !complete:
+	case len(results) == 0:
+		out.Verdict(screen.Good, "", "There is nothing to maintain: the configuration has no outbox.")
+	case dryRun:
+		out.Verdict(screen.Plain, "", count(total, "published row", "published rows")+" would be deleted. Nothing was changed.")
+	case total == 0:
+		out.Verdict(screen.Plain, "", "No row was deleted.")
+	default:
+		out.Verdict(screen.Good, "", "Deleted "+count(total, "published row", "published rows")+", older than retention.keep.")
+	}
 	if dryRun {
 		deleted, created, dropped = "would delete", "would create", "would drop"
 	}
 	for _, r := range results {
+		heading := r.Table + ": " + deleted + " " + rows(r.Deleted)
 		if r.Kept != "" {
-			fmt.Fprintf(w, "%s: no row is deleted: %s\n", r.Table, r.Kept)
-		} else {
-			fmt.Fprintf(w, "%s: %s %s\n", r.Table, deleted, count(int(r.Deleted), "row", "rows"))
+			heading = r.Table + ": no row is deleted: " + r.Kept
 		}
+		var facts screen.Facts
 		for _, k := range r.KeptRows {
-			fmt.Fprintf(w, "  kept %s: %s\n", count(int(k.Rows), "row", "rows"), k.Why)
-			if k.Hint != "" {
-				fmt.Fprintf(w, "    %s\n", k.Hint)
-			}
+			facts.AddAll("kept", rows(k.Rows)+": "+k.Why, k.Hint)
 		}
-		if len(r.Created) > 0 {
-			fmt.Fprintf(w, "  %s %s\n", created, strings.Join(r.Created, ", "))
+		facts.AddAll(created, strings.Join(r.Created, ", "))
+		facts.AddAll(dropped, strings.Join(r.Dropped, ", "))
+		facts.Add("size", "table %s, indexes %s", slotmonitor.Size(slotmonitor.Number(r.Bytes)), slotmonitor.Size(slotmonitor.Number(r.IndexBytes)))
+		if r.DeadRows >= manyDeadRows {
+			facts.Add("vacuum", "PostgreSQL has yet to free the space of %d old row versions", r.DeadRows)
 		}
-		if len(r.Dropped) > 0 {
-			fmt.Fprintf(w, "  %s %s\n", dropped, strings.Join(r.Dropped, ", "))
-		}
-		fmt.Fprintf(w, "  table %s, indexes %s, dead rows %d\n", slotmonitor.Size(slotmonitor.Number(r.Bytes)), slotmonitor.Size(slotmonitor.Number(r.IndexBytes)), r.DeadRows)
+		out.Facts(heading, facts)
+	}
+	if dryRun && complete && total > 0 {
+		out.Next("this command without --dry-run deletes them")
 	}
 }
+
+// manyDeadRows is the number of dead tuples from which they are worth a line.
+const manyDeadRows = 10_000
 
 // maintainEvery runs m again and again, and serves metrics and health over HTTP, until ctx ends.
 func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Duration) error {

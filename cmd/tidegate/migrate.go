@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -15,6 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -91,18 +92,18 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		end := showElapsed(cmd.ErrOrStderr(), "applying migrations")
+		end := m.settings.working("applying migrations")
 		r, err := loggedIn(cmd.Context(), cfg, func(ctx context.Context, url string) (*migrations.Result, error) {
 			return migrations.Up(ctx, url, migrations.Options{
 				CreatePostGIS:  *postgis,
 				RequirePostGIS: spatial,
 				Partition:      *partition,
-				Waiting:        func() { fmt.Fprintln(cmd.ErrOrStderr(), "waiting for another migration of this database to end") },
+				Waiting:        func() { m.settings.errs.Say("waiting for another migration of this database to end") },
 			})
 		})
 		end()
 		if r != nil && (err == nil || len(r.Applied) > 0) { // an error alone leaves nothing to print
-			if printErr := printApplied(cmd, r, *asJSON); printErr != nil {
+			if printErr := m.printApplied(cmd, r, *asJSON, err == nil); printErr != nil {
 				return printErr
 			}
 		}
@@ -111,26 +112,43 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 	return cmd
 }
 
-func printApplied(cmd *cobra.Command, r *migrations.Result, asJSON bool) error {
-	w := cmd.OutOrStdout()
+func (m *migrateCmd) printApplied(cmd *cobra.Command, r *migrations.Result, asJSON, complete bool) error {
 	if asJSON {
-		return printJSON(w, map[string]any{"applied": migrationNames(r.Applied), "waiting": migrationNames(r.Waiting), "kept": append([]string{}, r.Kept...)})
+		return printJSON(cmd.OutOrStdout(), map[string]any{"applied": migrationNames(r.Applied), "waiting": migrationNames(r.Waiting), "kept": append([]string{}, r.Kept...)})
 	}
-	switch {
-	case len(r.Applied)+len(r.Waiting) == 0:
-		fmt.Fprintln(w, "nothing to do: everything is applied")
-	case len(r.Applied) == 0:
-		fmt.Fprintln(w, "nothing to do: the outbox is up to date")
-	default:
-		fmt.Fprintf(w, "applied: %s\n", strings.Join(migrationNames(r.Applied), ", "))
+	out := m.settings.out
+	if len(r.Applied) == 0 {
+		out.Verdict(screen.Good, "", "Nothing to do: the outbox is up to date.")
+	} else if complete {
+		out.Verdict(screen.Good, "", "The outbox is ready.")
 	}
-	for _, text := range r.Kept {
-		fmt.Fprintf(w, "kept: %s\n", text)
+	var facts screen.Facts
+	for _, applied := range r.Applied {
+		facts.Add("applied", "%s", describe(applied))
 	}
+	facts.AddAll("kept", r.Kept...)
 	if len(r.Waiting) > 0 {
-		fmt.Fprintf(w, "optional, only for map features: %s\n", installPostGIS)
+		facts.Add("left out", "the tables for map features, which are optional. To add them, %s", installPostGIS)
+	}
+	out.Facts("", facts)
+	if complete && cmd.Flags().Changed("url") && slices.Contains(migrationNames(r.Applied), "outbox") {
+		at, _ := config.WithoutPasswords(m.url)
+		out.Next("tidegate init --url " + shquote.Quoted(at))
 	}
 	return nil
+}
+
+// describe returns the name of a migration, and what it creates.
+func describe(m migrations.Migration) string {
+	return strings.TrimSuffix(m.Name+": "+contents[m.Name], ": ")
+}
+
+var contents = map[string]string{
+	"outbox":     "the table public.outbox, for your events",
+	"features":   "the tables public.features and public.feature_outbox, for map features",
+	"emit":       "the function tidegate.emit, which writes an event",
+	"place":      "the functions that record where a map feature was",
+	"uncaptured": "a table for changes that a capture trigger could not write",
 }
 
 func migrationNames(all []migrations.Migration) []string {
@@ -161,14 +179,30 @@ func (m *migrateCmd) newStatusCmd() *cobra.Command {
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), statusJSON(list))
 		}
-		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "VERSION\tNAME\tSTATE\tAPPLIED AT")
-		for _, s := range list {
-			fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", s.Version, s.Name, s.State, appliedAt(s))
-		}
-		return w.Flush()
+		printMigrations(m.settings.out, list)
+		return nil
 	}
 	return cmd
+}
+
+func printMigrations(out *screen.Screen, list []migrations.Status) {
+	var table [][]string
+	pending := 0
+	for _, s := range list {
+		table = append(table, []string{fmt.Sprint(s.Version), s.Name, string(s.State), appliedAt(s), contents[s.Name]})
+		if s.State == migrations.Pending {
+			pending++
+		}
+	}
+	if out.IsTerminal() && pending > 0 { // in a pipe, the header is the first line
+		out.Verdict(screen.Doubtful, "", count(pending, "migration is", "migrations are")+" not applied yet.")
+	} else if out.IsTerminal() {
+		out.Verdict(screen.Good, "", "The outbox is up to date.")
+	}
+	out.Table([]string{"VERSION", "NAME", "STATE", "APPLIED AT", "CREATES"}, table)
+	if pending > 0 {
+		out.Next("tidegate migrate up applies the pending ones; those that need PostGIS are only for map features")
+	}
 }
 
 func statusJSON(list []migrations.Status) []map[string]any {

@@ -4,19 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
+	"strings"
 	"sync"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 func newMonitorCmd(s *settings) *cobra.Command {
@@ -49,11 +50,11 @@ func newMonitorCmd(s *settings) *cobra.Command {
 		if *asJSON && !*once {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("monitor: --json needs --once"), Hint: "without --once, /status serves JSON"}
 		}
-		o := relay.MonitorOptions(cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
+		o := relay.MonitorOptions(cfg, s.logger(cmd, cfg.Log))
 		o.All, o.Bridge = true, asker(cfg.HTTP.Listen, cfg)
 		if *once {
 			cfg.AwaitPassword(cmd.Context())
-			return monitorOnce(cmd, o, *asJSON)
+			return monitorOnce(cmd, s.out, o, *asJSON)
 		}
 		return cfg.Supervise(cmd.Context(), func(ctx context.Context) error { return monitor(ctx, o, *listen) })
 	}
@@ -71,7 +72,7 @@ func asker(listen string, cfg *config.Config) func(context.Context) *slotmonitor
 	}
 }
 
-func monitorOnce(cmd *cobra.Command, o slotmonitor.Options, asJSON bool) error {
+func monitorOnce(cmd *cobra.Command, out *screen.Screen, o slotmonitor.Options, asJSON bool) error {
 	reports, err := slotmonitor.Once(cmd.Context(), o, status.BetweenReads)
 	if err != nil {
 		return notSeen(err)
@@ -83,11 +84,8 @@ func monitorOnce(cmd *cobra.Command, o slotmonitor.Options, asJSON bool) error {
 			answer["standby_slots"] = onStandbys
 		}
 		err = printJSON(cmd.OutOrStdout(), answer)
-	} else if err = printSlots(cmd.OutOrStdout(), reports); err == nil {
-		for _, s := range onStandbys {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n%[1]s: %[3]s\n", s.Slot, s, s.Advice())
-		}
 	}
+	printSlots(out, reports, onStandbys, o.Slot)
 	if err == nil && slices.ContainsFunc(reports, func(r slotmonitor.Report) bool { return r.Level.Bad() }) {
 		err = &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}
@@ -117,24 +115,47 @@ func notSeen(err error) error {
 	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "check postgres.url; any role that can log in will do"}
 }
 
-func printSlots(w io.Writer, reports []slotmonitor.Report) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "LEVEL\tSLOT\tTYPE\tREAD BY\tWAL HELD\tUNCONFIRMED\tLEFT\tFULL IN\tSTATUS")
+// printSlots prints a table of all slots. own is the name of the bridge's.
+func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []slotmonitor.StandbySlot, own string) {
+	var table [][]string
+	var troubled []string
+	worst, next := screen.Good, ""
 	for i := range reports {
 		r := &reports[i]
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Level, r.Slot, r.Type, readBy(r), slotmonitor.Size(r.Retained), slotmonitor.Size(r.Unconfirmed),
-			slotmonitor.Size(r.Safe), r.ETA.Span("-"), slotState(r))
-	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	for i := range reports {
-		for _, line := range remarks(&reports[i]) {
-			fmt.Fprintf(w, "%s: %s\n", reports[i].Slot, line)
+		table = append(table, []string{
+			string(r.Level), r.Slot, r.Type, readBy(r), sizeText(r.Retained), sizeText(r.Unconfirmed), sizeText(r.Safe), r.ETA.Span("-"), slotState(r),
+		})
+		if r.Level == slotmonitor.OK {
+			continue
+		}
+		if troubled = append(troubled, r.Slot); worst != screen.Bad {
+			worst = toneOf(r.Level)
+		}
+		if r.Slot == own && r.Level == slotmonitor.Lost {
+			next = incident.Command
+		} else if r.Slot == own {
+			next = "tidegate status"
 		}
 	}
-	return nil
+	if out.IsTerminal() && len(troubled) > 0 { // in a pipe, the header is the first line
+		out.Verdict(worst, "", count(len(troubled), "slot needs", "slots need")+" attention: "+strings.Join(troubled, ", ")+".")
+	} else if out.IsTerminal() {
+		out.Verdict(worst, "", "No slot retains too much WAL.")
+	}
+	out.Table([]string{"LEVEL", "SLOT", "TYPE", "READ BY", "WAL HELD", "UNCONFIRMED", "LEFT", "FULL IN", "STATUS"}, table)
+	for i := range reports {
+		for _, line := range remarks(&reports[i]) {
+			out.Say("slot %s: %s", reports[i].Slot, line)
+		}
+	}
+	for _, s := range onStandbys {
+		out.Say("slot %s: %s", s.Slot, s)
+		out.Exact(screen.Plain, "slot "+s.Slot+": ", s.Advice())
+	}
+	out.Next(next)
 }
+
+func sizeText(n slotmonitor.Number) string { return strings.Replace(slotmonitor.Size(n), "?", "-", 1) }
 
 // remarks returns the lines that do not fit into the table.
 func remarks(r *slotmonitor.Report) []string {
@@ -163,6 +184,10 @@ func slotState(r *slotmonitor.Report) string {
 		return "no such slot"
 	case r.Invalid != "":
 		return r.WALStatus + " (" + r.Invalid + ")"
+	case r.WALStatus == "reserved" || r.WALStatus == "extended":
+		return "has its WAL"
+	case r.WALStatus == "unreserved":
+		return "about to lose WAL"
 	}
 	return r.WALStatus
 }

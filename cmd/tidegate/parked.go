@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +18,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -140,41 +141,66 @@ func newParkedListCmd(s *settings) *cobra.Command {
 	limit := cmd.Flags().Uint("limit", 100, "maximum number of rows; 0 lists all")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		*states = currentStates(cmd, *states)
+		*states = currentStates(s.errs, *states)
 		for _, state := range *states {
 			if known := []string{"parked", "waiting", "discarded", "released"}; !slices.Contains(known, state) {
 				return usage(fmt.Sprintf("--state %q is unknown", state), "one of "+strings.Join(known, ", "))
 			}
 		}
 		return s.withParked(cmd, func(_ context.Context, p *parked) error {
-			return printParked(cmd.OutOrStdout(), f.choose(p.rows, *states...), int(*limit), *asJSON)
+			chosen := f.choose(p.rows, *states...)
+			if *asJSON {
+				return printParkedJSON(cmd.OutOrStdout(), chosen, int(*limit))
+			}
+			listParked(s.out, chosen, int(*limit), f != parkedFilter{} || cmd.Flags().Changed("state"))
+			return nil
 		})
 	}
 	return cmd
 }
 
-// printParked prints at most limit rows; 0 prints all.
-func printParked(w io.Writer, rows []*parking.Row, limit int, asJSON bool) error {
-	more := 0
-	if limit > 0 && len(rows) > limit {
-		rows, more = rows[:limit], len(rows)-limit
+// first returns at most limit rows, or all if limit is 0, and the number of the others.
+func first(all []*parking.Row, limit int) (shown []*parking.Row, more int) {
+	if limit > 0 && len(all) > limit {
+		return all[:limit], len(all) - limit
 	}
-	if asJSON {
-		return printJSON(w, map[string]any{"rows": render.Rows(rows), "more": more})
+	return all, 0
+}
+
+func printParkedJSON(w io.Writer, all []*parking.Row, limit int) error {
+	shown, more := first(all, limit)
+	return printJSON(w, map[string]any{"rows": render.Rows(shown), "more": more})
+}
+
+// listParked prints the result of parked list. In a pipe, that is only the table.
+func listParked(out *screen.Screen, all []*parking.Row, limit int, filtered bool) {
+	waiting := len((&parkedFilter{}).choose(all, string(parking.Waiting)))
+	switch {
+	case len(all) == 0 && filtered:
+		out.Verdict(screen.Plain, "", "No row matches.")
+		return
+	case len(all) == 0:
+		out.Verdict(screen.Good, "", "No row is parked.")
+		return
+	case out.IsTerminal() && !filtered:
+		out.Verdict(screen.Doubtful, "", slotmonitor.ParkedText(len(all), waiting)+".")
 	}
-	if len(rows) == 0 {
-		_, err := fmt.Fprintln(w, "no such rows")
-		return err
+	printParked(out, all, limit)
+	if i := slices.IndexFunc(all, func(r *parking.Row) bool { return r.State == parking.Parked }); i >= 0 && out.IsTerminal() {
+		out.Next(fmt.Sprintf("tidegate parked show %d", all[i].Queue))
 	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "ID\tSTATE\tAGE\tROW\tAGGREGATE\tREASON")
-	for _, r := range rows { // names are not shortened, so that they can be copied into other commands
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\n", r.Queue, r.State, age(time.Since(r.ParkedAt)), rowName(r), aggregateName(r), reasonText(r, r.Reason))
+}
+
+func printParked(out *screen.Screen, all []*parking.Row, limit int) {
+	shown, more := first(all, limit)
+	var table [][]string
+	for _, r := range shown { // names are not shortened, so that they can be copied into other commands
+		table = append(table, []string{fmt.Sprint(r.Queue), string(r.State), age(time.Since(r.ParkedAt)), rowName(r), aggregateName(r), reasonText(r, r.Reason)})
 	}
+	out.Table([]string{"ID", "STATE", "AGE", "ROW", "AGGREGATE", "REASON"}, table)
 	if more > 0 {
-		fmt.Fprintf(t, "and %d more: --limit 0 lists all\n", more)
+		out.Labelled(screen.Plain, "", fmt.Sprintf("and %d more: --limit 0 lists all", more))
 	}
-	return t.Flush()
 }
 
 // rowName returns a row's name as other commands accept it.
@@ -182,17 +208,17 @@ func rowName(r *parking.Row) string {
 	if r.ID == "" {
 		return r.Table + ": no id"
 	}
-	return r.Table + ":" + printable([]byte(r.ID))
+	return r.Table + ":" + screen.Printable(r.ID)
 }
 
 func aggregateName(r *parking.Row) string {
 	if r.AggregateType == "" && r.AggregateID == "" {
 		return "unknown"
 	}
-	return printable([]byte(r.AggregateType + "/" + r.AggregateID))
+	return screen.Printable(r.AggregateType + "/" + r.AggregateID)
 }
 
 // reasonText returns a reason without the name of the row, which is printed next to it.
 func reasonText(r *parking.Row, reason string) string {
-	return printable([]byte(r.Short(reason)))
+	return screen.Printable(strings.Replace(r.Short(reason), "check message: headers and body has", "the message has", 1))
 }

@@ -12,17 +12,19 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // parkedRequest is what retry, discard and forget have in common: flags that select rows, and a request that the bridge answers.
 type parkedRequest struct {
-	action  parking.Action
-	state   parking.State // of the rows that the flags select
-	filter  parkedFilter
-	all     bool
-	yes     bool // carry out the request, instead of only printing the rows
-	timeout time.Duration
-	json    *bool
+	settings *settings
+	action   parking.Action
+	state    parking.State // of the rows that the flags select
+	filter   parkedFilter
+	all      bool
+	yes      bool // carry out the request, instead of only printing the rows
+	timeout  time.Duration
+	json     *bool
 }
 
 const requestHelp = "\nThe running bridge carries out the request, and the command waits for it. If no bridge is running, the next one does.\n" +
@@ -73,6 +75,7 @@ func newParkedForgetCmd(s *settings) *cobra.Command {
 }
 
 func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
+	q.settings = s
 	q.filter.addFlags(cmd)
 	cmd.Flags().BoolVar(&q.all, "all", false, "every "+string(q.state)+" row")
 	cmd.Flags().DurationVar(&q.timeout, "timeout", 10*time.Second, "how long to wait for the bridge; 0 does not wait")
@@ -93,17 +96,29 @@ func (q *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 			if !q.yes {
-				err := usage("discard parked rows: nothing was done without --yes", "tidegate parked show prints what is in a row; --yes discards these rows")
-				if q.action == parking.Forget {
-					err = usage("forget discarded rows: nothing was done without --yes",
-						"--yes forgets these rows; tidegate verify then reports them as missing, and a repair or a replay may publish them")
-				}
-				return errors.Join(printParked(cmd.OutOrStdout(), rows, 0, *q.json), err)
+				return q.preview(cmd, rows)
 			}
 			return q.send(ctx, cmd, p, rows)
 		})
 	}
 	return cmd
+}
+
+// preview prints the rows that --yes would discard or forget.
+func (q *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error {
+	effect := "it discards these rows: they are never published, and the rows that wait behind them are"
+	err := usage("discard parked rows: nothing was done without --yes", "this command with --yes discards them; tidegate parked show prints what is in a row")
+	if q.action == parking.Forget {
+		effect = "it forgets these rows: tidegate verify then reports them as missing, and a repair or a replay may publish them"
+		err = usage("forget discarded rows: nothing was done without --yes", "this command with --yes forgets them")
+	}
+	if *q.json {
+		return errors.Join(printParkedJSON(cmd.OutOrStdout(), chosen, 0), err)
+	}
+	q.settings.out.Verdict(screen.Doubtful, "", "Nothing was done without --yes.")
+	q.settings.out.Say("With --yes, %s.", effect)
+	printParked(q.settings.out, chosen, 0)
+	return q.settings.conclude(err)
 }
 
 // choose returns the named rows, or those in q.state that the flags select. Rows waiting behind parked ones need no request.
@@ -130,7 +145,7 @@ func (q *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, e
 }
 
 // resolve asks the bridge. If the state of one row rules the action out, it refuses all rows and writes no request.
-func (q *parkedRequest) resolve(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) (*parking.Outcome, error) {
+func (q *parkedRequest) resolve(ctx context.Context, p *parked, rows []*parking.Row) (*parking.Outcome, error) {
 	if i := slices.IndexFunc(rows, func(r *parking.Row) bool { return q.whyNot(r) != "" }); i >= 0 {
 		refused := map[uint64]string{}
 		for _, r := range rows {
@@ -138,9 +153,7 @@ func (q *parkedRequest) resolve(ctx context.Context, cmd *cobra.Command, p *park
 		}
 		return &parking.Outcome{Answered: true, Refused: refused}, nil
 	}
-	waiting := newProgress(cmd.ErrOrStderr(), *q.json || q.timeout == 0)
-	waiting.show("waiting for the bridge", "at most "+q.timeout.String())
-	defer waiting.end()
+	defer q.settings.working("waiting for the bridge, at most " + q.timeout.String())()
 	return parking.Resolve(ctx, p.conn, p.source, q.action, rows, q.timeout)
 }
 
@@ -157,20 +170,17 @@ func (q *parkedRequest) whyNot(r *parking.Row) string {
 
 // send writes requests for the rows, waits for the answers and prints them.
 func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
-	outcome, err := q.resolve(ctx, cmd, p, rows)
+	outcome, err := q.resolve(ctx, p, rows)
 	if err != nil {
 		return natsError(err)
 	}
 	w, refused, answered := cmd.OutOrStdout(), map[uint64]string{}, outcome.Answered
 	for _, r := range rows {
 		if why := outcome.Refused[r.Queue]; why != "" {
-			refused[r.Queue] = printable([]byte(why))
-			if !*q.json {
-				fmt.Fprintf(w, "refused: row %d (%s): %s\n", r.Queue, rowName(r), refused[r.Queue])
-			}
+			refused[r.Queue] = screen.Printable(why)
 		}
 	}
-	switch done := count(len(rows)-len(refused), "row", "rows"); {
+	switch {
 	case *q.json && q.action == parking.Forget:
 		err = printJSON(w, map[string]any{"rows": len(rows), "refused": refused, "answered": answered})
 	case *q.json:
@@ -178,14 +188,8 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 			"rows": len(rows), "refused": refused, "answered": answered,
 			"wish": q.action, "note": requestNote(answered), // deprecated
 		})
-	case !answered:
-		_, err = fmt.Fprintf(w, "requested: %s %s. No bridge has finished it yet; the running or the next one will\n", q.action, done)
-	case q.action == parking.Retry:
-		_, err = fmt.Fprintf(w, "published %s\n", done)
-	case q.action == parking.Forget:
-		_, err = fmt.Fprintf(w, "forgot %s\n", done)
 	default:
-		_, err = fmt.Fprintf(w, "discarded %s\n", done)
+		q.printAnswer(rows, refused, answered)
 	}
 	unanswered := "the request is stored: start the bridge, or read its log; tidegate parked list shows the state of the rows"
 	fix := "fix the cause and retry, or discard the rows; after a change of the configuration, restart the bridge first"
@@ -206,5 +210,33 @@ func (q *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked,
 			Hint: fix,
 		}
 	}
+	if exitcode.Code(err) == exitcode.Found {
+		return q.settings.conclude(err)
+	}
 	return err
+}
+
+func (q *parkedRequest) printAnswer(asked []*parking.Row, refused map[uint64]string, answered bool) {
+	out, done := q.settings.out, rows(len(asked)-len(refused))
+	verb := map[parking.Action]string{parking.Retry: "Published", parking.Discard: "Discarded", parking.Forget: "Forgot"}[q.action]
+	switch {
+	case !answered:
+		out.Verdict(screen.Doubtful, "", fmt.Sprintf("Asked to %s %s. No bridge has finished that yet; the running or the next one will.", q.action, done))
+	case len(refused) > 0:
+		out.Verdict(screen.Bad, "", fmt.Sprintf("%s %s; %d of %d refused.", verb, done, len(refused), len(asked)))
+		out.Break()
+	case q.action == parking.Discard:
+		out.Verdict(screen.Good, "", "Discarded "+done+".")
+		out.Say("A discarded row is never published. The bridge now publishes the rows that waited behind it.")
+	case q.action == parking.Forget:
+		out.Verdict(screen.Good, "", "Forgot "+done+".")
+		out.Say("Only the record of the discard is gone. Delete such a row from its table too, or a repair may publish it.")
+	default:
+		out.Verdict(screen.Good, "", "Published "+done+".")
+	}
+	for _, r := range asked {
+		if why := refused[r.Queue]; why != "" {
+			out.Labelled(screen.Bad, "refused: ", fmt.Sprintf("row %d (%s): %s", r.Queue, rowName(r), reasonText(r, why)))
+		}
+	}
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // shownValue is how many characters of a value show prints without --full.
@@ -40,7 +39,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			first := parking.Blocker(p.rows, r)
+			blocker := parking.Blocker(p.rows, r)
 			if r, err = parking.Load(ctx, p.conn, p.source, r.Name); err == nil && r == nil {
 				err = errors.New("show parked row " + args[0] + ": it was removed")
 			}
@@ -48,58 +47,56 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 				return natsError(err)
 			}
 			if *asJSON {
-				return printJSON(cmd.OutOrStdout(), p.shownRow(r, first))
+				return printJSON(cmd.OutOrStdout(), p.shownRow(r, blocker))
 			}
 			shown := shownValue
 			if *full {
 				shown = 0
 			}
-			return printRow(cmd.OutOrStdout(), r, first, shown)
+			printRow(s.out, r, blocker, shown)
+			return nil
 		})
 	}
 	return cmd
 }
 
 // printRow prints at most shown characters of each value; 0 prints them whole.
-func printRow(w io.Writer, r *parking.Row, first uint64, shown int) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for _, line := range [][2]string{
-		{"parked row", fmt.Sprint(r.Queue)},
-		{"state", string(r.State)},
-		{"reason", reasonText(r, r.Reason)},
-		{"row", rowName(r)},
-		{"aggregate", aggregateName(r)},
-		{"event type", printable([]byte(r.EventType))},
-		{"committed", render.Time(r.Content.CommittedAt)},
-		{"parked", render.Time(r.ParkedAt)},
-		{"name", r.Name},
-	} {
-		if line[1] != "" {
-			fmt.Fprintf(t, "%s\t%s\n", line[0], line[1])
-		}
+func printRow(out *screen.Screen, r *parking.Row, blocker uint64, shown int) {
+	switch {
+	case r.State == parking.Parked:
+		out.Verdict(screen.Doubtful, "", fmt.Sprintf("Row %d is parked, because it cannot be published. Later events of its aggregate wait behind it.", r.Queue))
+	case r.State == parking.Waiting:
+		out.Verdict(screen.Doubtful, "", fmt.Sprintf("Row %d waits, so that the events of its aggregate stay in order.", r.Queue))
+	default:
+		out.Verdict(screen.Plain, "", fmt.Sprintf("Row %d is %s.", r.Queue, r.State))
 	}
-	if err := t.Flush(); err != nil {
-		return err
+	var facts screen.Facts
+	if !out.IsTerminal() {
+		facts.Add("state", "%s", r.State)
 	}
-	if len(r.Content.Columns) > 0 {
-		fmt.Fprintln(t, "\nCOLUMN\tTYPE\tVALUE")
-	}
+	facts.AddAll("reason", reasonText(r, r.Reason))
+	facts.AddValue("row", rowName(r))
+	facts.AddValue("aggregate", aggregateName(r))
+	facts.AddAll("event type", screen.Printable(r.EventType))
+	facts.AddAll("committed", render.Time(r.Content.CommittedAt))
+	facts.AddAll("parked", render.Time(r.ParkedAt))
+	out.Facts("", facts)
+	var columns screen.Facts
 	for i, column := range r.Content.Columns {
-		fmt.Fprintf(t, "%s\t%s\t%s\n", printable([]byte(column.Name)), render.TypeName(column.TypeOID), valueText(r.Content.Values[i], shown))
+		columns.AddValue(screen.Printable(column.Name)+" ("+render.TypeName(column.TypeOID)+")", valueText(r.Content.Values[i], shown))
 	}
-	if err := t.Flush(); err != nil {
-		return err
+	if len(columns) > 0 {
+		out.Facts("Its columns:", columns)
 	}
-	_, err := fmt.Fprintf(w, "\nwhat to do: %s\n", whatToDo(r, first))
-	return err
+	out.Next(whatToDo(r, blocker))
 }
 
-func whatToDo(r *parking.Row, first uint64) string {
+func whatToDo(r *parking.Row, blocker uint64) string {
 	switch {
 	case !r.State.Unresolved():
 		return "nothing: the row is " + string(r.State)
-	case first != 0:
-		return fmt.Sprintf("resolve parked row %d first: tidegate parked show %[1]d", first)
+	case blocker != 0:
+		return fmt.Sprintf("resolve parked row %d first: tidegate parked show %[1]d", blocker)
 	case r.State == parking.Waiting:
 		return "nothing: a running bridge publishes it"
 	}

@@ -123,7 +123,7 @@ func testPolledCommands(t *testing.T, url string) {
 	}
 	const id = "00000000-0000-0000-0000-00000000000"
 
-	want(exitcode.OK, "accept", `^nothing to accept`)
+	want(exitcode.OK, "accept", `^There is nothing to accept`)
 	limitMessageSize(1000)
 	insert(1, 10)
 	testkit.Exec(t, url, "UPDATE outbox SET published_at = now()")
@@ -133,16 +133,16 @@ func testPolledCommands(t *testing.T, url string) {
 	want(exitcode.OK, "status", `^unpublished +0 rows$`, `^level +OK$`, `^bridge +active$`, `^parked +0 rows$`)
 	insert(2, 2000)
 	insert(3, 10)
-	want(exitcode.OK, "status", `^unpublished +2 rows, the oldest `, `^parked +1 row$`, `^level +WARN$`)
+	want(exitcode.OK, "status", `^unpublished +2 rows, the oldest for `, `^parked +1 row$`, `^level +WARN$`)
 	want(exitcode.OK, "status --json", `"rows": 2`, `"level": "warn"`)
 	want(exitcode.OK, "explain "+id+"1", `^state +published$`)
 	want(exitcode.OK, "explain "+id+"2", `^state +parked$`)
 	want(exitcode.OK, "explain "+id+"3", `^state +waiting$`)
-	want(exitcode.OK, "verify", `^ +parked +1 `, `^ +unpublished +1 `, `^every row that was checked`)
+	want(exitcode.OK, "verify", `^ +parked +1 `, `^ +unpublished +1 `, `^Every row that was checked`)
 	want(exitcode.Found, "parked retry --all", `^refused: row \d+ .*the limit is 1000`)
 	limitMessageSize(10_000)
-	want(exitcode.OK, "parked retry --all", `^published 1 row$`)
-	want(exitcode.OK, "verify", `^ +missing +0`, `^every row is stored once \(`)
+	want(exitcode.OK, "parked retry --all", `^Published 1 row\.$`)
+	want(exitcode.OK, "verify", `^ +missing +0`, `^Every row is stored once\.`)
 
 	// A deleted message is missing until verify --repair publishes it again.
 	stream, err := js.Stream(t.Context(), "OUTBOX")
@@ -153,16 +153,16 @@ func testPolledCommands(t *testing.T, url string) {
 		t.Fatal(err)
 	}
 	want(exitcode.Found, "verify", `^missing: public.outbox:`+id+"2")
-	want(exitcode.OK, "verify --repair", `^published 1 row; 0 still missing$`)
-	want(exitcode.OK, "replay --redeliver --all", `published 3 rows again$`)
+	want(exitcode.OK, "verify --repair", `^Published 1 row; 0 still missing\.$`)
+	want(exitcode.OK, "replay --redeliver --all", `Published 3 rows again\.$`)
 	want(exitcode.Usage, "replay --follow", ``)
-	want(exitcode.OK, "accept", `^nothing to accept`)
+	want(exitcode.OK, "accept", `^There is nothing to accept`)
 
 	// The stream is deleted while no bridge runs.
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
-	want(exitcode.OK, "status", `^unpublished +0 rows$`, `^bridge +not reached`)
+	want(exitcode.OK, "status", `^unpublished +0 rows$`, `^bridge +no answer at `)
 	if err := js.DeleteStream(t.Context(), "OUTBOX"); err != nil {
 		t.Fatal(err)
 	}
@@ -172,10 +172,10 @@ func testPolledCommands(t *testing.T, url string) {
 		t.Errorf("after the stream was deleted, the bridge ended with %v", err)
 	}
 	want(exitcode.Found, "accept", `^found: verify stream OUTBOX: .* may be lost`)
-	want(exitcode.OK, "accept --yes", `^accepted: tidegate run resumes`)
+	want(exitcode.OK, "accept --yes", `^Accepted the loss`)
 	start()
 	want(exitcode.OK, "status", `^unpublished +0 rows$`)
-	want(exitcode.OK, "verify --repair --all", `^published 3 rows; 0 still missing$`)
+	want(exitcode.OK, "verify --repair --all", `^Published 3 rows; 0 still missing\.$`)
 	want(exitcode.Usage, "monitor --once", `^$`)
 	if err := errors.Join(stop(), js.DeleteStream(t.Context(), "OUTBOX")); err != nil {
 		t.Fatal(err)

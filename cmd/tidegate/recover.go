@@ -1,20 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"runtime/debug"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
-	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -46,7 +44,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 	cmd.Flags().BoolVar(&o.All, "all", false, "publish every row that the streams lack, also those whose messages have expired or were consumed")
 	cmd.Flags().Float64Var(&o.Rate, "rate", 0, "maximum rows per second; 0 is unlimited")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", time.Hour, "how long to wait until the bridge has confirmed all rows committed so far")
-	asJSON := addJSON(cmd)
+	addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.All && o.Dismiss {
 			return usage("recover: --all and --dismiss contradict each other", "leave one out")
@@ -59,115 +57,47 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if os.Getenv("GOGC") == "" {
 			debug.SetGCPercent(60) // it often runs beside a bridge, in the memory that the bridge leaves
 		}
-		text, prog := cmd.OutOrStdout(), newProgress(cmd.ErrOrStderr(), *asJSON)
-		if *asJSON {
-			text = io.Discard
-		}
-		var r *recovery.Recovery
-		o.Progress = prog.compare
-		o.OnStep = func(step incident.Step) {
-			prog.end()
-			fmt.Fprintf(text, "step %d of %d\n", slices.Index(r.Steps, step)+1, len(r.Steps))
-		}
-		o.OnPlan = func(p *incident.Plan) {
-			prog.end()
-			fmt.Fprint(text, "\nThat has shown more, so the plan changes.\n")
-			printPlan(text, p)
-		}
-		r, err = recovery.Read(cmd.Context(), cfg, newLogger(cmd.ErrOrStderr(), cfg.Log), o)
-		prog.end()
-		if err != nil {
-			return err
-		}
-		defer r.Close()
-		printFound(text, r)
-		var done recovery.Result
-		if *yes {
-			done, err = r.Apply(cmd.Context())
-			prog.end()
-			if err != nil {
-				return err
-			}
-			printResult(text, r, &done)
-		}
-		if *asJSON {
-			if err := printJSON(cmd.OutOrStdout(), struct {
-				Source string `json:"source"`
-				*incident.Plan
-				recovery.Result
-			}{cfg.Source.Name, r.Plan, done}); err != nil {
-				return err
-			}
-		}
-		return judgeRecovery(r.Plan, &done)
+		return runRecovery(cmd, s, cfg, o, *yes)
 	}
 	return cmd
 }
 
-func printFound(w io.Writer, r *recovery.Recovery) {
+func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery.Options, yes bool) (err error) {
+	var r *recovery.Recovery
+	o.Progress = s.showProgress
+	o.OnDone = func(step incident.Step, done *recovery.Result) { printStep(s.out, r, step, done) }
+	o.OnPlan = func() {
+		s.out.Say("That has shown more, so the plan changes.")
+		printPlan(s.out, r, yes)
+	}
+	defer s.working("checking the slot and the streams")()
+	if r, err = recovery.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), o); err != nil {
+		return err
+	}
+	defer r.Close()
+	printPlan(s.out, r, yes)
+	var done recovery.Result
+	if yes {
+		if done, err = r.Apply(cmd.Context()); err != nil {
+			return err
+		}
+	}
+	left := judgeRecovery(r.Plan, &done)
 	switch {
+	case s.json:
+		err = printJSON(cmd.OutOrStdout(), struct {
+			Source string `json:"source"`
+			*incident.Plan
+			recovery.Result
+		}{cfg.Source.Name, r.Plan, done})
 	case r.State.Unused:
-		fmt.Fprintln(w, "There is nothing to recover: this source has no slot, no checkpoint and no message. tidegate run starts it.")
-	case len(r.Happened) > 0:
-	case r.State.Counted:
-		fmt.Fprintln(w, "No incident was found, and no row that was examined is missing.")
-	default:
-		fmt.Fprintln(w, "No incident was found, but the rows are not compared yet.")
+		s.out.Next("tidegate run")
+	case yes && !r.Blocked() && len(r.Steps) > 0:
+		printOutcome(s.out, r, left)
+	case len(r.Steps) > 0 && left == nil:
+		s.out.Next("tidegate recover --yes carries out these steps")
 	}
-	printPlan(w, r.Plan)
-}
-
-func printPlan(w io.Writer, p *incident.Plan) {
-	section := func(title string, lines int) {
-		if lines > 0 {
-			fmt.Fprintln(w, title)
-		}
-	}
-	section("What has happened:", len(p.Happened))
-	for _, i := range p.Happened {
-		fmt.Fprintf(w, "  - %s\n", printable([]byte(i.What)))
-	}
-	section("Steps:", len(p.Steps))
-	for i, step := range p.Steps {
-		who := ""
-		if step.ByHand {
-			who = "you: "
-		}
-		fmt.Fprintf(w, "  %d. %s%s\n", i+1, who, printable([]byte(step.What)))
-		if step.SQL != "" {
-			fmt.Fprintf(w, "       %s;\n", pgquote.Printable(step.SQL))
-		}
-	}
-	for _, costs := range []struct {
-		title string
-		all   []incident.Cost
-	}{{"Not restored:", p.Lost}, {"May arrive twice:", p.Twice}} {
-		section(costs.title, len(costs.all))
-		for _, c := range costs.all {
-			fmt.Fprintf(w, "  - %s\n", printable([]byte(c.What)))
-		}
-	}
-}
-
-func printResult(w io.Writer, r *recovery.Recovery, done *recovery.Result) {
-	if r.Blocked() || !r.Has(incident.Verify) {
-		return
-	}
-	printRefused(w, verify.Published{Refused: done.Refused})
-	fmt.Fprintf(w, "Published %s from the outboxes.\n", count(int(done.Published), "row", "rows"))
-	for i := range done.Verified {
-		c := &done.Verified[i]
-		fmt.Fprintf(w, "  %s: %s compared, %d missing, %d stored twice, %d parked; %d older ones not examined\n",
-			c.Table, count(int(c.Rows), "row", "rows"), c.Missing, c.Duplicated, c.Parked, c.NotExamined)
-	}
-	for _, st := range r.State.Streams {
-		if st.Consumed {
-			fmt.Fprintf(w, "  stream %s is not compared, because it removes consumed messages\n", st.Name)
-		}
-	}
-	if r.State.Slot != incident.Held {
-		fmt.Fprintln(w, "Start the bridge now, unless it is running.")
-	}
+	return cmp.Or(err, s.conclude(left))
 }
 
 // judgeRecovery returns the error that carries the exit code.
@@ -181,7 +111,7 @@ func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
 	}
 	for i := range done.Verified {
 		if c := &done.Verified[i]; c.Missing > 0 {
-			return found(fmt.Errorf("recover: stream %s still lacks %s of %s", c.Stream, count(int(c.Missing), "row", "rows"), c.Table),
+			return found(fmt.Errorf("recover: stream %s still lacks %s of %s", c.Stream, rows(c.Missing), c.Table),
 				"fix the cause of each refused row, and run tidegate recover --yes again; if none was refused, the stream's limits have removed the messages already")
 		}
 	}

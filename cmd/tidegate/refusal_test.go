@@ -74,7 +74,7 @@ func TestRefusedCommandChangesNothing(t *testing.T) {
 		{"parked discard $PARKED 77 --yes", app, exitcode.Usage, "not found"},
 		{"parked forget $DISCARDED", app, exitcode.Usage, "without --yes"},
 		{"parked forget $DISCARDED $PARKED --yes --timeout 0", app, exitcode.Found, "it is parked, not discarded"},
-		{"snapshot orders", app, exitcode.Usage, "the configuration has only"},
+		{"snapshot orders", app, exitcode.Usage, "is not published"},
 		{"snapshot orders", configOf("other", "") + "tables: [{table: public.orders, columns: [total]}]", exitcode.Found, "no bridge has run"},
 		{"doctor", configOf("other", ", {table: public.missing, kind: event}"), exitcode.Found, "does not exist"},
 		{"area --bbox 1,2,3", app, exitcode.Usage, "bbox"},

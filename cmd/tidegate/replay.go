@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
-	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // replayFlags holds the flags of replay.
@@ -23,7 +21,7 @@ type replayFlags struct {
 }
 
 func newReplayCmd(s *settings) *cobra.Command {
-	f := &replayFlags{}
+	f := &replayFlags{verifyFlags: verifyFlags{settings: s}}
 	cmd := &cobra.Command{
 		Use:   "replay",
 		Short: "Replace a lost slot and publish the missing rows, or publish selected rows again",
@@ -81,7 +79,7 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
 	f.leftOut, f.tables, f.gap = append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
-	end := showElapsed(cmd.ErrOrStderr(), "checking the slot")
+	end := f.settings.working("checking the slot")
 	needed, err := b.ReplayNeeded(ctx)
 	end()
 	switch {
@@ -94,10 +92,13 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		if needed {
 			compare = v.Missing
 		}
-		_, err := f.show(cmd, window, func(o verify.Options, _ *progress) (*verify.Repaired, error) {
+		r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 			o.Each = nil // only missing rows are of interest
 			return compared(compare(ctx, o))
 		})
+		if err == nil && r.After.Missing() > 0 {
+			f.settings.out.Next("nothing was changed; this command without --dry-run publishes the missing rows")
+		}
 		return err
 	case needed:
 		return f.replace(ctx, cmd, b, window)
@@ -109,54 +110,49 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, b *relay.R
 		return f.deliverAgain(ctx, cmd, v, window)
 	}
 	f.repair, f.late = true, "replay"
-	if err = f.verify(ctx, cmd, v, window); !*f.json && (err == nil || exitcode.Code(err) == exitcode.Found) {
-		fmt.Fprintln(cmd.OutOrStdout(), deletedAreLost)
-	}
-	return err
+	return f.verify(ctx, cmd, v, window)
 }
 
-const deletedAreLost = "missing rows that were deleted from their tables cannot be restored or counted"
-
-func usage(what, hint string) error {
-	return &exitcode.Error{Code: exitcode.Usage, Err: errors.New(what), Hint: hint}
-}
+const deletedAreLost = "Events whose rows were already deleted cannot be restored or counted, if there are any."
 
 // replace creates a new slot and publishes the rows that the streams lack.
 func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, b *relay.Relay, window missing.Window) error {
-	prog := newProgress(cmd.ErrOrStderr(), *f.json)
-	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow, Progress: prog.compare}
+	replay := &oldrows.ReplayOptions{Window: window, Unordered: f.unordered, Rate: f.rate, Follow: f.follow}
 	b.SetReplay(replay)
 	if f.follow {
 		return b.Run(ctx)
 	}
+	replay.Progress = f.settings.showProgress
+	end := f.settings.working("creating the slot")
 	err := b.RunSessions(ctx)
-	prog.end()
+	end()
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	if w := cmd.OutOrStdout(); *f.json {
-		err = printJSON(w, map[string]any{"published": replay.Missing - replay.Parked, "parked": replay.Parked, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
-	} else {
-		f.printLeftOut(w)
-		fmt.Fprintf(w, "published %s that were missing in the streams; tidegate run continues from the new slot\n", count(int(replay.Missing-replay.Parked), "row", "rows"))
-		if replay.Parked > 0 {
-			fmt.Fprintf(w, "parked %s: tidegate parked list\n", count(int(replay.Parked), "row", "rows"))
-		}
-		_, err = fmt.Fprintln(w, deletedAreLost)
+	out := f.settings.out
+	out.Verdict(screen.Good, "", "Published "+rows(replay.Missing-replay.Parked)+" that the streams lacked, and created the slot again.")
+	if replay.Parked > 0 {
+		out.Say("Parked %s: tidegate parked lists them.", rows(replay.Parked))
 	}
-	if err != nil || window.Bounded() { // the operator has chosen where to begin
-		return err
+	out.Say(deletedAreLost)
+	f.printLeftOut()
+	if *f.json {
+		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": replay.Missing - replay.Parked, "parked": replay.Parked, "left_out": f.leftOut, "left_out_rows": replay.LeftOut})
 	}
-	return judgeLeftOut(replay.LeftOut)
+	if err == nil && !window.Bounded() { // otherwise the operator has chosen where to begin
+		err = judgeLeftOut(replay.LeftOut)
+	}
+	if err == nil {
+		out.Next("start the bridge with tidegate run")
+	}
+	return err
 }
 
 // deliverAgain publishes the selected rows once more, even if the streams have them.
 func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
-	if !*f.json {
-		f.printLeftOut(cmd.OutOrStdout())
-	}
+	out := f.settings.out
 	if f.dryRun {
-		end := showElapsed(cmd.ErrOrStderr(), "counting rows")
+		end := f.settings.working("counting rows")
 		n, err := v.Count(ctx, window)
 		end()
 		if err != nil {
@@ -165,13 +161,15 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		if *f.json {
 			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "left_out": f.leftOut})
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s would be published again\n", count(int(n), "row", "rows"))
+		out.Verdict(screen.Plain, "", rows(n)+" would be published again. Nothing was changed.")
+		f.printLeftOut()
+		out.Next("this command without --dry-run publishes them")
 		return nil
 	}
 	run := time.Now().UTC().Format("20060102T150405.000Z")
-	prog := newProgress(cmd.ErrOrStderr(), *f.json)
-	done, err := v.Redeliver(ctx, verify.Redelivery{Window: window, Unordered: f.unordered, Run: run, Rate: f.rate, OnPublished: showPublished(prog)})
-	prog.end()
+	end := f.settings.working("publishing")
+	done, err := v.Redeliver(ctx, verify.Redelivery{Window: window, Unordered: f.unordered, Run: run, Rate: f.rate, OnPublished: f.showPublished})
+	end()
 	if err != nil {
 		return err
 	}
@@ -179,9 +177,10 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "left_out": f.leftOut}); err != nil {
 			return err
 		}
-	} else {
-		printRefused(cmd.OutOrStdout(), done)
-		fmt.Fprintf(cmd.OutOrStdout(), "run %s: published %s again\n", run, count(int(done.Rows), "row", "rows"))
 	}
-	return judgePublished(done)
+	out.Verdict(screen.Good, "", "Published "+rows(done.Rows)+" again.")
+	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)
+	printRefused(out, done.Refused)
+	f.printLeftOut()
+	return f.settings.conclude(judgePublished(done))
 }

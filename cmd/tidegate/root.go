@@ -22,11 +22,13 @@ func newRootCmd() *cobra.Command {
 		Long: "tidegate publishes the committed rows of a PostgreSQL outbox to NATS JetStream, in order for each aggregate. It reads them from\n" +
 			"a replication slot, or by polling the outbox. With a slot, it can also publish the changes of tables that have no outbox.\n\n" +
 			"A row counts as published only after JetStream has stored it. To begin, run tidegate init --url with the URL of your database.",
-		Version:       readBuild().Version,
-		Args:          knownCommand,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		SilenceErrors: true,
-		SilenceUsage:  true,
+		Version:            readBuild().Version,
+		Args:               knownCommand,
+		RunE:               func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		PersistentPreRun:   func(cmd *cobra.Command, _ []string) { s.begin(cmd) },
+		PersistentPostRunE: func(*cobra.Command, []string) error { return s.out.Err() },
+		SilenceErrors:      true,
+		SilenceUsage:       true,
 	}
 	root.SetVersionTemplate("tidegate {{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = true
@@ -37,7 +39,7 @@ func newRootCmd() *cobra.Command {
 	addGroup(root, "Publish", newRunCmd(s), newMaintainCmd(s))
 	addGroup(root, "Monitor", newStatusCmd(s), newMonitorCmd(s), newConsoleCmd(s))
 	addGroup(root, "Find and repair", newRecoverCmd(s), newExplainCmd(s), newVerifyCmd(s), newParkedCmd(s), newReplayCmd(s), newSnapshotCmd(s), newAcceptCmd(s))
-	root.AddCommand(newAreaCmd(s), newVersionCmd())
+	root.AddCommand(newAreaCmd(s), newVersionCmd(s))
 	readLikeConfig(root)
 	return root
 }
@@ -69,7 +71,7 @@ func knownCommand(cmd *cobra.Command, args []string) error {
 	hint := "one of " + commandNames(cmd)
 	cmd.SuggestionsMinimumDistance = 2 // edits; cobra's own default applies only to errors that cobra reports
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		hint = "did you mean " + cmd.CommandPath() + " " + near[0] + "? The commands are " + commandNames(cmd)
+		hint = "did you mean " + cmd.CommandPath() + " " + near[0] + "? " + cmd.CommandPath() + " --help lists the commands"
 	}
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("%s: unknown command %q", cmd.CommandPath(), args[0]), Hint: hint}
 }

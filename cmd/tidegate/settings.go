@@ -3,16 +3,57 @@ package main
 import (
 	"io"
 	"log/slog"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// settings holds the path of the configuration file, from which commands load their configuration.
-type settings struct{ file string }
+// settings holds what all commands share: the path of the configuration file, and where they print.
+type settings struct {
+	file      string
+	json      bool // the command prints JSON, and so no text and no progress
+	out, errs *screen.Screen
+	progress  *screen.Progress
+}
+
+// begin prepares the output of a command.
+func (s *settings) begin(cmd *cobra.Command) {
+	text := cmd.OutOrStdout()
+	if s.json, _ = cmd.Flags().GetBool("json"); s.json { // false without that flag
+		text = io.Discard
+	}
+	s.out, s.errs, s.progress = screen.New(text, cmd.ErrOrStderr())
+}
+
+// working shows the progress of the command until the returned function is called.
+func (s *settings) working(doing string) (stop func()) {
+	if s.json {
+		return func() {}
+	}
+	return s.progress.Start(doing)
+}
+
+func (s *settings) showProgress(p missing.Progress) { s.progress.Set(p.Doing, p.Done, p.Of) }
+
+// logger returns the log of a command. One that prints a result has none, unless a flag or the level debug asks for it.
+func (s *settings) logger(cmd *cobra.Command, c config.Log) *slog.Logger {
+	if s.json || keepsRunning(cmd) || c.Level == "debug" || cmd.Flags().Changed("log-level") || cmd.Flags().Changed("log-format") {
+		return newLogger(cmd.ErrOrStderr(), c)
+	}
+	return slog.New(notices{errs: s.errs, progress: s.progress, printed: &sync.Map{}})
+}
+
+// keepsRunning reports whether a command runs until it is stopped.
+func keepsRunning(cmd *cobra.Command) bool {
+	changed := cmd.Flags().Changed
+	return cmd.Name() == "run" || cmd.Name() == "monitor" && !changed("once") || changed("every") || changed("follow")
+}
 
 // addFlags adds the configuration's flags to cmd and its subcommands.
 func (s *settings) addFlags(cmd *cobra.Command) {
@@ -29,7 +70,7 @@ func (s *settings) addFileFlag(cmd *cobra.Command) {
 func (s *settings) load(cmd *cobra.Command) (*config.Config, *config.Origins, error) {
 	cfg, origins, err := s.read(cmd)
 	if err == nil {
-		log := newLogger(cmd.ErrOrStderr(), cfg.Log)
+		log := s.logger(cmd, cfg.Log)
 		for _, p := range origins.Doubts() {
 			log.Warn("doubtful configuration value", "key", p.Key, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
 		}
@@ -57,10 +98,10 @@ func newLogger(w io.Writer, c config.Log) *slog.Logger {
 		level = slog.LevelInfo
 	}
 	options := &slog.HandlerOptions{Level: level}
-	if c.Format == "text" || c.Format == "auto" && terminal(w) != nil {
+	if c.Format == "text" || c.Format == "auto" && screen.IsTerminal(w) {
 		return slog.New(slog.NewTextHandler(w, options))
 	}
-	return slog.New(slog.NewJSONHandler(escaped{w}, options)) // the values stay the same
+	return slog.New(slog.NewJSONHandler(screen.Escape(w), options)) // the values stay the same
 }
 
 // withVerifier creates a verifier from the configuration, passes it to do, and closes it.
@@ -69,7 +110,7 @@ func (s *settings) withVerifier(cmd *cobra.Command, do func(*verify.Verifier) er
 	if err != nil {
 		return err
 	}
-	v, err := verify.New(cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
+	v, err := verify.New(cfg, s.logger(cmd, cfg.Log))
 	if err != nil {
 		return err
 	}
@@ -83,7 +124,7 @@ func (s *settings) withBridge(cmd *cobra.Command, do func(*config.Config, *relay
 	if err != nil {
 		return err
 	}
-	b, err := relay.New(cfg, newLogger(cmd.ErrOrStderr(), cfg.Log))
+	b, err := relay.New(cfg, s.logger(cmd, cfg.Log))
 	if err != nil {
 		return err
 	}

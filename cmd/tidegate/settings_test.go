@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 func TestLogUsesTheConfiguredFormatAndLevel(t *testing.T) {
@@ -37,7 +38,7 @@ func TestFileIsNotATerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if terminal(f) != nil || terminal(escaped{f}) != nil {
+	if screen.IsTerminal(f) || screen.IsTerminal(screen.Escape(f)) {
 		t.Error("a file is reported to be a terminal")
 	}
 }

@@ -16,17 +16,19 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 type snapshotRequest struct {
-	table   string
-	box     []float64
-	timeout time.Duration
-	json    *bool
+	settings *settings
+	table    string
+	box      []float64
+	timeout  time.Duration
+	json     *bool
 }
 
 func newSnapshotCmd(s *settings) *cobra.Command {
-	q := &snapshotRequest{}
+	q := &snapshotRequest{settings: s}
 	cmd := &cobra.Command{
 		Use:   "snapshot TABLE",
 		Short: "Publish the existing rows of a table, or those in a box",
@@ -79,8 +81,8 @@ func tableToCopy(cfg *config.Config, name string) (string, error) {
 		}
 		names = append(names, t.Table)
 	}
-	return "", usage(fmt.Sprintf("copy table %q: the configuration has only tables: [%s]", name, strings.Join(names, ", ")),
-		"add it there and restart the bridge; for an outbox, use tidegate replay --redeliver")
+	return "", usage(fmt.Sprintf("table %q is not published; the configuration lists under tables: %s", name, cmp.Or(strings.Join(names, ", "), "none")),
+		"add it under tables, and restart the bridge; for an outbox, use tidegate replay --redeliver")
 }
 
 func (q *snapshotRequest) failed(why, hint string) error {
@@ -88,21 +90,20 @@ func (q *snapshotRequest) failed(why, hint string) error {
 }
 
 func (q *snapshotRequest) run(ctx context.Context, cmd *cobra.Command, p *parked) error {
-	shown := newProgress(cmd.ErrOrStderr(), *q.json)
-	shown.show("copying "+q.table, "waiting for the bridge")
+	end := q.settings.working("waiting for the bridge")
 	var run changes.Run
 	id, err := q.ask(ctx, p)
 	if err == nil {
-		run, err = q.follow(ctx, p, id, shown)
+		run, err = q.follow(ctx, p, id)
 	}
-	switch shown.end(); {
+	switch end(); {
 	case err != nil:
 	case run.Incomplete != "":
 		err = q.failed("the copy is incomplete: "+run.Incomplete, "correct that row in the table, and run the command again")
 	case *q.json:
 		err = printJSON(cmd.OutOrStdout(), map[string]any{"table": q.table, "run": id, "bbox": q.box, "rows": run.Rows})
 	default:
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "copied %s of %s\n", count(int(run.Rows), "row", "rows"), q.table)
+		q.settings.out.Verdict(screen.Good, "", "Copied "+rows(run.Rows)+" of "+q.table+" to its stream.")
 	}
 	return err
 }
@@ -131,9 +132,11 @@ func (q *snapshotRequest) ask(ctx context.Context, p *parked) (string, error) {
 	return asked.Run, nil
 }
 
+const followEvery = 100 * time.Millisecond
+
 // follow reads the checkpoint until the run has ended.
-func (q *snapshotRequest) follow(ctx context.Context, p *parked, id string, shown *progress) (run changes.Run, err error) {
-	for advanced := time.Now(); err == nil; err = retry.Sleep(ctx, progressOnTerminal) {
+func (q *snapshotRequest) follow(ctx context.Context, p *parked, id string) (run changes.Run, err error) {
+	for advanced := time.Now(); err == nil; err = retry.Sleep(ctx, followEvery) {
 		var ledger changes.Ledger
 		cp, err := p.conn.ReadCheckpoint(ctx, p.source)
 		if err == nil && cp != nil {
@@ -154,11 +157,11 @@ func (q *snapshotRequest) follow(ctx context.Context, p *parked, id string, show
 				"the running or the next bridge continues it; tidegate status shows how far it is")
 		}
 		run = now.Run
-		far := count(int(run.Rows), "row", "rows")
-		if run.IsFull() && run.Estimate > run.Rows {
-			far += fmt.Sprintf(" of about %d", run.Estimate)
+		var of int64
+		if run.IsFull() {
+			of = run.Estimate
 		}
-		shown.show("copying "+q.table, cmp.Or(run.Problem, far))
+		q.settings.progress.Set(strings.TrimSpace("copying "+q.table+" "+run.Problem), run.Rows, of)
 	}
 	return run, err
 }

@@ -56,7 +56,7 @@ func TestStatusAndExplainKnowTables(t *testing.T) {
 	testkit.Exec(t, url, "INSERT INTO piers VALUES (7, 'a'); UPDATE piers SET name = 'b'; INSERT INTO berths VALUES (7, 'far north')")
 	shows(0, `published.*"changed".*created\.7.*changed\.7.*in table +true`, "explain", "public.piers:007")
 	shows(0, `published.*"created"`, "explain", "public.berths:{7,far north}")
-	shows(exitcode.Found, "nowhere", "explain", "public.piers:8")
+	shows(exitcode.Found, "NOT FOUND", "explain", "public.piers:8")
 	for _, bad := range []string{"7", "public.piers:x", "public.berths:7", "public.berths:{7}", "public.berths:{7,NULL}"} {
 		shows(exitcode.Usage, "", "explain", bad)
 	}
@@ -65,13 +65,13 @@ func TestStatusAndExplainKnowTables(t *testing.T) {
 	shows(0, "state +parked", "explain", "public.piers:7")
 
 	testkit.Exec(t, url, "ALTER TABLE piers ALTER id TYPE bigint")
-	shows(0, "level +WARN.*public.piers: postponed.*have changed.*parked", "status")
+	shows(0, "parked.*level +WARN.*public.piers: postponed.*have changed", "status")
 	testkit.Exec(t, url, "DROP TABLE berths")
-	shows(exitcode.Found, "level +CRITICAL.*public.berths: suspended.*does not exist", "status")
+	shows(exitcode.Found, "does not exist.*level +CRITICAL.*public.berths: suspended", "status")
 	shows(0, "state is suspended", "explain", `public.berths:{7,"far north"}`)
 	stop()
 	bridge.Wait()
 	shows(exitcode.Found, `"state": "suspended".*"tables_from_checkpoint": true`, "status", "--json")
 	server.Kill9(t)
-	shows(0, "tables +not known", "status")
+	shows(0, "The state of the tables cannot be read", "status")
 }

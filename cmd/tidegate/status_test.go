@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -98,8 +99,7 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 			return got == code
 		}, "%s", what)
 	}
-	await("status of a running bridge", exitcode.OK, `^level +OK$`, `^held by +pid \d+ tidegate_shown`, `^bridge +active$`, `^in flight +0 rows`,
-		`^backlog +0 rows`, `^heartbeat +\d`, `^checkpoint +`, `^parked +0 rows`)
+	await("status of a running bridge", exitcode.OK, `^level +OK$`, `^slot +.* read by pid \d+`, `^bridge +active$`, `^unpublished +0 rows`, `^parked +0 rows`)
 	checkReady := func(want int) {
 		t.Helper()
 		if text, code := runCommand("status", "--ready", "--config", file); code != want {
@@ -110,7 +110,7 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 	checkWatchRepeats(t, file)
 	testkit.Exec(t, url, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, headers)
 		VALUES ('order', '0', 'placed', '{"Nats-Rollup": "all"}'), ('order', '0', 'paid', '{}')`)
-	await("status with a parked row", exitcode.OK, `^parked +1 row, and 1 waiting$`, `^ +1 row is parked, and 1 waits behind it: `)
+	await("status with a parked row", exitcode.OK, `^parked +1 row, and 1 waiting$`, `^WARN +1 row is parked, and 1 waits behind it\.`)
 	if text, code := runCommand("parked", "discard", "--all", "--yes", "--config", file); code != exitcode.OK {
 		t.Fatal(text)
 	}
@@ -120,15 +120,15 @@ func TestStatusWorksWhenBridgeOrPostgreSQLIsDown(t *testing.T) {
 	server.Start(t)
 	await("status after NATS has restarted", exitcode.OK, `^level +OK$`)
 	pg.Stop(t, testkit.Fast)
-	await("status while PostgreSQL is down", exitcode.Found, `^level +CRITICAL$`, `^slot +shown: not known`, `^bridge +`, `^ +session: `)
+	await("status while PostgreSQL is down", exitcode.Found, `^level +CRITICAL$`, `PostgreSQL cannot be read`, `^bridge +`, `The bridge cannot publish, and keeps trying`)
 	pg.Start(t)
-	await("status after PostgreSQL has restarted", exitcode.OK, `^level +OK$`, `^held by +pid \d+`)
+	await("status after PostgreSQL has restarted", exitcode.OK, `^level +OK$`, `^slot +.* read by pid \d+`)
 	running = false
 	stopBridge()
 	checkReady(exitcode.Found)
-	await("status while the bridge is down", exitcode.OK, `^level +WARN$`, `^cause +bridge down: the slot is inactive`, `^bridge +not reached`)
+	await("status while the bridge is down", exitcode.OK, `^level +WARN$`, `No bridge is running`, `^bridge +no answer at `)
 	testkit.Exec(t, url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'placed')")
-	await("status with an unpublished row while the bridge is down", exitcode.OK, `^level +WARN$`, `^ +rows are waiting, and the slot is inactive$`, `^backlog +1 rows`)
+	await("status with an unpublished row while the bridge is down", exitcode.OK, `^level +WARN$`, `Rows are waiting`, `^unpublished +at most \d rows?`)
 	testkit.Exec(t, url, "DELETE FROM outbox")
 	waitMonitorMetrics(t, file, `tidegate_slot_active{slot="shown"} 0`, `tidegate_slot_cause{cause="bridge_down",slot="shown"} 1`,
 		`tidegate_slot_level{level="ok",slot="shown"} 1`, "outbox_unpublished_rows 0")
@@ -168,23 +168,26 @@ func checkWatchRepeats(t *testing.T, file string) {
 func TestStatusReportsOnlyMeasuredValues(t *testing.T) {
 	statusWith := func(change func(*slotmonitor.Report)) string {
 		r := slotmonitor.Report{
-			Exists: true, Slot: "s", Plugin: "pgoutput", Level: slotmonitor.OK, Watched: 1, Growth5m: 2048, Growth1h: 1024,
+			Exists: true, Slot: "s", Plugin: "pgoutput", Level: slotmonitor.Warn, Watched: 1, Growth5m: 2048, Growth1h: 1024,
 			Retained: slotmonitor.Unknown(), Unconfirmed: slotmonitor.Unknown(), Limit: slotmonitor.Unknown(), ETA: slotmonitor.Unknown(),
 		}
 		change(&r)
-		var all []string
-		printSlot(func(what, format string, args ...any) { all = append(all, what+": "+fmt.Sprintf(format, args...)) }, &r)
-		return strings.Join(all, "\n")
+		var facts screen.Facts
+		var text strings.Builder
+		addSlot(&facts, &r, nil)
+		out, _, _ := screen.New(&text, &text)
+		out.Facts("", facts)
+		return strings.Join(strings.Fields(text.String()), " ")
 	}
 	for what, c := range map[string]struct {
 		change func(*slotmonitor.Report)
 		line   string
 		not    string
 	}{
-		"two measurements": {func(*slotmonitor.Report) {}, "growth: 2 KiB/s over 1s; the limit is not in sight", "1 KiB/s"},
-		"one measurement":  {func(r *slotmonitor.Report) { r.Growth5m, r.Growth1h = slotmonitor.Unknown(), slotmonitor.Unknown() }, "growth: not known yet; ", "/s"},
-		"half an hour":     {func(r *slotmonitor.Report) { r.Watched, r.ETA = 1800, 90 }, "growth: 2 KiB/s over 5m00s, 1 KiB/s over 30m00s; full in 1m30s", "not in sight"},
-		"a lost slot":      {func(r *slotmonitor.Report) { r.Level, r.WALStatus = slotmonitor.Lost, "lost" }, "WAL held: none: the slot is lost", "max_slot_wal_keep_size"},
+		"two measurements": {func(*slotmonitor.Report) {}, "growth 2 KiB/s over 1s slot", "1 KiB/s"},
+		"one measurement":  {func(r *slotmonitor.Report) { r.Growth5m, r.Growth1h = slotmonitor.Unknown(), slotmonitor.Unknown() }, "retained WAL", "/s"},
+		"half an hour":     {func(r *slotmonitor.Report) { r.Watched, r.ETA = 1800, 90 }, "growth 2 KiB/s over 5m00s, 1 KiB/s over 30m00s; full in 1m30s", "not in sight"},
+		"a lost slot":      {func(r *slotmonitor.Report) { r.Level, r.WALStatus = slotmonitor.Lost, "lost" }, "slot s, lost", "retained"},
 	} {
 		if text := statusWith(c.change); !strings.Contains(text, c.line) || strings.Contains(text, c.not) {
 			t.Errorf("%s: want %q, and no %q:\n%s", what, c.line, c.not, text)

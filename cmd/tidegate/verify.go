@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +21,7 @@ import (
 // verifyFlags holds the flags of verify.
 type verifyFlags struct {
 	windowFlags
+	settings   *settings
 	timeout    time.Duration
 	repair     bool
 	late       string // value of the Tidegate-Late header on rows that a repair publishes
@@ -35,7 +34,7 @@ type verifyFlags struct {
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {
-	f := &verifyFlags{late: "repair"}
+	f := &verifyFlags{settings: s, late: "repair"}
 	cmd := &cobra.Command{
 		Use:   "verify",
 		Short: "Compare the outbox tables with their streams",
@@ -82,16 +81,16 @@ func newVerifyCmd(s *settings) *cobra.Command {
 // verify compares tables and streams, repairs if requested, prints the result, and returns the error with the exit code.
 func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.Verifier, window missing.Window) error {
 	f.polls, f.leftOut, f.tables, f.gap = v.Source.Polls(), append(v.Source.LeftOut(), v.Source.TableNames()...), v.Source.TableNames(), v.Gap
-	r, err := f.show(cmd, window, func(o verify.Options, prog *progress) (*verify.Repaired, error) {
+	r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 		if f.repair {
-			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: showPublished(prog)})
+			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
 		return compared(v.Verify(ctx, o))
 	})
 	if err != nil {
 		return err
 	}
-	return f.judge(r)
+	return f.settings.conclude(f.judge(r))
 }
 
 // compared returns the result of a comparison without a repair.
@@ -100,14 +99,14 @@ func compared(found *missing.Found, err error) (*verify.Repaired, error) {
 }
 
 // show runs a comparison and prints its findings. It closes the result, whose counts remain readable.
-func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(verify.Options, *progress) (*verify.Repaired, error)) (r *verify.Repaired, err error) {
-	prog := newProgress(cmd.ErrOrStderr(), *f.json)
+func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(verify.Options) (*verify.Repaired, error)) (r *verify.Repaired, err error) {
+	end := f.settings.working("comparing the outboxes with their streams")
 	kept := &findings{all: *f.list, count: map[missing.Kind]int{}}
 	began := time.Now()
 	r, err = how(verify.Options{
-		Window: window, Timeout: f.timeout, Each: kept.keep, Progress: prog.compare,
-	}, prog)
-	prog.end()
+		Window: window, Timeout: f.timeout, Each: kept.keep, Progress: f.settings.showProgress,
+	})
+	end()
 	if err != nil {
 		return nil, err
 	}
@@ -115,13 +114,15 @@ func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(v
 	if err := kept.addMissing(r.Before); err != nil {
 		return nil, err
 	}
-	return r, f.print(cmd.OutOrStdout(), r, kept, time.Since(began))
+	if *f.json {
+		return r, f.printJSON(cmd.OutOrStdout(), r, kept, time.Since(began))
+	}
+	f.printText(r, kept)
+	return r, nil
 }
 
-func showPublished(prog *progress) func(verify.Published) {
-	return func(p verify.Published) {
-		prog.show("publishing rows", fmt.Sprintf("%d published, %d requested", p.Rows, p.Given))
-	}
+func (f *verifyFlags) showPublished(p verify.Published) {
+	f.settings.progress.Set("publishing", p.Rows, p.Given)
 }
 
 // judge returns the error that carries the exit code. Findings that the repair has resolved do not count.
@@ -129,55 +130,48 @@ func (f *verifyFlags) judge(r *verify.Repaired) error {
 	if err := judgePublished(r.Published); err != nil {
 		return err
 	}
-	if err := judgeFound(r.After, f.repair); err != nil || r.ClosedGap {
+	if err := judgeFound(r.After, f.repair, f.window != (missing.Window{}) || *f.since+*f.until != ""); err != nil || r.ClosedGap {
 		return err
 	}
 	return judgeLeftOut(r.After.LeftOut())
 }
 
 // judgeLeftOut returns an error if rows of a gap need a decision.
-func judgeLeftOut(rows int64) error {
-	if rows == 0 {
+func judgeLeftOut(n int64) error {
+	if n == 0 {
 		return nil
 	}
 	return &exitcode.Error{
 		Code: exitcode.Found,
-		Err:  fmt.Errorf("the streams lack %s that may never have been published, or whose messages have expired", count(int(rows), "row", "rows")),
-		Hint: "tidegate recover --yes publishes them; with --dismiss it leaves them out",
+		Err:  fmt.Errorf("the streams lack %s that may never have been published, or whose messages have expired", rows(n)),
+		Hint: "tidegate recover --yes publishes the rows that the streams lack; with --dismiss it leaves them out",
 	}
 }
 
 func judgePublished(done verify.Published) error {
 	if n := len(done.Refused); n > 0 {
 		return &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("publish rows: %s cannot be published", count(n, "row", "rows")),
-			Hint: "fix the cause of each; tidegate parked lists those that are parked now",
+			Code: exitcode.Found, Err: fmt.Errorf("publish rows: %s cannot be published", rows(n)),
+			Hint: "fix the cause of each refused row; tidegate parked lists those that are parked now",
 		}
 	}
 	return nil
 }
 
-// printRefused prints the rows that could not be published, with the reason of each.
-func printRefused(w io.Writer, done verify.Published) {
-	for _, row := range slices.Sorted(maps.Keys(done.Refused)) {
-		fmt.Fprintf(w, "refused: %s: %s\n", printable([]byte(row)), printable([]byte(done.Refused[row])))
-	}
-}
-
-func judgeFound(found *missing.Found, repaired bool) error {
+// judgeFound returns an error unless a comparison is clean. selected is set if flags have chosen its rows.
+func judgeFound(found *missing.Found, repaired, selected bool) error {
 	if found.Clean() {
 		return nil
 	}
+	all := sum(found)
 	hint := "extra, duplicated and out-of-order messages stay in the streams; consumers can recognize them by Nats-Msg-Id and Tidegate-Position"
-	if found.Missing() > 0 && !repaired {
-		hint = "tidegate verify --repair publishes the missing rows; " + hint
-	}
-	var all missing.Counts
-	for _, t := range found.Tables {
-		all.Missing += t.Missing
-		all.Extra += t.Extra
-		all.Duplicated += t.Duplicated
-		all.OutOfOrder += t.OutOfOrder
+	switch {
+	case all.Missing > 0 && repaired:
+		hint = "check whether the stream's limits remove messages at once, and repeat the repair"
+	case all.Missing > 0 && selected:
+		hint = "this command with --repair publishes the missing rows"
+	case all.Missing > 0:
+		hint = "tidegate recover finds the cause, and with --yes publishes the missing rows"
 	}
 	return &exitcode.Error{
 		Code: exitcode.Found,
@@ -222,109 +216,17 @@ func (k *findings) addMissing(found *missing.Found) error {
 	return nil
 }
 
-func (f *verifyFlags) print(w io.Writer, r *verify.Repaired, kept *findings, took time.Duration) error {
+func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings, took time.Duration) error {
 	found := r.Before
-	if *f.json {
-		out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}
-		if gap := f.gap(); gap != nil {
-			out["gap"] = gap.Gap
-		}
-		if f.repair {
-			out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
-		}
-		if !r.ClosedGap && r.After.LeftOut() > 0 {
-			out["clean"] = false
-		}
-		return printJSON(w, out)
+	out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}
+	if gap := f.gap(); gap != nil {
+		out["gap"] = gap.Gap
 	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for i := range found.Tables {
-		c := &found.Tables[i]
-		fmt.Fprintf(t, "%s\t%d rows\t%s\t%d messages\n", c.Table, c.Rows, c.Stream, c.Messages)
-		for _, line := range linesOf(c) {
-			if f.polls && line.name == "out of order" {
-				line.note = "not checked: the messages have no position"
-			}
-			fmt.Fprintf(t, "  %s\t%d\t%s\n", line.name, line.n, line.note)
-		}
+	if f.repair {
+		out["published"], out["refused"], out["after"], out["clean"] = r.Published.Rows, r.Published.Refused, r.After.Tables, r.After.Clean()
 	}
-	if err := t.Flush(); err != nil {
-		return err
+	if !r.ClosedGap && r.After.LeftOut() > 0 {
+		out["clean"] = false
 	}
-	f.printLeftOut(w)
-	for _, one := range kept.kept {
-		fmt.Fprintf(w, "%s: %s:%s", one.Kind, one.Table, printable([]byte(one.ID)))
-		if one.Seq != 0 {
-			fmt.Fprintf(w, ", sequence %d of %s", one.Seq, one.Stream)
-		}
-		if one.First != 0 {
-			fmt.Fprintf(w, ", after sequence %d", one.First)
-		}
-		fmt.Fprintln(w)
-	}
-	if r.After != r.Before {
-		printRefused(w, r.Published)
-		fmt.Fprintf(w, "published %s; %d still missing\n", count(int(r.Published.Rows), "row", "rows"), r.After.Missing())
-	}
-	if r.ClosedGap {
-		fmt.Fprintf(w, "closed the gap, and dismissed %s; rows that were deleted before the repair are lost\n", count(int(r.After.LeftOut()), "row", "rows"))
-	} else if gap := f.gap(); gap != nil {
-		fmt.Fprintf(w, "open gap: %s\n", gap)
-	}
-	if r.After.Clean() {
-		rows := "every row"
-		unchecked := func(c missing.Counts) bool {
-			return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.NotDue+c.DoneBefore+c.Excluded > 0
-		}
-		if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
-			rows += " that was checked"
-		}
-		how := "stored once, in order"
-		if f.polls {
-			how = "stored once"
-		}
-		_, err := fmt.Fprintf(w, "%s is %s (%s)\n", rows, how, took.Round(time.Millisecond))
-		return err
-	}
-	return nil
-}
-
-func (f *verifyFlags) printLeftOut(w io.Writer) {
-	for _, name := range f.leftOut {
-		if slices.Contains(f.tables, name) {
-			fmt.Fprintf(w, "left out: %s: a table keeps no history; its present rows are copied after a lost slot, and by tidegate snapshot\n", name)
-			continue
-		}
-		fmt.Fprintf(w, "left out: %s: the application deletes its rows (rows: deleted), so missing events cannot be found or published\n", name)
-	}
-}
-
-type line struct {
-	name string
-	n    int64
-	note string
-}
-
-// linesOf returns the lines to print for a table: always the four kinds of fault, and other counts that are not zero.
-func linesOf(c *missing.Counts) []line {
-	lines := []line{{"missing", c.Missing, ""}, {"extra", c.Extra, ""}, {"duplicated", c.Duplicated, ""}, {"out of order", c.OutOfOrder, ""}}
-	for _, l := range []line{
-		{"parked", c.Parked, "or discarded: tidegate parked list"},
-		{"unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status"},
-		{"not due", c.NotDue, "rows that wait for their time (outboxes[].due)"},
-		{"late", c.Late, "messages marked Tidegate-Late"},
-		{"redelivered", c.Redelivered, "messages published again by replay --redeliver"},
-		{"superseded", c.Superseded, "the stream keeps only the newest messages of a subject"},
-		{"older", c.Older, "rows older than the stream's first message: not checked without --all"},
-		{"left out", c.LeftOut, "rows outside the selection that the stream lacks, and that may never have been published"},
-		{"done before", c.DoneBefore, "rows that were not pending at the first start: not checked without --from-id"},
-		{"excluded", c.Excluded, "rows outside outboxes[].only, or neither pending nor done: not checked"},
-		{"before table", c.BeforeTable, "messages older than the table's oldest row: not checked"},
-		{"without id", c.WithoutID, "rows whose id is NULL, which cannot be published: not checked"},
-	} {
-		if l.n > 0 {
-			lines = append(lines, l)
-		}
-	}
-	return lines
+	return printJSON(w, out)
 }

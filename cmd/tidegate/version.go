@@ -1,14 +1,13 @@
 package main
 
 import (
-	"fmt"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // build describes the program.
@@ -21,10 +20,11 @@ type build struct {
 	Modules  map[string]string `json:"modules"`
 }
 
-func newVersionCmd() *cobra.Command {
+func newVersionCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
-		Short: "Print version, commit, Go and module versions",
+		Short: "Print the version",
+		Long:  "Prints the version and the commit of this program. With --json it also lists the versions of all modules.",
 		Args:  noArgs,
 	}
 	asJSON := addJSON(cmd)
@@ -33,7 +33,8 @@ func newVersionCmd() *cobra.Command {
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), b)
 		}
-		return b.print(cmd)
+		b.print(s.out)
+		return nil
 	}
 	return cmd
 }
@@ -65,20 +66,14 @@ func readBuild() build {
 	return b
 }
 
-func (b build) print(cmd *cobra.Command) error {
+func (b build) print(out *screen.Screen) {
 	commit := b.Commit
 	if b.Modified {
 		commit += " with changes"
 	}
-	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "tidegate\t%s\ncommit\t%s\ngo\t%s %s\n", b.Version, commit, b.Go, b.Platform)
-	var paths []string
-	for path := range b.Modules {
-		paths = append(paths, path)
-	}
-	slices.Sort(paths)
-	for _, path := range paths {
-		fmt.Fprintf(w, "%s\t%s\n", path, b.Modules[path])
-	}
-	return w.Flush()
+	var facts screen.Facts
+	facts.Add("tidegate", "%s", b.Version)
+	facts.Add("commit", "%s", commit)
+	facts.Add("go", "%s %s", b.Go, b.Platform)
+	out.Facts("", facts)
 }

@@ -87,6 +87,12 @@ func (l *loader) readSecret(path string, file value) value {
 		l.failed[path] = true
 		return value{}
 	}
+	if strings.TrimSpace(text) != text && strings.HasSuffix(path, "password") {
+		l.warnings = append(l.warnings, Problem{
+			Key: path + fileSuffix, Origin: file.origin, Reason: "the password begins or ends with white space, which counts as a part of it",
+			Hint: "if the login fails, remove that white space from " + MaskMisplaced(name),
+		})
+	}
 	return value{text, file.origin + ", file " + name, file.source}
 }
 

@@ -27,7 +27,7 @@ func (p *Plan) count(s *State) {
 		case incident && !o.Kept:
 			p.lose("not_kept", o.Table, 0, "%s keeps no published rows, so its events that the incident has cost cannot be found or published", o.Table)
 		case incident:
-			p.lose("deleted", o.Table, 0, "missing rows that were deleted from %s are lost, and cannot be counted", o.Table)
+			p.lose("deleted", o.Table, 0, "missing events whose rows were already deleted from %s, if there are any; they cannot be counted", o.Table)
 		case o.DoneBefore > 0 && !s.stream(o.Stream).Trimmed:
 			p.lose("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from %s are lost, and cannot be counted", o.Table)
 		}

@@ -172,7 +172,7 @@ func (p *Plan) restore(s *State) {
 	default:
 		p.add(Repair, "publish %s; these may arrive after newer events", rowsToPublish(s))
 	}
-	p.add(Verify, "compare the outboxes with their streams, and close the gap")
+	p.add(Verify, "compare the outboxes with their streams, to check that no row is missing")
 }
 
 // fixTables adds the tables that stay suspended until a person acts.

@@ -124,11 +124,11 @@ func (t *Table) PendingSince(k Takeover) string {
 
 // MadeByMigrate reports whether tidegate migrate has created the table. It is recognized by its storage parameters, because a migration leaves
 // an existing table of the same name as it is.
-func (t *Table) MadeByMigrate(ctx context.Context, q Querier) (own bool, err error) {
+func MadeByMigrate(ctx context.Context, q Querier, table string) (own bool, err error) {
 	query := "SELECT EXISTS (SELECT FROM pg_class WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") +
 		") AND reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}')"
-	if err := q.QueryRow(ctx, query, t.Name).Scan(&own); err != nil {
-		return false, fmt.Errorf("read storage parameters of %s: %w", t.Name, err)
+	if err := q.QueryRow(ctx, query, table).Scan(&own); err != nil {
+		return false, fmt.Errorf("read storage parameters of %s: %w", table, err)
 	}
 	return own, nil
 }

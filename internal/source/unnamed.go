@@ -19,17 +19,17 @@ func UnnamedColumns(b *event.Binding) (names []string) {
 	return names
 }
 
-// LogUnnamed logs the UnnamedColumns of an outbox, once. It warns about a column headers, which may hold data that is not meant for
-// consumers, unless the table has all three columns of tidegate's own outbox.
+// LogUnnamed logs the UnnamedColumns of an outbox, once, unless the table has all three columns of tidegate's own outbox. It warns about a
+// column headers, which may hold data that is not meant for consumers.
 func (s *Source) LogUnnamed(o *Outbox, b *event.Binding) {
 	s.warnUnmapped(o, b)
 	names := UnnamedColumns(b)
-	if len(names) == 0 || o.unnamedLogged {
+	if len(names) == 0 || len(names) == 3 || o.unnamedLogged {
 		return
 	}
 	o.unnamedLogged = true
 	log := s.Log.Info
-	if slices.Contains(names, "headers") && len(names) < 3 {
+	if slices.Contains(names, "headers") {
 		log = s.Log.Warn
 	}
 	log("publishing columns that the configuration does not name", "table", o.Table.Name, "columns", strings.Join(names, ", "),

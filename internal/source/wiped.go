@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -31,7 +32,7 @@ func (r Records) FindWiped(ctx context.Context) (wiped []string, takeovers []*Ou
 		if t == nil || !t.Has(t.MarkColumn()) {
 			continue
 		}
-		own, err := t.MadeByMigrate(ctx, sql)
+		own, err := outboxsql.MadeByMigrate(ctx, sql, t.Name)
 		var marked, readable bool
 		if err == nil && own { // otherwise the poller reports the missing privilege
 			readable, err = t.MayRead(ctx, sql)

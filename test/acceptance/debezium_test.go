@@ -33,7 +33,7 @@ func TestDebeziumOutboxWorksUnchanged(t *testing.T) {
 	testkit.Exec(t, s.url, `INSERT INTO outbox SELECT gen_random_uuid(), 'order', 'o' || i, 'placed', '{"n": 1}' FROM generate_series(1, 5) i`)
 	command(2, "--unordered", "replay", "--missing")
 	command(2, "--all compares every row", "replay", "--missing", "--unordered")
-	command(0, "published 5 rows", "replay", "--missing", "--unordered", "--all")
+	command(0, "Published 5 rows", "replay", "--missing", "--unordered", "--all")
 	p = s.start(t)
 	command(0, "105 rows", "verify")
 	stop(t, p)

@@ -51,7 +51,7 @@ func TestOperatorResolvesParkedRows(t *testing.T) {
 	command(0, "requested: retry 1 row", "retry", "--aggregate", "order/1", "--timeout", "0")
 	bridge = s.start(t)
 	testkit.Eventually(t, 30*time.Second, func() bool { return s.messages(t) == 4 }, "the next bridge carries out the request")
-	command(0, "no such rows", "list")
+	command(0, "No row is parked", "list")
 	stop(t, bridge)
 	if report := s.compare(t); report.Missing != 1 || report.Duplicate != 0 || report.OutOfOrder != 0 {
 		t.Errorf("not only the discarded row is missing: %v", report)

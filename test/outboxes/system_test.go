@@ -90,7 +90,7 @@ func (s *system) start() *testkit.Process {
 			s.Errorf("doctor prints %q:\n%s", unwanted, out)
 		}
 	}
-	if !strings.Contains(out, "\nnext: tidegate run") {
+	if !strings.Contains(out, "\nNext: tidegate run") {
 		s.Errorf("doctor does not name the next command:\n%s", out)
 	}
 	bridge := testkit.Binary(s).Start(s, s.call("run"))

@@ -184,7 +184,7 @@ func TestSlotOfAnotherSourceIsNotTaken(t *testing.T) {
 	p.wantPublishing()
 
 	env.Stop(t, p.bridge)
-	p.wantEnd(p.start(p.elsewhere(other), "accept", "--yes"), 0, "accepted")
+	p.wantEnd(p.start(p.elsewhere(other), "accept", "--yes"), 0, "Accepted")
 	p.AwaitActive(t, p.start(p.elsewhere(other), "run"))
 }
 

@@ -242,9 +242,9 @@ func (s *system) runJSON(result any, command ...string) (code int) {
 // killRecovery kills recover --yes at a line of its output. It returns false if the command only asks for a person.
 func (s *system) killRecovery(r *recovery) bool {
 	s.tell("tidegate recover --yes")
-	p := s.Program.Start(s, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config, Env: s.Env})
+	p := s.Program.Start(s, testkit.Call{Args: []string{"recover", "--yes", "--log-level=info"}, Config: s.Config, Env: s.Env})
 	lines := func() int {
-		_, steps, _ := strings.Cut(p.Log(), "step 1 of") // nothing is changed before
+		_, steps, _ := strings.Cut(p.Log(), "\nSteps:") // nothing is changed before
 		return strings.Count(steps, "\n")
 	}
 	tick := time.NewTicker(time.Millisecond)

@@ -99,7 +99,7 @@ func (s *gapSystem) awaitGap(open bool) {
 	s.Helper()
 	testkit.Eventually(s, time.Minute, func() bool {
 		_, out := s.Program.Run(s, commandTimeout, testkit.Call{Args: []string{"status"}, Config: s.Config, Env: s.Env})
-		return strings.Contains(out, "restriction: gap") == open
+		return strings.Contains(out, "Events may be missing") == open
 	}, "status shows a gap: %v", open)
 }
 
@@ -110,7 +110,7 @@ func TestReplayPublishesTheOutageAfterTheStreamHasExpired(t *testing.T) {
 	s.LoseSlot(t)
 	s.expire()
 	s.want(0, "missing 50", "replay", "--dry-run")
-	s.want(0, "published 50 rows", "replay", "--missing")
+	s.want(0, "Published 50 rows", "replay", "--missing")
 	s.wantPublished(60)
 }
 
@@ -121,7 +121,7 @@ func TestReplayPublishesRowsWithAnyCreationTime(t *testing.T) {
 		s.insert(5, createdAt)
 	}
 	s.LoseSlot(t)
-	s.want(0, "published 20 rows", "replay", "--missing")
+	s.want(0, "Published 20 rows", "replay", "--missing")
 	s.wantPublished(30)
 }
 
@@ -144,7 +144,7 @@ func TestRowsInDoubtKeepTheGapOpenUntilAnOperatorDecides(t *testing.T) {
 	s.want(3, "left out 7", "verify", "--repair")
 	s.wantPublished(15)
 	first := testkit.Value[string](t, s.URL, "SELECT id::text FROM outbox WHERE seq = 11")
-	s.want(0, "closed the gap, and dismissed 4 rows", "verify", "--repair", "--from-id", first)
+	s.want(0, "Closed the gap, and dismissed 4 rows", "verify", "--repair", "--from-id", first)
 	s.wantPublished(18)
 	s.awaitGap(false)
 }
@@ -163,7 +163,7 @@ func TestRepairPublishesWhatDriftHasLeftOutAfterTheStreamHasExpired(t *testing.T
 	s.Start(t)
 	s.awaitGap(true)
 	s.want(3, "missing 20", "verify")
-	s.want(0, "closed the gap, and dismissed 0 rows", "verify", "--repair")
+	s.want(0, "Closed the gap, and dismissed 0 rows", "verify", "--repair")
 	s.wantPublished(31)
 	s.awaitGap(false)
 }
@@ -177,9 +177,9 @@ func TestLostSlotAndDeletedStreamAreAcceptedAndReplayed(t *testing.T) {
 	s.insert(50, "now()")
 	s.LoseSlot(t)
 	s.want(6, "tidegate recover", "replay", "--missing")
-	s.want(0, "tidegate replay --missing next", "accept", "--yes")
+	s.want(0, "tidegate replay --missing", "accept", "--yes")
 	s.want(4, "tidegate recover", "accept", "--yes")
-	s.want(0, "published 60 rows", "replay", "--missing")
+	s.want(0, "Published 60 rows", "replay", "--missing")
 	s.Start(t)
 	s.insert(1, "now()")
 	wantEachRowOnce(t, s.System)
@@ -191,7 +191,7 @@ func TestWorkQueueIsReplayedFromAChosenStart(t *testing.T) {
 	s.insert(50, "now()")
 	s.LoseSlot(t)
 	s.want(2, "select the rows with --since", "replay", "--missing")
-	s.want(0, "published 50 rows", "replay", "--missing", "--since", "1h")
+	s.want(0, "Published 50 rows", "replay", "--missing", "--since", "1h")
 	s.wantPublished(60)
 }
 

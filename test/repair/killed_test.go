@@ -94,7 +94,7 @@ func TestRepairKilledAtAnyMomentCanBeRepeated(t *testing.T) {
 	w.End()
 	wantEachRowOnce(t, s)
 	run(t, s, 0, "verify")
-	if out := run(t, s, 0, "parked"); !strings.Contains(out, "no such rows") {
+	if out := run(t, s, 0, "parked"); !strings.Contains(out, "No row is parked") {
 		t.Error(out)
 	}
 }

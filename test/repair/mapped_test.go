@@ -69,7 +69,7 @@ func TestRepairOfAMappedTableLeavesOutWhatAnotherRelayPublished(t *testing.T) {
 			env.Stop(t, p)
 			testkit.Exec(t, s.URL, `UPDATE "Out" SET "State" = 'SENT' WHERE "State" = 'NEW'`)
 			s.Start(t) // a later start must not take these for rows of the other relay
-			if out := run(t, s, 0, "verify", "--all"); !regexp.MustCompile(`(?s)5 rows.*done before +2.*excluded +1`).MatchString(out) {
+			if out := run(t, s, 0, "verify", "--all"); !regexp.MustCompile(`(?s)5 rows.*not taken over +2.*excluded +1`).MatchString(out) {
 				t.Error(out)
 			}
 			s.RecordLost(uint64(deleteEveryNth(t, s, 2))) // so that stored remains the last sequence

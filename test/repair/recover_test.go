@@ -39,7 +39,7 @@ func TestRecoverAnnouncesAndPublishesDoubtfulRows(t *testing.T) {
 	s.want(3, "not examined: 9 rows of public.outbox", "recover")
 	s.want(3, "May arrive twice: - 3 rows of public.outbox", "recover")
 	s.wantPublished(10)
-	s.want(0, "8 rows compared, 0 missing, 0 stored twice", "recover", "--yes")
+	s.want(0, "8 rows, 0 missing, 9 older ones not examined", "recover", "--yes")
 	s.wantHealthy(18)
 	s.want(0, "missing 0", "verify") // the updated row does not make the expired ones after it count as missing
 }
@@ -48,7 +48,7 @@ func TestRecoverDismissesDoubtfulRowsOfAnOpenGap(t *testing.T) {
 	s := newGapSystem(t, jetstream.LimitsPolicy)
 	s.outageWithDoubt()
 	s.want(3, "tidegate recover --yes", "replay")
-	s.want(0, "a gap is open", "status")
+	s.want(0, "Events may be missing", "status")
 	s.bridge = s.Start(t)
 	s.want(0, "dismissed: 3 rows", "recover", "--yes", "--dismiss")
 	s.awaitGap(false)

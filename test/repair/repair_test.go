@@ -126,7 +126,7 @@ func TestRepairWaitsForTheDuplicateWindow(t *testing.T) {
 		SELECT 'order', n, 'e', '{}' FROM generate_series(1, 20) n`)
 	s.AwaitAll(t, time.Minute)
 	lost := deleteEveryNth(t, s, 5)
-	if out := run(t, s, 0, "verify", "--repair"); !strings.Contains(out, fmt.Sprintf("published %d rows; 0 still missing", lost)) {
+	if out := run(t, s, 0, "verify", "--repair"); !strings.Contains(out, fmt.Sprintf("Published %d rows; 0 still missing", lost)) {
 		t.Error(out)
 	}
 	wantEachRowOnce(t, s)
@@ -173,7 +173,7 @@ func TestRowThatARepairCannotPublishIsParked(t *testing.T) {
 	}
 	out := run(t, s, 3, "verify", "--repair")
 	if !strings.Contains(out, fmt.Sprintf("%d rows cannot be published", lost)) || strings.Count(out, "refused: public.outbox:") != lost ||
-		!strings.Contains(out, "every row that was checked is stored once") {
+		!strings.Contains(out, "Every row that was checked is stored once") {
 		t.Error(out)
 	}
 	small.MaxMsgSize = -1

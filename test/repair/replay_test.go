@@ -110,7 +110,7 @@ func TestRedeliveredRowsAreMarkedAndNotCountedAsDuplicates(t *testing.T) {
 	testkit.Exec(t, s.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
 		SELECT 'order', n % 10, 'e', jsonb_build_object('n', n) FROM generate_series(1, 500) n`)
 	s.AwaitAll(t, time.Minute)
-	if out := run(t, s, 0, "replay", "--redeliver", "--aggregate", "order/7"); !strings.Contains(out, "published 50 rows again") {
+	if out := run(t, s, 0, "replay", "--redeliver", "--aggregate", "order/7"); !strings.Contains(out, "Published 50 rows again") {
 		t.Error(out)
 	}
 	if n := stored(s); n != 550 {

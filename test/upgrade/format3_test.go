@@ -202,7 +202,7 @@ func TestMappedOutboxOfFormat3Continues(t *testing.T) {
 	}))
 	// Only the record of the takeover tells verify that the other relay's rows are not missing, and that the row between them is ours.
 	out := s.command(today, "verify", "--all")
-	if !strings.Contains(strings.Join(strings.Fields(out), " "), "done before 2 ") {
+	if !strings.Contains(strings.Join(strings.Fields(out), " "), "not taken over 2 ") {
 		t.Errorf("verify does not leave out the two rows of the other relay:\n%s", out)
 	}
 	if now := s.records(); !slices.Equal(now, records) {

@@ -3,10 +3,12 @@ package relay
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 )
 
@@ -30,6 +32,9 @@ func Ask(ctx context.Context, listen string) (*Status, error) {
 		return nil, fmt.Errorf("request status from bridge at %s: %w", at, err)
 	}
 	answer, err := http.DefaultClient.Do(request)
+	if failed, is := errors.AsType[*url.Error](err); is {
+		err = failed.Err // without the method and the URL
+	}
 	if err != nil {
 		return nil, fmt.Errorf("request status from bridge at %s: %w", at, err)
 	}

@@ -215,9 +215,9 @@ func lastBefore(timeline uint32, lsn decoder.LSN) event.Position {
 // stream sets the mark of a stream: the old mark if it is still valid, otherwise one before every event that may be sent again.
 func (p *Plan) stream(st Stream, marks map[string]publish.Mark, confirmed decoder.LSN) {
 	if st.Lost != nil {
-		p.find(fmt.Sprintf("messages at sequences %d to %d of stream %s whose rows were committed before the slot's position %s. "+
-			"Their rows may still be in the outbox table; later rows are published again",
-			st.Lost.From, st.Lost.To, st.Name, confirmed), "stream %s: %s", st.Name, st.Lost.Reason)
+		p.find(fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
+			"The bridge publishes again only the newest of them, which the slot still holds",
+			st.Lost.From, st.Lost.To, st.Name), "stream %s: %s", st.Name, st.Lost.Reason)
 	}
 	if st.Missing { // a stream that is created again starts at sequence 1
 		delete(p.Next.InitialFrom, st.Name)

@@ -44,7 +44,7 @@ func (s *side) ownRows(ctx context.Context, tx pgx.Tx) (string, error) {
 	if s.t.MarkColumn() == "" || s.Takeover.Recorded {
 		return "true", nil
 	}
-	if own, err := s.t.MadeByMigrate(ctx, tx); own || err != nil {
+	if own, err := outboxsql.MadeByMigrate(ctx, tx, s.t.Name); own || err != nil {
 		return "true", err
 	}
 	return s.t.Unpublished(), nil

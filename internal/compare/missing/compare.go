@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -79,21 +78,10 @@ type Comparison struct {
 	Progress func(Progress)
 }
 
-// Progress is how far a comparison has come. Of is 0 if the total is unknown.
+// Progress is how far a comparison has come, in rows. Of is 0 if the total is unknown.
 type Progress struct {
 	Doing    string
 	Done, Of int64
-}
-
-// String returns "12 of 400", or "12" if the total is unknown.
-func (p Progress) String() string {
-	if p.Of == 0 && p.Done == 0 {
-		return "…"
-	}
-	if p.Of == 0 {
-		return strconv.FormatInt(p.Done, 10)
-	}
-	return fmt.Sprintf("%d of %d", p.Done, p.Of)
 }
 
 // Kind is what is wrong with a row or a message.
@@ -286,7 +274,7 @@ func (r *run) close() error {
 }
 
 // progressEvery is the number of records between two calls of Progress.
-const progressEvery = 20_000
+const progressEvery = 1000
 
 func (r *run) showProgress(doing string, done, of int64) {
 	if r.Progress != nil && (done%progressEvery == 0 || done == of) {

@@ -68,7 +68,7 @@ func (r *run) join(ctx context.Context) error {
 		}
 	}
 	for bucket := range buckets {
-		r.showProgress("comparing", int64(bucket), buckets)
+		r.showProgress("comparing the rows with the messages", 0, 0)
 		b, err := r.load(bucket, func(side int, f Finding) {
 			r.found.Tables[side].Duplicated++
 			r.report(f)

@@ -22,7 +22,7 @@ func (r *run) checkOrder(context.Context) error {
 		return nil
 	}
 	for bucket := range buckets {
-		r.showProgress("checking the order", int64(bucket), buckets)
+		r.showProgress("checking the order", 0, 0)
 		highest, seen := map[uint64]last{}, map[rowKey]bool{}
 		err := r.Memory.positions.read(bucket, 6, func(n []uint64, key []byte) error {
 			i, seq, aggregate := int(n[0]), n[1], n[5]

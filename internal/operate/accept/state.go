@@ -29,7 +29,7 @@ func (a *Acceptance) setSlot(srv *slot.Server) {
 	s.Slot, s.SlotName = incident.Free, a.source.Slot.Slot
 	switch held := a.checkFree(srv); {
 	case errors.As(a.NoSlot, &lost):
-		s.Slot, s.SlotWhy = incident.Lost, lost.Reason+"; so that it does not happen again, "+invalidation.Advice(lost.Reason, lost.Err)
+		s.Slot, s.SlotWhy = incident.Lost, invalidation.Cause(lost.Reason)+"; so that it does not happen again, "+invalidation.Advice(lost.Reason, lost.Err)
 	case a.NoSlot != nil:
 		s.Slot = incident.Missing
 	case held != nil:

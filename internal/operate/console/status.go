@@ -86,7 +86,7 @@ type backlogJSON struct {
 	Rows   slotmonitor.Number `json:"rows"`
 	More   bool               `json:"more"`
 	Oldest slotmonitor.Number `json:"oldest_s"`
-	AtMost bool               `json:"at_most"` // nothing reads the slot, so Rows is an upper bound
+	AtMost bool               `json:"at_most"` // with a slot, published rows count until their WAL is confirmed
 
 	NotDue     int  `json:"not_due,omitempty"`
 	MoreNotDue bool `json:"more_not_due,omitempty"`
@@ -117,7 +117,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 		b = f.Slot.Backlog
 	}
 	if b != nil {
-		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, f.Slot != nil && !f.Slot.Active, b.NotDue, b.MoreNotDue}
+		out.Backlog = &backlogJSON{b.Rows, b.More, b.Age, f.Slot != nil, b.NotDue, b.MoreNotDue}
 	}
 	if r := f.Slot; r != nil && r.Exists {
 		out.WAL = &walJSON{Retained: r.Retained, Limit: r.Limit, LimitFrom: r.LimitFrom, Growth: r.Growth5m, ETA: r.ETA, Lost: r.Level == slotmonitor.Lost}

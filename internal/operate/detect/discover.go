@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -22,6 +23,7 @@ type Find struct {
 	// Keys holds the outbox's keys that differ from their defaults, such as "columns.id". The values can be encoded as JSON.
 	Keys     map[string]any
 	Feature  config.Feature // for kind feature
+	Own      bool           // tidegate migrate has created it
 	Unlogged bool
 	HasRows  bool
 	Marks    bool // a column marks published rows
@@ -79,6 +81,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	for _, g := range taken {
 		g.findZone(ctx, conn)
+		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // if that is unknown, init says more
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })

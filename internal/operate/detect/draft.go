@@ -99,8 +99,11 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		d.Notes = append(d.Notes, "Nothing marks published rows, so they are not kept: polling DELETES each row after publishing it "+
 			"(poll.published: delete). To keep them, add a column published_at timestamptz and run init again.")
 	}
+	if !slices.ContainsFunc(finds, func(f Find) bool { return !f.Own }) {
+		return d
+	}
 	if polls {
-		d.Notes = append(d.Notes, "Stop the application's own relay before the first start: tidegate never sees a row that the relay finishes first.")
+		d.Notes = append(d.Notes, "Stop the application's own relay before the first start, or the rows that it finishes first will not reach the stream.")
 	} else {
 		d.Notes = append(d.Notes, "If a relay publishes these rows today, stop it before the first start, or every new row is published twice. "+
 			"Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does.")

@@ -188,7 +188,7 @@ func tableChecks() []check {
 			checkRows,
 		},
 		{
-			planCheck, "until the first start: how many rows it publishes, skips and holds, what polling writes, which columns go nowhere, and whether another column contradicts that",
+			"first-start", "until the first start: how many rows it publishes, skips and holds, what polling writes, which columns are not published, and whether another column contradicts that",
 			"a row that has been published cannot be taken back",
 			"correct `published`, `only` or `due` in the [mapping](your-outbox.md#mapping)",
 			[]need{sql, server},

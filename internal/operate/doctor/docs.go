@@ -38,8 +38,10 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 | ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
 | ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
 
+Advice that applies to nearly every new set-up gets one line, or none if it is unknown. Add ` + "`--all`" + ` to see it in full.
+
 The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer,
-or if a table is locked. Its level is ` + "`unknown`" + `, the last line counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
+or if a table is locked. Its level is ` + "`unknown`" + `, the summary counts it, and its finding in JSON has ` + "`\"timed_out\": true`" + `. Any other unknown
 finding leaves the exit code at 0. It also stays 0 if counting or sampling rows is cut short because the table is large.
 
 ` + "`--json`" + ` prints

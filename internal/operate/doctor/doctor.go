@@ -54,6 +54,8 @@ type Finding struct {
 	Fix    []Step `json:"fix,omitempty"`
 	// TimedOut is set if the level is unknown because a server did not answer in time.
 	TimedOut bool `json:"timed_out,omitempty"`
+
+	notable bool // it is printed although it is ok
 }
 
 // check is one check of the doctor, with its documentation.

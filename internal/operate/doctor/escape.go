@@ -2,10 +2,6 @@ package doctor
 
 import (
 	"regexp"
-	"strconv"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
@@ -23,19 +19,5 @@ func (f *Facts) escape(s *Step) {
 		s.Text = escape(s.Text)
 	} else if s.Kind == Do {
 		s.Text = sqlInAdvice.ReplaceAllStringFunc(s.Text, escape)
-	}
-}
-
-// inLine escapes the control characters of names in a sentence. After a line break, a name could pass for a fix.
-func inLine(text string) string {
-	var b strings.Builder
-	for {
-		i := strings.IndexFunc(text, unicode.IsControl)
-		if i < 0 {
-			return b.String() + text
-		}
-		r, n := utf8.DecodeRuneInString(text[i:])
-		b.WriteString(text[:i] + strings.Trim(strconv.QuoteRune(r), "'"))
-		text = text[i+n:]
 	}
 }

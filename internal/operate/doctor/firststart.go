@@ -7,10 +7,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
-
-// planCheck is the check whose findings are printed although they pass.
-const planCheck = "first-start"
 
 // checkFirstStart repeats the plan that init has shown, until the first start.
 func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
@@ -21,27 +19,31 @@ func checkFirstStart(ctx context.Context, f *Facts) (all []Finding) {
 		if p, err := f.plan(ctx, o.Table.Name); err != nil {
 			all = append(all, uncounted("what the first start does with its rows", err).of(o.Table.Name))
 		} else if p != nil {
-			all = append(all, f.planFinding(p, i).of(o.Table.Name))
+			own, _ := outboxsql.MadeByMigrate(ctx, f.sql, o.Table.Name) // if that is unknown, the finding says more
+			all = append(all, planFinding(p, i, own).of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (f *Facts) planFinding(p *firststart.Plan, outbox int) Finding {
+// planFinding returns the plan of an outbox. own is set if tidegate migrate has created it, so that it has had no other relay.
+func planFinding(p *firststart.Plan, outbox int, own bool) Finding {
 	text := "the first start " + strings.Join(p.Rows(), "; ")
 	if p.Writes != "" {
 		text += "; polling then " + p.Writes
-	} else {
+	} else if !own {
 		text += "; stop the old relay first, if there is one"
 	}
 	if len(p.Unused) > 0 {
-		text += "; columns that go nowhere: " + strings.Join(p.Unused, ", ")
+		text += "; columns that are not published: " + strings.Join(p.Unused, ", ")
 	}
 	if doubts := p.Doubts(); len(doubts) > 0 {
 		return found(Warn, text+"; "+strings.Join(doubts, "; "),
 			step(Do, "compare outboxes[%d].published, only and due with the query of the old relay", outbox))
 	}
-	return ok("%s", text)
+	plan := ok("%s", text)
+	plan.notable = !own || !p.IsEmpty()
+	return plan
 }
 
 // isBeforeFirstStart reports whether nothing shows that the source has been published.

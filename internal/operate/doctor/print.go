@@ -2,27 +2,31 @@ package doctor
 
 import (
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// Print writes each finding that is not ok, with why it matters and how to fix it, and counts all findings. With passed, it writes
-// those that are ok too; the plan of the first start it writes always. Checks that were skipped for the same reason share one line.
-func Print(w io.Writer, all []Finding, passed bool) error {
-	width, unmade, count := 0, map[string]int{}, map[Level]int{}
-	var shown []Finding
+// general lists the checks whose advice applies to nearly every new set-up. Unless they fail, they get no more than a line.
+var general = []string{"postgres-messages", "role-monitor", "nats-login", "stream-puback"}
+
+// Print prints the verdict, and each finding that needs the user, with why it matters and how to fix it. With everything, it prints all findings
+// in full. Checks that were skipped for the same reason share one line.
+func Print(out *screen.Screen, all []Finding, everything bool) {
+	count, unmade := map[Level]int{}, map[string]int{}
 	for _, f := range all {
-		count[f.Level]++
-		if f.Level == OK && !passed && f.Check != planCheck {
-			continue
-		}
-		shown = append(shown, f)
-		width = max(width, len(f.name()))
-		if f.unmade() {
+		if count[f.Level]++; f.unmade() {
 			unmade[f.Seen]++
 		}
+	}
+	printVerdict(out, all, count)
+	shown := slices.DeleteFunc(slices.Clone(all), func(f Finding) bool {
+		return !everything && (f.Level == OK && !f.notable || f.Level == Unknown && f.isGeneral())
+	})
+	if len(shown) > 0 {
+		out.Break()
 	}
 	for _, f := range shown {
 		name := f.name()
@@ -35,38 +39,66 @@ func Print(w io.Writer, all []Finding, passed bool) error {
 			}
 			unmade[f.Seen] = 0
 		}
-		if _, err := fmt.Fprintf(w, "%-7s  %-*s  %s\n", f.Level, width, name, inLine(f.Seen)); err != nil {
-			return err
-		}
-		if f.Level == OK || f.unmade() {
-			continue
-		}
-		if f.Why != "" {
-			fmt.Fprintf(w, "         why: %s\n", f.Why)
-		}
-		for _, s := range f.Fix {
-			const indent = "              "
-			text := s.String()
-			switch s.Kind {
-			case NATSConf:
-				text = strings.ReplaceAll(text, "\n", "\n"+indent)
-			case SQL:
-				text = pgquote.SetOff(text, indent)
-			default:
-				text = inLine(text)
-			}
-			fmt.Fprintf(w, "         fix: %s\n", text)
+		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
+		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), name+"  "+screen.Cause(f.Seen))
+		if f.Level != OK && !f.unmade() && (everything || !f.isGeneral()) {
+			f.printFix(out)
 		}
 	}
-	if len(shown) > 0 {
-		fmt.Fprintln(w)
-	}
-	late := ""
+	more := ""
 	if n := TimedOut(all); n > 0 {
-		late = fmt.Sprintf(", of which %d timed out", n)
+		more = fmt.Sprintf("; %d timed out", n)
+	} else if !everything {
+		more = "; --all shows every check, and every fix"
 	}
-	_, err := fmt.Fprintf(w, "%d ok, %d warn, %d fail, %d unknown%s\n", count[OK], count[Warn], count[Fail], count[Unknown], late)
-	return err
+	out.Say("%d ok, %d warn, %d fail, %d unknown%s", count[OK], count[Warn], count[Fail], count[Unknown], more)
+}
+
+func printVerdict(out *screen.Screen, all []Finding, count map[Level]int) {
+	can := "The bridge can run."
+	if BridgeRuns(all) {
+		can = "The bridge is running."
+	}
+	switch {
+	case count[Fail] == 1:
+		out.Verdict(screen.Bad, "", "A check has failed. Fix it before you rely on the bridge.")
+	case count[Fail] > 1:
+		out.Verdict(screen.Bad, "", fmt.Sprintf("%d checks have failed. Fix them before you rely on the bridge.", count[Fail]))
+	case TimedOut(all) > 0:
+		out.Verdict(screen.Bad, "", "A server did not answer in time, so it is not known whether the bridge can run.")
+	case count[Warn] > 0:
+		out.Verdict(screen.Good, "", can+" The warnings do not stop it, but matter in production.")
+	default:
+		out.Verdict(screen.Good, "", can)
+	}
+}
+
+// BridgeRuns reports whether the checks have seen a bridge that holds the slot.
+func BridgeRuns(all []Finding) bool {
+	return slices.ContainsFunc(all, func(f Finding) bool { return f.Check == "slot" && strings.Contains(f.Seen, heldByBridge) })
+}
+
+func (f Finding) printFix(out *screen.Screen) {
+	const indent = "              "
+	if f.Why != "" {
+		out.Labelled(screen.Plain, "         why: ", f.Why)
+	}
+	for _, s := range f.Fix {
+		text := s.String()
+		switch s.Kind {
+		case NATSConf:
+			text = strings.ReplaceAll(text, "\n", "\n"+indent)
+		case SQL:
+			text = pgquote.SetOff(text, indent)
+		default:
+			text = screen.InLine(text)
+		}
+		out.Exact(screen.Plain, "         fix: ", text)
+	}
+}
+
+func (f Finding) isGeneral() bool {
+	return slices.Contains(general, f.Check) && !f.TimedOut && !f.unmade() && (f.Level == Unknown || f.Level == Warn && f.Object == "")
 }
 
 func (f Finding) unmade() bool { return strings.HasPrefix(f.Seen, "not checked") }
@@ -75,7 +107,7 @@ func (f Finding) name() string {
 	if f.Object == "" {
 		return f.Check
 	}
-	return f.Check + " " + inLine(f.Object)
+	return f.Check + " " + f.Object
 }
 
 // String returns the step with the place where it is carried out.

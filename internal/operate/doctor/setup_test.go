@@ -23,6 +23,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/leastprivilege"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // setup is a bridge's configuration and servers. A test breaks it, runs doctor, applies only the fix that doctor proposes, and runs
@@ -437,7 +438,8 @@ func (s *setup) find(all []doctor.Finding, want expected) doctor.Finding {
 		}
 	}
 	var text strings.Builder
-	_ = doctor.Print(&text, all, true)
+	out, _, _ := screen.New(&text, &text)
+	doctor.Print(out, all, true)
 	s.Fatalf("no finding %+v in\n%s", want, text.String())
 	return doctor.Finding{}
 }

@@ -80,7 +80,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
 	}
 	if *app == slot.AppName(f.slot.Slot) {
-		return ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)
+		return ok("slot %s is %s, process %d", f.slot.Slot, heldByBridge, pid)
 	}
 	seen := fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app)
 	if f.ownsSlot() {
@@ -139,3 +139,5 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 }
 
 func (f *Facts) otherSource() string { return f.config.Source.Name + "_copy" }
+
+const heldByBridge = "held by a running bridge"

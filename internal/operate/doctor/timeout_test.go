@@ -21,7 +21,7 @@ func TestLockedOutboxEndsWithExitCode3(t *testing.T) {
 		t.Fatalf("without a lock, exit code %d: %s", code, output)
 	}
 	s.openTransaction("LOCK TABLE outbox")
-	if code, output := run("doctor"); code != 3 || !strings.Contains(output, " 0 fail, ") || !strings.Contains(output, " timed out\nnext: find out why") {
+	if code, output := run("doctor"); code != 3 || !strings.Contains(output, " 0 fail, ") || !strings.Contains(output, " timed out\nNext: find out why") {
 		t.Errorf("with a lock, exit code %d: %s", code, output)
 	}
 }

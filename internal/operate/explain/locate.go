@@ -187,7 +187,7 @@ func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 	}
 	switch {
 	case !x.out.InTable:
-		x.out.State, x.out.Detail = StateNowhere, "found neither in "+x.out.Table+", nor in stream "+x.out.Stream+", nor among the parked rows"
+		x.out.State, x.out.Detail = StateNowhere, "the id is neither in "+x.out.Table+", nor in stream "+x.out.Stream+", nor among the parked rows"
 	case !x.pending && srv.Slot == nil:
 		x.out.State, x.out.Detail = StateExcluded, "it is not pending (outboxes[].published), so the first start leaves it out"
 	case !x.pending && confirmed:
@@ -215,8 +215,8 @@ func notConfirmed(srv *slot.Server) string {
 	case srv.Slot == nil:
 		return "the slot does not exist: no bridge has started yet, or the slot was dropped"
 	case srv.Slot.ActivePID == 0:
-		return fmt.Sprintf("no bridge is running; the slot is confirmed up to %s", srv.Slot.Confirmed)
+		return "no bridge is running"
 	default:
-		return fmt.Sprintf("the bridge (walsender pid %d) has confirmed only up to %s; its log and /readyz say what it is waiting for", srv.Slot.ActivePID, srv.Slot.Confirmed)
+		return "the bridge has not come that far; tidegate status shows what it is waiting for"
 	}
 }

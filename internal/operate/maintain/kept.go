@@ -141,7 +141,7 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	if err != nil || len(keys.Incomplete) > 0 {
 		return "true", err
 	}
-	m.showProgress("looking for rows of "+t.Table+" in stream "+t.source.StreamName, len(keys.Labels))
+	m.showProgress("looking for rows of "+t.Table+" in stream "+t.source.StreamName, 0)
 	if err := unsent.DropStored(ctx, m.Source, conn, t.source, &keys); err != nil {
 		return "", errorpolicy.FromNATS(err)
 	}

@@ -22,9 +22,9 @@ import (
 // Maintainer maintains the outboxes of a source. Only one goroutine may use it.
 type Maintainer struct {
 	Source   *source.Source
-	DryRun   bool                    // report what would be done, and change nothing
-	Timeout  time.Duration           // how long to wait until everything that is committed now is published
-	Progress func(doing, far string) // receives the progress; may be nil
+	DryRun   bool                           // report what would be done, and change nothing
+	Timeout  time.Duration                  // how long to wait until everything that is committed now is published
+	Progress func(doing string, rows int64) // receives the progress; may be nil
 
 	change *pgx.Conn // deletes rows, creates and drops partitions
 	read   *pgx.Conn // proves what is published, also while change has an open transaction
@@ -138,9 +138,9 @@ func (m *Maintainer) adviseRole(err error) error {
 // cutoff returns the time before which a row must have been created to be deleted.
 func (m *Maintainer) cutoff() time.Time { return m.now.Add(-m.Source.Config.Retention.Keep) }
 
-func (m *Maintainer) showProgress(doing string, far any) {
+func (m *Maintainer) showProgress(doing string, rows int64) {
 	if m.Progress != nil {
-		m.Progress(doing, fmt.Sprint(far))
+		m.Progress(doing, rows)
 	}
 }
 

@@ -85,7 +85,7 @@ func (m *Maintainer) createAhead(ctx context.Context, t *outbox) error {
 	}
 	for end := m.now.Add(min(aheadTime, aheadCount*length)); from.Before(end); from = from.Add(length) {
 		name := partitionName(t.Table, from, length)
-		m.showProgress("creating partitions of "+t.Table, name)
+		m.showProgress("creating partition "+name, 0)
 		err := m.attach(ctx, t, name, last.Options, from, from.Add(length), limit)
 		switch code := sqlState(err); {
 		case code == checkViolation: // the default partition has rows of this range already
@@ -143,7 +143,7 @@ const lockedFor = 2 * time.Second
 
 // drop drops partitions whose rows are all old enough, except those with a row that is not published.
 func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *proof) error {
-	m.showProgress("dropping partitions of "+t.Table, len(t.Dropped))
+	m.showProgress("dropping partitions of "+t.Table, 0)
 	if m.DryRun {
 		published, err := m.allPublished(ctx, m.read, t, names, p)
 		t.Dropped = append(t.Dropped, published...)

@@ -128,7 +128,7 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 				m.Source.Log.Debug("cannot write a message into the WAL", "error", err)
 			}
 		}
-		m.showProgress("waiting for slot "+m.Source.Slot.Slot, fmt.Sprintf("%s of %s", srv.Slot.Confirmed, upto))
+		m.showProgress("waiting until the bridge has caught up", 0)
 		if err := retry.Sleep(ctx, confirmedEvery); err != nil {
 			return nil, err
 		}

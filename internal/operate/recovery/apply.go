@@ -44,7 +44,7 @@ func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 		if err := r.read(ctx, stuck); err != nil {
 			return done, errorpolicy.ToExit(err)
 		}
-		r.o.OnPlan(r.Plan)
+		r.o.OnPlan()
 	}
 	return done, nil
 }
@@ -58,7 +58,7 @@ func isStuck(err error) bool {
 // carryOut carries out the steps. again means that the rest needs a new plan.
 func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err error) {
 	for _, step := range r.Steps {
-		r.o.OnStep(step)
+		r.o.Progress(missing.Progress{Doing: "next step: " + step.What})
 		switch step.Action {
 		case incident.FixPublication:
 			again, err = r.fixPublication(ctx, step.SQL)
@@ -80,8 +80,11 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			}
 		case incident.Wait, incident.Grant, incident.AddStream, incident.Start: // not for this process
 		}
-		if err != nil || again {
-			return again, err
+		if err != nil {
+			return false, err
+		}
+		if r.o.OnDone(step, done); again {
+			return true, nil
 		}
 	}
 	return false, nil
@@ -144,7 +147,7 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	repaired, err := r.verifier.Restore(ctx, verify.RepairOptions{
 		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
 		OnPublished: func(p verify.Published) {
-			r.o.Progress(missing.Progress{Doing: "publishing rows", Done: p.Rows, Of: p.Given})
+			r.o.Progress(missing.Progress{Doing: "publishing", Done: p.Rows, Of: p.Given})
 		},
 	}, replayed)
 	if err != nil {

@@ -30,9 +30,9 @@ type Options struct {
 	Timeout time.Duration // how long to wait for the bridge to catch up
 
 	Progress func(missing.Progress)
-	OnStep   func(incident.Step) // called before a step is carried out
-	// OnPlan is called with a plan that replaces the earlier one, before it is carried out.
-	OnPlan func(*incident.Plan)
+	OnDone   func(incident.Step, *Result) // called after each step, with the result so far
+	// OnPlan is called when another plan has replaced the earlier one, before it is carried out.
+	OnPlan func()
 }
 
 // Recovery is the plan for a source as it was found. The caller closes it.

@@ -1,14 +1,20 @@
 package status
 
 import (
+	"cmp"
 	"slices"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// Finding is one thing that is wrong with a source or its bridge. The command prints its Reasons, and the console the rest.
+// Finding is one thing that is wrong with a source or its bridge. Reasons go into the JSON of the command. A person reads the rest.
 type Finding struct {
 	Kind  Kind
 	Level slotmonitor.Level
@@ -16,8 +22,70 @@ type Finding struct {
 	Reasons []string
 
 	Title, Why string
-	Hint       string // what to do, if Command does not say it all
-	Command    string // can be run as it is
+	Since      time.Time // zero if unknown
+	Hint       string    // what to do, if Command does not say it all
+	Command    string    // can be run as it is
+}
+
+// Next returns the one step to take, or "".
+func (f *Finding) Next() string {
+	switch {
+	case f.Kind == NoBridge || f.Kind == BridgeUnreachable:
+		return f.Hint
+	case f.Kind == PostgresDown:
+		return f.Hint + "; " + f.Command + " checks both"
+	case f.Command == incident.Command:
+		return f.Command + " shows what is missing, and how to restore it"
+	}
+	return cmp.Or(f.Command, f.Hint)
+}
+
+// ByUrgency returns the findings that a person should read, the worst first. Those that only follow from another are left out.
+func ByUrgency(f *Facts) []Finding {
+	all := Judge(f)
+	has := func(kinds ...Kind) bool {
+		return slices.ContainsFunc(all, func(found Finding) bool { return slices.Contains(kinds, found.Kind) })
+	}
+	withoutNATS, notStarted := has(BridgeWithoutNATS), has(NotStarted)
+	all = slices.DeleteFunc(all, func(found Finding) bool {
+		return found.Kind == NotStored && withoutNATS || found.Kind == NoBridge && notStarted
+	})
+	rank := func(found Finding) int {
+		rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
+		if found.Kind == GapOpen || found.Kind == NoBridge { // these explain others
+			rank++
+		}
+		return rank
+	}
+	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(rank(b), rank(a)) })
+	for i := range all {
+		all[i].Why = screen.Cause(all[i].Why)
+	}
+	return all
+}
+
+// Healthy says what the bridge does if there is no finding.
+func Healthy(f *Facts) string {
+	if f.Bridge.Role == string(health.RoleStandby) {
+		return "This bridge stands by, and another one publishes"
+	}
+	return "Events are being published"
+}
+
+// TableState returns the state of a table for a person. The state that a bridge has saved holds only while one reads the slot.
+func (f *Facts) TableState(t changes.Status) string {
+	switch r := f.Slot; {
+	case t.State == changes.Suspended || t.State == changes.Adding:
+	case r != nil && r.Level == slotmonitor.Lost:
+		return "stopped, because the slot is lost"
+	case r != nil && !r.Active:
+		return "stopped, because no bridge reads the slot"
+	case f.Bridge != nil && len(f.Bridge.Problems) > 0:
+		return "stopped, because the bridge cannot publish"
+	case f.PostgresErr != nil:
+		return "not known, because PostgreSQL cannot be read"
+	}
+	return t.State
 }
 
 // Kind is a kind of finding.
@@ -31,6 +99,7 @@ const (
 	GapOpen
 	SlotLost
 	SlotMissing
+	NotStarted // neither the slot nor a checkpoint exists
 	SlotRetains
 	Drift
 	Backlog
@@ -38,6 +107,8 @@ const (
 	BridgeUnreachable // something holds the slot
 	Starting
 	StreamUnreadable
+	BridgeWithoutNATS
+	NotStored // NATS does not store what the bridge sends
 	Problem
 	Restriction
 	Parked

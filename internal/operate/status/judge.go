@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -31,6 +32,8 @@ type Facts struct {
 	Captures      []string // what is wrong with each capture that has ended or fails
 	Gap           string   // the open gap, if no bridge reports it
 	Unsent        []slotmonitor.Unsent
+	// NoCheckpoint and HasCheckpoint are read only if the slot is missing. Neither is set if NATS cannot be read.
+	NoCheckpoint, HasCheckpoint bool
 
 	// Only the console reads NATS for its own sake.
 	NATSErr    error
@@ -50,13 +53,13 @@ func (f *Facts) stored() (all []Finding) {
 	for _, fault := range f.Captures {
 		all = append(all, Finding{
 			Kind: CaptureFails, Level: slotmonitor.Warn, Reasons: []string{fault + "; run " + runDoctor},
-			Title: "A capture trigger needs attention", Why: fault, Command: runDoctor,
+			Title: captureTitle, Why: fault, Command: runDoctor,
 		})
 	}
 	if f.Gap != "" {
 		all = append(all, Finding{
 			Kind: GapOpen, Level: slotmonitor.Warn, Reasons: []string{incident.GapOpen.Incident(f.Gap).What + "; " + source.GapHint},
-			Title: sentence(incident.GapOpen.Headline()), Why: f.Gap, Command: incident.Command,
+			Title: gapTitle, Why: f.Gap, Command: incident.Command,
 		})
 	}
 	return all
@@ -97,9 +100,17 @@ func (f *Facts) slot() (all []Finding) {
 	switch {
 	case r.Level == slotmonitor.Lost:
 		state.Kind, state.Title, state.Hint = SlotLost, "The slot is lost", (&slot.LostError{Reason: r.Invalid}).Hint()
+		state.Why = invalidation.Cause(r.Invalid) + ". Nothing is published until the slot is created again"
 		state.Reasons = append(state.Reasons, incident.SlotLost.Advice())
 	case !r.Exists && r.Level != slotmonitor.OK:
 		state.Kind, state.Title, state.Hint = SlotMissing, "The slot does not exist", (&slot.MissingSlotError{}).Hint()
+		switch state.Why = "That is normal before the first start. Later it means that the slot was dropped, and events may be missing"; {
+		case f.HasCheckpoint:
+			state.Title, state.Why = "The slot does not exist any more, so events may be missing", "It was dropped, or this is another server"
+		case f.NoCheckpoint:
+			state.Kind, state.Title, state.Hint, state.Command = NotStarted, "The bridge has not been started yet", "", "tidegate run"
+			state.Why = "Neither PostgreSQL nor NATS has a record of it. If it has run before, both have lost their data: see " + incident.Command
+		}
 		state.Reasons = append(state.Reasons, "unless this is before the first start, "+incident.SlotMissing.Advice())
 	default:
 		if len(all) > 0 {
@@ -131,16 +142,17 @@ func (f *Facts) backlog() []Finding {
 func (f *Facts) noBridge() Finding {
 	found := Finding{
 		Kind: NoBridge, Level: slotmonitor.Warn, Reasons: []string{"no bridge answers: start one, or give its address with --bridge"},
-		Title: "No bridge is running", Why: f.BridgeUnknown, Command: "tidegate run",
-		Hint: "if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why",
+		Title: "No bridge answers", Why: "Rows wait until one runs", Command: "tidegate run",
+		Hint: "start the bridge with tidegate run; if it runs on another machine, give its address with --bridge",
 	}
 	switch {
 	case f.Slot == nil:
 	case f.Slot.Active:
-		found.Kind, found.Title = BridgeUnreachable, "A bridge is running, but its status cannot be read"
-		found.Hint, found.Command = "name the address of its HTTP server (http.listen there)", "tidegate console --bridge HOST:9464"
-	case !f.Slot.Exists:
-		found.Hint = "the slot does not exist. At a first start the bridge creates it; otherwise " + (&slot.MissingSlotError{}).Hint()
+		found.Kind, found.Title, found.Why = BridgeUnreachable, "A bridge is running, but its status cannot be read", f.BridgeUnknown
+		found.Hint, found.Command = "give the address of its HTTP server (http.listen there) with --bridge HOST:9464", ""
+	default:
+		found.Title, found.Why = "No bridge is running", ""
+		found.Hint = "start the bridge with tidegate run; if it has ended with exit code 4, 6 or 7, " + incident.Command + " shows why"
 	}
 	return found
 }
@@ -157,24 +169,20 @@ func (f *Facts) bridge() (all []Finding) {
 		all = append(all, unreadable)
 	}
 	for _, p := range b.Problems {
-		all = append(all, finding(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p.Why, runDoctor))
+		all = append(all, problem(p))
 	}
 	switch {
 	case len(b.Problems) > 0:
 	case b.Role == string(health.RoleStarting):
 		all = append(all, finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, ""))
 	case b.NATSDown != "":
-		all = append(all, finding(Problem, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, runDoctor))
+		all = append(all, finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, runDoctor))
 	}
 	for _, p := range b.Degraded {
-		restriction := finding(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p.Why, runDoctor)
-		switch {
-		case p.What == health.ProblemTables, p.What == health.ProblemUnsent, p.What == health.ProblemParked && b.Parked > 0:
-			continue // they have findings of their own
-		case p.What == health.ProblemGap:
-			restriction.Command = incident.Command
+		hasOwnFinding := p.What == health.ProblemTables || p.What == health.ProblemUnsent || p.What == health.ProblemParked && b.Parked > 0
+		if !hasOwnFinding {
+			all = append(all, restriction(p))
 		}
-		all = append(all, restriction)
 	}
 	if b.Parked > 0 {
 		text := slotmonitor.ParkedText(b.Parked, b.Waiting)

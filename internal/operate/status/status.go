@@ -64,7 +64,9 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 		st.SlotUnknown, st.Err = err.Error(), err
 		return st
 	}
-	st.Slot = &reports[0]
+	if st.Slot = &reports[0]; !st.Slot.Exists && st.Bridge == nil {
+		st.addCheckpoint(ctx, cfg)
+	}
 	return st
 }
 

@@ -40,3 +40,11 @@ func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
 		s.Facts.Gap = gap.String()
 	}
 }
+
+// addCheckpoint notes whether a bridge has ever saved its progress. If NATS cannot be read, it adds nothing.
+func (s *Summary) addCheckpoint(ctx context.Context, cfg *config.Config) {
+	cp, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) (*publish.Checkpoint, error) {
+		return conn.ReadCheckpoint(ctx, cfg.Source.Name)
+	})
+	s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
+}

@@ -160,7 +160,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 		if now.Sub(began) > v.o.Timeout {
 			return &exitcode.Error{
 				Code: exitcode.Found,
-				Err:  fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be checked", v.Source.Slot.Slot, srv.Slot.Confirmed, v.o.Timeout, upto),
+				Err:  fmt.Errorf("wait for slot %s: the bridge has not caught up within %v, so nothing was compared", v.Source.Slot.Slot, v.o.Timeout),
 				Hint: "tidegate status shows what delays the bridge; --timeout waits longer",
 			}
 		}
@@ -173,7 +173,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 			nudged = true
 			v.nudge(ctx)
 		}
-		v.report(missing.Progress{Doing: fmt.Sprintf("waiting for slot %s", v.Source.Slot.Slot), Done: int64(srv.Slot.Confirmed), Of: int64(upto)})
+		v.report(missing.Progress{Doing: "waiting until the bridge has caught up"})
 		if err := retry.Sleep(ctx, verifyEvery); err != nil {
 			return err
 		}

@@ -30,3 +30,11 @@ func Advice(reason string, err error) string {
 	}
 	return "raise max_slot_wal_keep_size"
 }
+
+// Cause says in words why a slot is lost. reason is its invalidation_reason, or else its wal_status.
+func Cause(reason string) string {
+	if _, other := advice[reason]; other {
+		return "PostgreSQL has invalidated it (" + reason + ")"
+	}
+	return "PostgreSQL has removed WAL that the bridge had not read"
+}

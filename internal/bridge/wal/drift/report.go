@@ -47,7 +47,7 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
 			err, strings.Join(tables, ", "), lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
-		Hint: slot.Explain(err) + "; " + incident.PublicationAltered.Advice() + ". " + m.missingRows(tables, lastGood.At),
+		Hint: slot.Explain(err) + ". To publish the missing rows, run " + incident.Command + ", and then with --yes. " + m.missingRows(tables, lastGood.At),
 	}
 }
 
@@ -67,8 +67,7 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 		}
 		queries = append(queries, query+fmt.Sprintf(" (published rows have a message with Nats-Msg-Id %s/%s/<%s>)", m.source.Config.Source.Name, o.Table.Name, columnNames(o.Table).ID))
 	}
-	return "The slot does not deliver the missing rows, nor those committed until it is fixed. Find them in the table: " +
-		strings.Join(queries, "; ") + ". Transactions longer than a minute may have begun earlier"
+	return "If you want to look at the recent rows yourself: " + strings.Join(queries, "; ")
 }
 
 // columnNames returns the configured names of a table's columns, or the defaults.

@@ -146,7 +146,7 @@ func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx
 	for _, out := range s.Resources.Source.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
 			count++
-			report(missing.Progress{Doing: "publishing rows", Done: count, Of: r.Missing})
+			report(missing.Progress{Doing: "publishing", Done: count, Of: r.Missing})
 			if err := retry.AtRate(ctx, began, count-1, r.Rate); err != nil {
 				return err
 			}

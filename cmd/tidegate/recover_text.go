@@ -1,0 +1,140 @@
+package main
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+// printPlan prints what has happened, and what that costs. If the plan is going to be carried out, its steps are printed when they are done.
+func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
+	switch {
+	case r.State.Unused:
+		out.Verdict(screen.Good, "", "There is nothing to recover: no bridge has run for this source yet.")
+	case len(r.Happened) > 0:
+	case r.State.Counted:
+		out.Verdict(screen.Good, "", "No incident was found, and no row that was examined is missing.")
+	default:
+		out.Verdict(screen.Plain, "", "No incident was found, but the rows are not compared yet.")
+	}
+	for _, i := range r.Happened {
+		out.Verdict(screen.Bad, "", sentence(i.What))
+	}
+	for _, o := range r.State.Outboxes {
+		if n := o.Missing + o.Doubtful; n > 0 && r.State.Counted {
+			out.Say("Stream %s lacks %s of %s.", o.Stream, rows(n), o.Table)
+		}
+	}
+	printCosts(out, "Not restored:", r.Lost)
+	printCosts(out, "May arrive twice:", r.Twice)
+	switch {
+	case len(r.Steps) == 0:
+	case yes && !r.Blocked():
+		out.Heading("Steps:")
+	default:
+		printSteps(out, "Nothing was changed. These steps lead back:", r.Steps)
+	}
+}
+
+func printCosts(out *screen.Screen, heading string, costs []incident.Cost) {
+	if len(costs) > 0 {
+		out.Heading(heading)
+	}
+	for _, c := range costs {
+		out.Item("-", c.What)
+	}
+}
+
+func printSteps(out *screen.Screen, heading string, steps []incident.Step) {
+	out.Heading(heading)
+	for i, step := range steps {
+		who := ""
+		if step.ByHand {
+			who = "you: "
+		}
+		out.Item(strconv.Itoa(i+1)+".", who+step.What)
+		if step.SQL != "" {
+			out.Exact(screen.Plain, "       ", pgquote.Printable(step.SQL)+";")
+		}
+	}
+}
+
+// printStep prints a step that is done. done is the result so far.
+func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, done *recovery.Result) {
+	switch step.Action {
+	case incident.FixPublication:
+		out.Done("Corrected the publication: %s", pgquote.Printable(step.SQL))
+	case incident.Accept:
+		out.Done("Recorded which rows may be missing")
+	case incident.CreateStream:
+		out.Done("Created%s", strings.TrimPrefix(step.What, "create"))
+	case incident.DropSlot:
+		out.Done("Dropped slot %s", r.State.SlotName)
+	case incident.Replay:
+		out.Done("Created slot %s again", r.State.SlotName)
+	case incident.Verify:
+		printVerified(out, r, done)
+	case incident.Wait, incident.Grant, incident.AddStream, incident.Start, incident.Repair, incident.FixTable:
+	}
+}
+
+func printVerified(out *screen.Screen, r *recovery.Recovery, done *recovery.Result) {
+	late := ""
+	if done.Published > 0 && r.Has(incident.Repair) {
+		late = "; consumers may get them after newer events"
+	}
+	out.Done("Published %s from the outboxes%s", rows(done.Published), late)
+	for i := range done.Verified {
+		c := &done.Verified[i]
+		text := fmt.Sprintf("Compared %s with stream %s: %s, %d missing", c.Table, c.Stream, rows(c.Rows), c.Missing)
+		for _, other := range []struct {
+			n    int64
+			what string
+		}{{c.Duplicated, "stored twice"}, {c.Parked, "parked"}, {c.NotExamined, "older ones not examined"}} {
+			if other.n > 0 {
+				text += fmt.Sprintf(", %d %s", other.n, other.what)
+			}
+		}
+		if c.Missing > 0 {
+			out.Labelled(screen.Bad, "  ✗ ", text)
+		} else {
+			out.Done("%s", text)
+		}
+	}
+	for _, st := range r.State.Streams {
+		if st.Consumed {
+			out.Item("-", "stream "+st.Name+" is not compared, because it removes consumed messages")
+		}
+	}
+	printRefused(out, done.Refused)
+}
+
+// printOutcome ends the output of a recovery that was carried out. left is what it has not achieved, or nil.
+func printOutcome(out *screen.Screen, r *recovery.Recovery, left error) {
+	var open []incident.Step
+	for _, step := range r.Steps {
+		if step.Action == incident.FixTable || step.Action == incident.Start {
+			open = append(open, step)
+		}
+	}
+	if len(open) > 0 {
+		printSteps(out, "Still to do:", open)
+	}
+	switch {
+	case left != nil:
+		out.Verdict(screen.Bad, "", "The recovery is not complete: "+strings.TrimPrefix(left.Error(), "recover: ")+".")
+		return
+	case len(r.Happened) > 0 && len(open) == 0:
+		out.Verdict(screen.Good, "", "The recovery is complete.")
+	}
+	if r.State.Slot == incident.Polled {
+		out.Next("start the bridge with tidegate run, unless it is running")
+	} else if r.State.Slot != incident.Held {
+		out.Next("start the bridge with tidegate run")
+	}
+}

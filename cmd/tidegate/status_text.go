@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+func toneOf(level slotmonitor.Level) screen.Tone {
+	switch {
+	case level.Bad():
+		return screen.Bad
+	case level == slotmonitor.Warn:
+		return screen.Doubtful
+	}
+	return screen.Good
+}
+
+// printStatus prints the findings, the most urgent first, then the facts, and the next step for the first finding.
+func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSaved bool) {
+	f, findings := &st.Facts, status.ByUrgency(&st.Facts)
+	findings = slices.DeleteFunc(findings, func(found status.Finding) bool { return found.Level == slotmonitor.OK && found.Kind != status.Drift })
+	if len(findings) == 0 && f.Bridge != nil {
+		out.Verdict(screen.Good, "OK", status.Healthy(f)+".")
+	}
+	for _, found := range findings {
+		if found.Level == slotmonitor.OK {
+			found.Level = slotmonitor.Warn
+		}
+		label := strings.ToUpper(string(found.Level))
+		out.Verdict(toneOf(found.Level), label, found.Title+".")
+		if why := whyOf(found); why != "" {
+			out.Labelled(screen.Plain, strings.Repeat(" ", len(label)+2), why)
+		}
+	}
+	var facts screen.Facts
+	if !out.IsTerminal() {
+		facts.Add("level", "%s", strings.ToUpper(string(st.Level)))
+	}
+	addBacklog(&facts, f)
+	if f.Slot != nil {
+		addSlot(&facts, f.Slot, findings)
+	}
+	addBridge(&facts, f.Bridge, listen)
+	if tablesSaved {
+		facts.Add("tables", "as the bridge last saved them")
+	}
+	for _, t := range f.Tables {
+		facts.Add("table", "%s: %s", t.Table, strings.TrimSuffix(f.TableState(t)+", "+t.Copied(), ", "))
+	}
+	out.Facts("", facts)
+	if i := slices.IndexFunc(findings, func(found status.Finding) bool { return found.Next() != "" }); i >= 0 {
+		out.Next(findings[i].Next())
+	}
+}
+
+// whyOf returns the cause of a finding, and for how long it has lasted.
+func whyOf(found status.Finding) string {
+	if found.Since.IsZero() {
+		return found.Why
+	}
+	return found.Why + " (for " + slotmonitor.Span(time.Since(found.Since).Round(time.Second)) + ")"
+}
+
+func addBacklog(facts *screen.Facts, f *status.Facts) {
+	b := f.Backlog
+	if f.Slot != nil {
+		b = f.Slot.Backlog
+	}
+	switch {
+	case b == nil:
+		return
+	case !b.Rows.Known():
+		facts.Add("unpublished", "not known: %s", screen.Cause(b.Why))
+		return
+	}
+	text := rows(int64(b.Rows))
+	if b.More {
+		text = "more than " + text
+	} else if b.Rows > 0 && f.Slot != nil { // published rows count until their WAL is confirmed
+		text = "at most " + text
+	}
+	if b.Rows > 0 && b.Age.Known() {
+		text += ", the oldest for " + b.Age.Span("")
+	}
+	facts.Add("unpublished", "%s", text)
+	if b.MoreNotDue {
+		facts.Add("not due", "more than %d rows", b.NotDue)
+	} else if b.NotDue > 0 {
+		facts.Add("not due", "%s", rows(b.NotDue))
+	}
+}
+
+// addSlot adds the facts of a slot, and the causes of retained WAL that the findings do not name.
+func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Finding) {
+	if r.Exists && r.Level != slotmonitor.Lost {
+		facts.Add("retained WAL", "%s, %s", slotmonitor.Size(r.Retained), limitText(r))
+		facts.Add("growth", "%s", growthText(r))
+	}
+	facts.Add("slot", "%s, %s", r.Slot, slotText(r))
+	for _, c := range r.Causes {
+		named := slices.ContainsFunc(findings, func(f status.Finding) bool { return strings.Contains(f.Why, c.Text) })
+		if !named && c.Kind != slotmonitor.CauseBridgeDown && c.Kind != slotmonitor.CauseNATSDown {
+			facts.Add("cause", "%s", screen.Cause(c.Text))
+		}
+	}
+}
+
+func slotText(r *slotmonitor.Report) string {
+	switch {
+	case !r.Exists:
+		return "does not exist"
+	case r.Level == slotmonitor.Lost:
+		return "lost"
+	case r.Holder != nil && r.Holder.Address != "":
+		return fmt.Sprintf("read by pid %d from %s", r.Holder.PID, r.Holder.Address)
+	case r.Holder != nil:
+		return fmt.Sprintf("read by pid %d", r.Holder.PID)
+	case r.Inactive.Known():
+		return "not read for " + r.Inactive.Span("")
+	}
+	return "not being read"
+}
+
+func limitText(r *slotmonitor.Report) string {
+	if !r.Limit.Known() {
+		return "no limit is set"
+	}
+	return fmt.Sprintf("%.0f%% of %s (%s), %s left", 100*float64(r.Used), slotmonitor.Size(r.Limit), r.LimitFrom, slotmonitor.Size(r.Safe))
+}
+
+// growthText returns growth rates, each with the time over which it was measured. That is shorter than the window at first. It returns ""
+// unless the slot is in trouble, because the retained WAL of a healthy one rises and falls all the time.
+func growthText(r *slotmonitor.Report) string {
+	if r.Level == slotmonitor.OK || !r.Growth5m.Known() {
+		return ""
+	}
+	text := fmt.Sprintf("%s/s over %s", slotmonitor.Size(r.Growth5m), slotmonitor.Span(min(r.Watched.Duration(), 5*time.Minute)))
+	if r.Growth1h.Known() && r.Watched.Duration() > 5*time.Minute {
+		text += fmt.Sprintf(", %s/s over %s", slotmonitor.Size(r.Growth1h), slotmonitor.Span(r.Watched.Duration()))
+	}
+	if r.ETA.Known() {
+		text += "; full in " + r.ETA.Span("")
+	}
+	return text
+}
+
+func addBridge(facts *screen.Facts, b *slotmonitor.Bridge, listen string) {
+	if b == nil {
+		facts.Add("bridge", "no answer at %s", listen)
+		return
+	}
+	facts.Add("bridge", "%s", roleText(b))
+	if b.Role == string(health.RoleActive) && b.Rate >= 1 {
+		facts.Add("publishing", "%s rows per second", b.Rate.Count())
+	}
+	if b.Rows > 0 {
+		facts.Add("in flight", "%s, %s of %s", rows(b.Rows), slotmonitor.Size(slotmonitor.Number(b.Bytes)), slotmonitor.Size(slotmonitor.Number(b.Budget)))
+	}
+	if b.HotRows > 1 {
+		facts.Add("", "%d of them belong to one aggregate", b.HotRows)
+	}
+	parked := rows(b.Parked - b.Waiting)
+	if b.Waiting > 0 {
+		parked += fmt.Sprintf(", and %d waiting", b.Waiting)
+	}
+	facts.Add("parked", "%s", parked)
+}
+
+func roleText(b *slotmonitor.Bridge) string { return strings.TrimSpace(b.Role + " " + b.Holder) }
+
+// printReady prints whether a bridge is ready, and its problems.
+func printReady(out *screen.Screen, b *slotmonitor.Bridge) {
+	if b.Ready {
+		out.Verdict(screen.Good, "", "The bridge is ready.")
+	} else {
+		out.Verdict(screen.Bad, "", "The bridge is not ready.")
+	}
+	var facts screen.Facts
+	facts.Add("bridge", "%s", roleText(b))
+	for _, p := range slices.Concat(b.Problems, b.Degraded) {
+		facts.Add("", "%s: %s (for %s)", p.What, cmp.Or(screen.Cause(p.Why), "no reason given"), slotmonitor.Span(time.Since(p.Since)))
+	}
+	out.Facts("", facts)
+}

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+func (f *verifyFlags) printText(r *verify.Repaired, kept *findings) {
+	out, repaired := f.settings.out, r.After != r.Before
+	if repaired {
+		out.Verdict(screen.Plain, "", fmt.Sprintf("Published %s; %d still missing.", rows(r.Published.Rows), r.After.Missing()))
+	}
+	f.printVerdict(r)
+	for i := range r.Before.Tables {
+		c := &r.Before.Tables[i]
+		heading := fmt.Sprintf("Compared %s (%s) with stream %s (%s)", c.Table, rows(c.Rows), c.Stream, count(c.Messages, "message", "messages"))
+		if repaired {
+			heading = fmt.Sprintf("Before the repair, %s had %s, and stream %s had %s", c.Table, rows(c.Rows), c.Stream, count(c.Messages, "message", "messages"))
+		}
+		out.Facts(heading, f.countsOf(c))
+	}
+	if len(kept.kept) > 0 && (!repaired || *f.list || !r.After.Clean()) {
+		out.Break()
+		for _, one := range kept.kept {
+			out.Exact(screen.Plain, string(one.Kind)+": ", findingText(one))
+		}
+	}
+	printRefused(out, r.Published.Refused)
+	f.printLeftOut()
+	if r.ClosedGap {
+		out.Say("Closed the gap, and dismissed %s. Rows that were deleted before the repair are lost, if there were any.", rows(r.After.LeftOut()))
+	} else if gap := f.gap(); gap != nil {
+		out.Say("A gap is open: %s.", gap)
+	} else if f.late == "replay" {
+		out.Say(deletedAreLost)
+	}
+}
+
+func (f *verifyFlags) printVerdict(r *verify.Repaired) {
+	out := f.settings.out
+	if !r.After.Clean() {
+		out.Verdict(screen.Bad, "", faultsOf(r.After))
+		return
+	}
+	if n := r.After.LeftOut(); n > 0 && !r.ClosedGap {
+		out.Verdict(screen.Bad, "", "The streams lack "+rows(n)+" that may never have been published, or whose messages have expired.")
+	}
+	which, how := "Every row", "stored once, in order"
+	unchecked := func(c missing.Counts) bool {
+		return c.Older+c.LeftOut+c.Parked+c.Unpublished+c.NotDue+c.DoneBefore+c.Excluded > 0
+	}
+	if len(f.leftOut) > 0 || slices.ContainsFunc(r.After.Tables, unchecked) {
+		which += " that was checked"
+	}
+	if f.polls {
+		how = "stored once"
+	}
+	out.Verdict(screen.Good, "", which+" is "+how+".")
+	if n := sum(r.After).Parked; n > 0 {
+		out.Say("But %s not published. The bridge has parked them, and does not retry them by itself; or you have discarded them.", count(n, "row is", "rows are"))
+	}
+}
+
+// sum returns the faults and the parked rows of all tables.
+func sum(found *missing.Found) (all missing.Counts) {
+	for _, t := range found.Tables {
+		all.Missing += t.Missing
+		all.Extra += t.Extra
+		all.Parked += t.Parked
+		all.Duplicated += t.Duplicated
+		all.OutOfOrder += t.OutOfOrder
+	}
+	return all
+}
+
+func faultsOf(found *missing.Found) string {
+	var sentences []string
+	add := func(n int64, one, many string) {
+		if n > 0 {
+			sentences = append(sentences, count(n, one, many))
+		}
+	}
+	all := sum(found)
+	add(all.Missing, "row is missing from its stream.", "rows are missing from their stream.")
+	add(all.Extra, "message has no row.", "messages have no row.")
+	add(all.Duplicated, "row is stored twice.", "rows are stored twice.")
+	add(all.OutOfOrder, "message is out of order.", "messages are out of order.")
+	return strings.Join(sentences, " ")
+}
+
+func findingText(one missing.Finding) string {
+	text := screen.Printable(one.Table) + ":" + screen.Printable(one.ID)
+	if one.Seq != 0 {
+		text += fmt.Sprintf(", sequence %d of %s", one.Seq, one.Stream)
+	}
+	if one.First != 0 {
+		text += fmt.Sprintf(", after sequence %d", one.First)
+	}
+	return text
+}
+
+// printRefused prints the rows that could not be published, with the reason of each.
+func printRefused(out *screen.Screen, refused map[string]string) {
+	if len(refused) > 0 {
+		out.Break()
+	}
+	for _, row := range slices.Sorted(maps.Keys(refused)) {
+		out.Labelled(screen.Bad, "refused: ", screen.Printable(row)+": "+refused[row])
+	}
+}
+
+func (f *verifyFlags) printLeftOut() {
+	for _, name := range f.leftOut {
+		why := "the application deletes its rows (rows: deleted), so missing events cannot be found or published"
+		if slices.Contains(f.tables, name) {
+			why = "a table keeps no history; its present rows are copied after a lost slot, and by tidegate snapshot"
+		}
+		f.settings.out.Say("left out: %s: %s", name, why)
+	}
+}
+
+// countsOf returns the four kinds of fault, and the other counts of a table that are not zero.
+func (f *verifyFlags) countsOf(c *missing.Counts) (facts screen.Facts) {
+	facts.Add("missing", "%d", c.Missing)
+	facts.Add("extra", "%d", c.Extra)
+	facts.Add("duplicated", "%d", c.Duplicated)
+	if f.polls {
+		facts.Add("out of order", "not checked with polling")
+	} else {
+		facts.Add("out of order", "%d", c.OutOfOrder)
+	}
+	add := func(label string, n int64, note string) {
+		if n > 0 {
+			facts.Add(label, "%d (%s)", n, note)
+		}
+	}
+	add("parked", c.Parked, "tidegate parked lists them, and says what to do; --state discarded lists the others")
+	add("unpublished", c.Unpublished, "the bridge has not published them yet: tidegate status shows why")
+	add("not due", c.NotDue, "they wait for their time, which is in the column of outboxes[].due")
+	add("late", c.Late, "published after newer events, and marked Tidegate-Late")
+	add("redelivered", c.Redelivered, "published again on request, by replay --redeliver")
+	add("superseded", c.Superseded, "the stream keeps only the newest messages of a subject")
+	add("older", c.Older, "older than the stream's first message, so not checked; --all checks them")
+	add("left out", c.LeftOut, "outside the selection and not in the stream; they may never have been published")
+	add("not taken over", c.DoneBefore, "further rows, which were already marked as sent or failed when tidegate first started. It never publishes them; tidegate explain ID shows one")
+	add("excluded", c.Excluded, "outside outboxes[].only, or neither pending nor done, so not checked")
+	add("row deleted", c.BeforeTable, "messages that are older than the table's oldest row, so not checked")
+	add("without id", c.WithoutID, "their id is NULL, so they cannot be published")
+	return facts
+}

@@ -1,0 +1,77 @@
+package status
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// titles say in the user's words what the names of package health mean.
+var titles = map[string]string{
+	health.ProblemSession:    "The bridge cannot publish, and keeps trying",
+	health.ProblemSlot:       "The bridge cannot publish until its slot is created",
+	health.ProblemOwner:      "The bridge cannot publish, because another environment owns this source",
+	health.ProblemNATS:       "The bridge cannot publish, because it cannot reach NATS",
+	health.ProblemPublish:    "The bridge cannot publish, because NATS does not store its messages",
+	health.ProblemLookup:     "The bridge cannot publish, because it waits for PostgreSQL",
+	health.ProblemCheckpoint: "The bridge cannot save its progress in NATS",
+	health.ProblemDrift:      "The bridge cannot check the publication",
+	health.ProblemParking:    "The bridge cannot publish, because too many rows are parked",
+	health.ProblemConsumers:  "The bridge cannot publish, because the stream has no consumer for a subject",
+
+	health.ProblemParked:     "Rows are parked",
+	health.ProblemContested:  "Another environment has tried to publish this source",
+	health.ProblemRollback:   "Events may be missing since PostgreSQL was restored",
+	health.ProblemMapping:    "An outbox is not published as configured",
+	health.ProblemLock:       "An outbox is locked, so its rows wait",
+	health.ProblemCapture:    captureTitle,
+	health.ProblemTableCheck: "The bridge cannot check the published tables",
+	health.ProblemCopy:       "The copy of a table does not advance",
+}
+
+const (
+	captureTitle = "A capture trigger needs attention"
+	gapTitle     = "Events may be missing"
+)
+
+// titleOf returns the title of a problem. Its name may be followed by what it concerns, and a newer bridge may report an unknown one.
+func titleOf(p health.Problem) string {
+	name, _, _ := strings.Cut(p.What, " ")
+	return cmp.Or(titles[p.What], titles[name], "The bridge needs attention: "+p.What)
+}
+
+// problem returns the finding for what keeps a bridge from publishing.
+func problem(p health.Problem) Finding {
+	found := finding(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p.Why, runDoctor)
+	found.Title, found.Since = titleOf(p), p.Since
+	switch p.What {
+	case health.ProblemNATS:
+		found.Kind, found.Hint, found.Command = BridgeWithoutNATS, restartNATS, ""
+	case health.ProblemPublish:
+		found.Kind = NotStored
+	case health.ProblemParking:
+		found.Command = "tidegate parked"
+	}
+	return found
+}
+
+const restartNATS = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself, and loses nothing"
+
+// restriction returns the finding for what needs attention although the bridge publishes.
+func restriction(p health.Problem) Finding {
+	found := finding(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p.Why, runDoctor)
+	found.Title, found.Since = titleOf(p), p.Since
+	switch p.What {
+	case health.ProblemGap:
+		found.Kind, found.Title, found.Command = GapOpen, gapTitle, incident.Command
+		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+source.GapHint), time.Time{}
+	case health.ProblemRollback:
+		found.Kind, found.Command = GapOpen, incident.Command
+	}
+	return found
+}

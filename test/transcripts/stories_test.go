@@ -1,0 +1,239 @@
+package transcripts_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+)
+
+const (
+	atDatabase = " --url postgres://postgres@127.0.0.1:5432/shop"
+	initialize = "tidegate init" + atDatabase + " --nats-url nats://127.0.0.1:4222"
+	streaming  = `"msg":"streaming"`
+	caughtUp   = `"backlog": \{\s+"rows": 0`
+	// configured looks at the slot more often than the default does, so that the stories are quick.
+	configured = `postgres: {url: "postgres://postgres@127.0.0.1:5432/shop"}
+nats: {url: "nats://127.0.0.1:4222"}
+monitor: {interval: 1s}
+`
+)
+
+func id(n int) string { return fmt.Sprintf("00000000-0000-0000-0000-%012d", n) }
+
+// events writes one event for each of some orders.
+func (s *session) events(from, to int) {
+	s.t.Helper()
+	for n := from; n <= to; n++ {
+		s.sql(fmt.Sprintf(`INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES ('%s', 'order', '%d', 'OrderPlaced', '{"cents": 4999}')`, id(n), n))
+	}
+}
+
+// publishing returns a bridge that has published three events.
+func (s *session) publishing(more string) *testkit.Process {
+	s.t.Helper()
+	s.quietly("tidegate migrate up" + atDatabase)
+	s.write("tidegate.yaml", configured+more)
+	bridge := s.start(streaming)
+	s.events(1, 3)
+	s.quietly("tidegate verify")
+	return bridge
+}
+
+func (s *session) limitWAL(size string) {
+	s.t.Helper()
+	s.sql("ALTER SYSTEM SET max_slot_wal_keep_size = '" + size + "'")
+	s.sql("SELECT pg_reload_conf()")
+}
+
+func TestFirstStart(t *testing.T) {
+	tell(t, "first-start", func(s *session) {
+		s.do("tidegate version")
+		s.do("tidegate stauts")
+		s.do("tidegate doctor")
+		s.do(initialize + " --output empty.yaml")
+		s.do("tidegate migrate status" + atDatabase)
+		s.do("tidegate migrate up" + atDatabase)
+		s.do("tidegate migrate up" + atDatabase)
+		s.do("tidegate migrate sql extra")
+		s.do(initialize + " --role tidegate --password-file tidegate.password")
+		s.do(initialize)
+		s.do("tidegate init --sql --output grants.sql")
+		s.do("tidegate doctor")
+		s.sql(s.quietly("tidegate init --sql"))
+		s.do("tidegate config check")
+		s.do("tidegate config check --slot Shop")
+		s.do("tidegate config show --log-level loud")
+		s.do("tidegate doctor")
+		s.do("tidegate status")
+		s.do("tidegate recover")
+		s.do("tidegate demo --source logs")
+		s.do("tidegate console now")
+		s.do("tidegate area --bbox 13.40,52.51,13.41,52.52")
+		s.do("tidegate area --bbox 13.40,52.51,13.41,52.52 --subject 'geo.*.*.{h3}' --resolution 6 --markers=false")
+	})
+}
+
+func TestHealthy(t *testing.T) {
+	tell(t, "healthy", func(s *session) {
+		s.publishing("")
+		s.await(caughtUp)
+		s.look("tidegate status")
+		s.look("tidegate status --ready")
+		s.look("tidegate monitor --once")
+		s.do("tidegate verify")
+		s.do("tidegate explain " + id(1))
+		s.do("tidegate explain " + id(9))
+		s.do("tidegate parked")
+		s.do("tidegate recover")
+		s.do("tidegate maintain")
+		s.do("tidegate replay --redeliver --aggregate order/1 --dry-run")
+		s.do("tidegate replay --redeliver --aggregate order/1")
+		s.sql("UPDATE outbox SET created_at = created_at - interval '9 days' WHERE aggregate_id = '1'")
+		s.write("keep.yaml", configured+"retention: {keep: 8d}")
+		s.do("tidegate maintain --config keep.yaml --dry-run")
+		s.do("tidegate maintain --config keep.yaml")
+	})
+}
+
+func TestParkedRow(t *testing.T) {
+	tell(t, "parked-row", func(s *session) {
+		s.publishing("")
+		s.sql(`INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES
+			('` + id(4) + `', 'order', '1', 'ReceiptScanned', jsonb_build_object('scan', repeat('x', 2000000))), ('` + id(5) + `', 'order', '1', 'OrderPaid', '{}')`)
+		s.await(`"parked_rows": 2.*` + caughtUp)
+		s.look("tidegate status")
+		s.look("tidegate parked list")
+		s.do("tidegate parked show public.outbox:" + id(4))
+		s.do("tidegate explain " + id(5))
+		s.do("tidegate verify")
+		s.do("tidegate parked retry --all --timeout 1m")
+		s.do("tidegate parked discard --all")
+		s.do("tidegate parked discard --all --yes --timeout 1m")
+		s.do("tidegate parked forget --all --yes --timeout 1m")
+	})
+}
+
+func TestLostSlot(t *testing.T) {
+	tell(t, "lost-slot", func(s *session) {
+		env.Stop(s.t, s.publishing(""))
+		s.events(4, 5)
+		s.do("tidegate status")
+		s.limitWAL("1MB")
+		(&env.System{URL: s.url}).LoseSlot(s.t)
+		s.limitWAL("10GB")
+		s.do("tidegate status")
+		s.do("tidegate monitor --once")
+		s.do("tidegate run")
+		s.do("tidegate verify")
+		s.do("tidegate replay --dry-run")
+		s.do("tidegate recover")
+		s.do("tidegate recover --yes")
+	})
+}
+
+func TestDeletedStream(t *testing.T) {
+	tell(t, "deleted-stream", func(s *session) {
+		env.Stop(s.t, s.publishing(""))
+		if err := s.nats.JetStream(s.t).DeleteStream(s.t.Context(), "OUTBOX"); err != nil {
+			s.t.Fatal(err)
+		}
+		s.do("tidegate run")
+		s.do("tidegate recover")
+		s.do("tidegate accept")
+		s.do("tidegate accept --yes")
+		s.start(streaming)
+		s.do("tidegate verify --all")
+		s.do("tidegate verify --all --repair")
+	})
+}
+
+func TestAlteredPublication(t *testing.T) {
+	tell(t, "altered-publication", func(s *session) {
+		env.Stop(s.t, s.publishing(""))
+		s.sql("ALTER PUBLICATION tidegate DROP TABLE outbox")
+		s.events(4, 5)
+		s.sql("ALTER PUBLICATION tidegate ADD TABLE outbox")
+		s.do("tidegate run")
+		s.quietly("tidegate accept --yes")
+		s.start(streaming)
+		s.await(`"gap".*` + caughtUp)
+		s.look("tidegate status")
+		s.do("tidegate recover")
+		s.do("tidegate recover --yes")
+	})
+}
+
+func TestServersAreDown(t *testing.T) {
+	tell(t, "servers-down", func(s *session) {
+		s.publishing("")
+		s.nats.Stop(s.t)
+		s.await(`"what": "nats"`)
+		s.look("tidegate status")
+		s.do("tidegate parked")
+		s.write("away.yaml", strings.Replace(configured, "5432", "1", 1))
+		s.do("tidegate status --config away.yaml --bridge 127.0.0.1:1")
+		s.do("tidegate doctor --config away.yaml")
+		s.do("tidegate explain --config away.yaml 1")
+		s.do("tidegate migrate up --url postgres://postgres@127.0.0.1:1/shop")
+		s.write("stranger.yaml", strings.Replace(configured, "postgres@", "stranger@", 1))
+		s.do("tidegate verify --config stranger.yaml")
+	})
+}
+
+func TestTakeoverByPolling(t *testing.T) {
+	tell(t, "takeover", func(s *session) {
+		s.sql(`CREATE TABLE events (id serial PRIMARY KEY, aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb,
+				status text NOT NULL DEFAULT 'pending', last_error text);
+			INSERT INTO events (aggregate_type, aggregate_id, event_type, payload, status)
+				SELECT 'order', '1', 'OrderPlaced', '{}', unnest(ARRAY['sent', 'sent', 'pending', 'pending', 'failed', 'pending '])`)
+		s.do(initialize + " --outbox events --source-kind poll")
+		s.sql(s.quietly("tidegate init --sql"))
+		s.do("tidegate doctor")
+		s.do("tidegate status")
+		s.start(`"msg":"polling"`)
+		s.await(caughtUp)
+		s.look("tidegate status")
+		s.do("tidegate verify")
+	})
+}
+
+func TestTables(t *testing.T) {
+	tell(t, "tables", func(s *session) {
+		s.sql("CREATE TABLE products (id int PRIMARY KEY, name text); INSERT INTO products VALUES (1, 'Rope'), (2, 'Anchor'); CREATE TABLE visits (page text)")
+		s.do(initialize + " --table visits")
+		s.do(initialize + " --table products")
+		s.sql(s.quietly("tidegate init --sql"))
+		s.start("existing rows copied")
+		s.await(`"last_copy".*`)
+		s.do("tidegate snapshot products")
+		s.do("tidegate snapshot visits")
+		s.look("tidegate status")
+		s.do("tidegate explain public.products:1")
+		s.quietly("tidegate migrate up" + atDatabase)
+		s.do("tidegate migrate capture products --columns name" + atDatabase)
+		s.do("tidegate migrate capture products --remove" + atDatabase)
+	})
+}
+
+func TestEveryCommandHasATranscript(t *testing.T) {
+	page, err := os.ReadFile("../../docs/commands.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, _ := filepath.Glob("testdata/*.pipe.txt") // the pattern is valid
+	var all []string
+	for _, file := range files {
+		all = append(all, transcriptsIn(t, file)...)
+	}
+	for _, command := range regexp.MustCompile(`(?m)^## (tidegate .*)`).FindAllStringSubmatch(string(page), -1) {
+		if !regexp.MustCompile(`(?m)^\$ ` + command[1] + `\b`).MatchString(strings.Join(all, "")) {
+			t.Errorf("%s has no transcript", command[1])
+		}
+	}
+}
