@@ -118,6 +118,6 @@ func TestOlderRowThatCannotBePublishedIsParked(t *testing.T) {
 	s.insert(t, 2)
 	testkit.Eventually(t, 20*time.Second, func() bool { return s.messages(t) == uint64(s.rows(t)-1) }, "the others are published")
 	stop(t, p)
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.wantRecovery(t, outboxes(`[{"table": "public.outbox", "subject": "outbox.{aggregate_type}.{partition:8}"}]`))
 }

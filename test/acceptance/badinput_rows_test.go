@@ -80,7 +80,7 @@ func TestRowThatCannotBePublishedIsParked(t *testing.T) {
 			if tc.nats != nil {
 				s.nats.Reconfigure(t, tc.nats...)
 			}
-			s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+			s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 			s.wantRecovery(t, tc.fix)
 		})
 	}

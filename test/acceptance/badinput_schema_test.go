@@ -94,7 +94,7 @@ func TestRowsThatDoNotFitTheMappingAreParked(t *testing.T) {
 	if n := s.messages(t); n != before {
 		t.Errorf("%d rows were published although they do not fit the mapping", n-before)
 	}
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.wantRecovery(t, nil)
 }
 
@@ -139,7 +139,7 @@ func TestRowsAfterAColumnRenameAreParked(t *testing.T) {
 	s.awaitUnreadable(t, p, "public.outbox")
 	stop(t, p)
 	renamed := outboxes(`[{"table": "public.outbox", "columns": {"payload": "body"}}]`)
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.wantRecovery(t, renamed)
 
 	testkit.Exec(t, s.url, insertRenamed)
@@ -152,7 +152,7 @@ func TestRowsAfterAColumnRenameAreParked(t *testing.T) {
 		t.Errorf("of %d rows with the old columns, %d are stored", rows-2, messages)
 	}
 	stop(t, p)
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.wantRecovery(t, nil)
 }
 

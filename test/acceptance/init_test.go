@@ -75,7 +75,7 @@ func TestInitOutputWorksForAnExistingDatabase(t *testing.T) {
 		return out
 	}
 	testkit.Eventually(t, 20*time.Second, func() bool { return strings.Contains(asOperator("parked"), "shop.outboxevent") }, "the operator can list the parked row")
-	if out := asOperator("parked", "discard", "--all", "--yes"); !strings.Contains(out, "discarded 1 row") {
+	if out := asOperator("parked", "discard", "--all", "--yes"); !strings.Contains(out, "Discarded 1 row") {
 		t.Errorf("the operator cannot discard a row: %s", out)
 	}
 	stop(t, p)
@@ -124,7 +124,7 @@ func TestEveryGrantedNATSPermissionIsUsed(t *testing.T) {
 	s.awaitStored(t, 20*time.Second)
 	testkit.Exec(t, s.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', 'big', 'placed', to_jsonb(repeat('x', 1100000)))")
 	s.awaitParked(t, 1)
-	s.wantOutput(t, "discarded 1 row", "parked", "discard", "--all", "--yes")
+	s.wantOutput(t, "Discarded 1 row", "parked", "discard", "--all", "--yes")
 	testkit.Exec(t, s.url, "DELETE FROM outbox WHERE aggregate_id = 'big'")
 	s.insert(t, 2)
 	s.awaitStored(t, 20*time.Second)

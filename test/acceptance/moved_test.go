@@ -89,7 +89,7 @@ func TestRetriedMoveIsPublishedOnceDespiteAKill(t *testing.T) {
 	s.updateStream(t, func(c *jetstream.StreamConfig) { c.MaxMsgSize = -1 })
 	s.limitMessages(t, 1)
 	p = s.start(t)
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.awaitMessages(t, 1)
 	p.Kill(t)
 	pause(2500 * time.Millisecond)
@@ -146,7 +146,7 @@ func TestParkedMoveKeepsThePreviousPlaceFromTheWAL(t *testing.T) {
 	stop(t, p)
 	s.updateStream(t, func(c *jetstream.StreamConfig) { c.MaxMsgSize = -1 })
 	p = s.start(t)
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	s.awaitMove(t)
 	stored, bodies := s.featureEvents(t, p, 3)
 	if wantMember(t, bodies[1], "action", `"left"`); !strings.HasSuffix(stored[1].Subject, berlinTokens) || strings.HasSuffix(stored[2].Subject, berlinTokens) {

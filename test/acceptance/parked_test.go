@@ -40,15 +40,15 @@ func TestOperatorResolvesParkedRows(t *testing.T) {
 	}
 	explain(0, "\"Nats-Rollup\" is not allowed", testkit.Value[string](t, s.url, "SELECT id::text FROM outbox WHERE aggregate_id = '1' AND event_type = 'a'"))
 	explain(0, "sequence 1", testkit.Value[string](t, s.url, "SELECT 'public.outbox:' || id FROM outbox WHERE aggregate_id = '3'"))
-	explain(3, "found neither in public.outbox, nor in stream OUTBOX, nor among the parked rows", "00000000-0000-0000-0000-000000000000")
+	explain(3, "is neither in public.outbox, nor in stream OUTBOX, nor among the parked rows", "00000000-0000-0000-0000-000000000000")
 	command(3, "\"Nats-Rollup\" is not allowed", "retry", "--aggregate", "order/1")
 	command(3, "waits behind parked row", "retry", testkit.Value[string](t, s.url, "SELECT 'public.outbox:' || id FROM outbox WHERE aggregate_id = '1' AND event_type = 'b'"))
-	command(0, "discarded 1 row", "discard", "--aggregate", "order/2", "--yes")
+	command(0, "Discarded 1 row", "discard", "--aggregate", "order/2", "--yes")
 	testkit.Eventually(t, 30*time.Second, func() bool { return s.messages(t) == 2 }, "the row behind the discarded one is published")
 	stop(t, bridge)
 
 	s.config = unmapped
-	command(0, "requested: retry 1 row", "retry", "--aggregate", "order/1", "--timeout", "0")
+	command(0, "Asked to retry 1 row", "retry", "--aggregate", "order/1", "--timeout", "0")
 	bridge = s.start(t)
 	testkit.Eventually(t, 30*time.Second, func() bool { return s.messages(t) == 4 }, "the next bridge carries out the request")
 	command(0, "No row is parked", "list")

@@ -119,7 +119,7 @@ func TestRetriedMoveHasNewerProperties(t *testing.T) {
 	testkit.Exec(t, s.url, `UPDATE features SET version = 3, "A note" = 'later'`)
 	s.updateStream(t, func(c *jetstream.StreamConfig) { c.MaxMsgSize = -1 })
 	p = start()
-	s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+	s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 	const later = `newer newer {"A note":"later","seen":null}`
 	s.wantProperties(t, 3, later, later)
 	stop(t, p)

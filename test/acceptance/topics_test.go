@@ -50,7 +50,7 @@ func TestRowsOutsideTheStreamAreParked(t *testing.T) {
 
 			own.Subjects = append(own.Subjects, "shop.cart.*")
 			must(s.js.UpdateStream(t.Context(), own))
-			s.wantOutput(t, "requested: retry", "parked", "retry", "--all", "--timeout", "0")
+			s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
 			s.awaitSubjects(t, "shop.order.placed shop.cart.filled")
 			s.awaitParked(t, 4)
 			id := testkit.Value[string](t, s.url, "SELECT id::text FROM outbox WHERE topic = 'billing.due'")

@@ -76,7 +76,7 @@ func TestExplainFindsARowInEveryState(t *testing.T) {
 	if x := wantState(t, e.Config, id, explain.StatePublished, "sequence 2"); x.InTable || x.Message != nil {
 		t.Errorf("%+v", x)
 	}
-	wantState(t, e.Config, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "found neither in public.outbox, nor in stream OUTBOX")
+	wantState(t, e.Config, "00000000-0000-0000-0000-000000000000", explain.StateNowhere, "is neither in public.outbox, nor in stream OUTBOX")
 
 	_, err := e.JS.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000, MaxMsgs: 1, Duplicates: 2 * time.Second})
 	if err != nil {

@@ -80,7 +80,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 	}
 	p.sendAgain(s, streams, &marks)
 	for _, st := range streams {
-		p.stream(st, marks, s.Confirmed)
+		p.stream(st, marks)
 	}
 	return p
 }
@@ -213,7 +213,7 @@ func lastBefore(timeline uint32, lsn decoder.LSN) event.Position {
 }
 
 // stream sets the mark of a stream: the old mark if it is still valid, otherwise one before every event that may be sent again.
-func (p *Plan) stream(st Stream, marks map[string]publish.Mark, confirmed decoder.LSN) {
+func (p *Plan) stream(st Stream, marks map[string]publish.Mark) {
 	if st.Lost != nil {
 		p.find(fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
 			"The bridge publishes again only the newest of them, which the slot still holds",

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -232,7 +233,7 @@ func (g *guess) setMark(m mark) {
 		g.checkUnit(c)
 	}
 	if others := without(m.others, among(m.others, doneLabels)...); len(others) > 0 && (m.Done != "" || g.Deletes) {
-		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(others) + ". To publish them, add the value to published.pending.")
+		g.note("Polling and the first start leave out rows whose " + m.Column + " is " + list(visible(others)) + ". To publish them, add the value to published.pending.")
 	}
 	if m.Pending != nil && c.startsAsNull() && !slices.Contains(m.Pending, event.Null) {
 		g.note("Polling and the first start leave out rows whose " + m.Column + " is NULL. To publish them, add null to the list published.pending.")
@@ -278,4 +279,22 @@ func list(values []string) string {
 		}
 	}
 	return strings.Join(texts, ", ")
+}
+
+// Visible returns a value of a mark in quotes if it could be overlooked or misread without them.
+func Visible(value string) string {
+	if value == "" || strings.TrimSpace(value) != value || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(value)
+	}
+	return value
+}
+
+func visible(values []string) (shown []string) {
+	for _, value := range values {
+		if value != event.Null {
+			value = Visible(value)
+		}
+		shown = append(shown, value)
+	}
+	return shown
 }

@@ -17,7 +17,7 @@ func TestLockedOutboxEndsWithExitCode3(t *testing.T) {
 	run := func(args ...string) (int, string) {
 		return testkit.Binary(s).Run(s, time.Minute, testkit.Call{Args: args, Config: s.text()})
 	}
-	if code, output := run("doctor"); code != 0 || !strings.Contains(output, "could not check sync_interval") || strings.Contains(output, "timed out") {
+	if code, output := run("doctor", "--all"); code != 0 || !strings.Contains(output, "could not check sync_interval") || strings.Contains(output, "timed out") {
 		t.Fatalf("without a lock, exit code %d: %s", code, output)
 	}
 	s.openTransaction("LOCK TABLE outbox")

@@ -2,9 +2,9 @@ package firststart
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
-	"unicode"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 )
 
 // Rows returns what the first start does with the rows, as phrases such as "publishes 2 rows". Names and values are those of the database.
@@ -19,7 +19,7 @@ func (p *Plan) Rows() []string {
 	add(p.NotDue, p.exact, "holds", "until the time in due")
 	add(p.Done, false, "skips", "that "+p.mark+" shows as done")
 	for _, c := range p.Others {
-		add(c.Rows, false, "skips", "whose "+c.Column+" is "+c.shown())
+		add(c.Rows, false, "skips", "whose "+c.Column+" is "+detect.Visible(c.Value))
 	}
 	add(p.LeftOut, false, "skips", "that the key \"only\" leaves out ("+strings.Join(p.only, ", ")+")")
 	if p.Sample > 0 {
@@ -59,14 +59,6 @@ func (p *Plan) rows(n int64, exact bool) string {
 		return "1 row"
 	}
 	return fmt.Sprintf("%d rows", n)
-}
-
-// shown returns the value in quotes if it could be overlooked or misread without them.
-func (c Count) shown() string {
-	if c.Value == "" || strings.TrimSpace(c.Value) != c.Value || strings.ContainsFunc(c.Value, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return strconv.Quote(c.Value)
-	}
-	return c.Value
 }
 
 // IsEmpty reports whether the table has no rows, and the plan nothing else to say.

@@ -99,7 +99,7 @@ func (f *Facts) slot() (all []Finding) {
 	state := Finding{Level: r.Level, Reasons: slices.Clone(r.Reasons), Why: strings.Join(slices.Concat(r.Reasons, causes), "; "), Command: incident.Command}
 	switch {
 	case r.Level == slotmonitor.Lost:
-		state.Kind, state.Title, state.Hint = SlotLost, "The slot is lost", (&slot.LostError{Reason: r.Invalid}).Hint()
+		state.Kind, state.Title, state.Hint = SlotLost, "The slot is lost", "So that it does not happen again, "+invalidation.Advice(r.Invalid, nil)
 		state.Why = invalidation.Cause(r.Invalid) + ". Nothing is published until the slot is created again"
 		state.Reasons = append(state.Reasons, incident.SlotLost.Advice())
 	case !r.Exists && r.Level != slotmonitor.OK:

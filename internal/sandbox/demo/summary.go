@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 // Summary is the result of the demo: outbox rows compared with the messages of the whole stream, without deduplication.
@@ -54,21 +55,25 @@ func (m Milliseconds) String() string { return fmt.Sprintf("%.1f ms", time.Durat
 
 // print writes the summary as text.
 func (s *Summary) print(w io.Writer) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "\n%-17s %d outbox rows\n%-17s %d messages\n", "committed", s.Committed, "published", s.Published)
-	fmt.Fprintf(&b, "%-17s %d rows, on purpose\n", "rolled back", s.RolledBack)
+	out, _, _ := screen.New(w, w)
+	out.Exact(screen.Plain, "", "") // after the events
+	if s.verdict() == nil {
+		out.Verdict(screen.Good, "", "Every committed row is stored once, in order.")
+	}
+	var facts screen.Facts
+	facts.Add("committed", "%d outbox rows", s.Committed)
+	facts.Add("published", "%d messages", s.Published)
+	facts.Add("rolled back", "%d rows, on purpose", s.RolledBack)
 	for _, c := range s.faults() {
-		fmt.Fprintf(&b, "%-17s %d\n", c.name, c.count)
+		facts.Add(c.name, "%d", c.count)
 	}
 	if l := s.Layer; l != nil {
-		fmt.Fprintf(&b, "%-17s %d rows rebuilt from %d messages, without an outbox; %d differ\n", "layer", l.Rows, l.Messages, l.Different)
+		facts.Add("layer", "%d rows rebuilt from %d messages, without an outbox; %d differ", l.Rows, l.Messages, l.Different)
 	}
-	fmt.Fprintf(&b, "%-17s p50 %v, p99 %v\n", "commit to stream", s.P50, s.P99)
-	for _, example := range s.Examples {
-		fmt.Fprintf(&b, "  %s\n", example)
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	facts.Add("commit to stream", "p50 %v, p99 %v", s.P50, s.P99)
+	facts.AddAll("examples", s.Examples...)
+	out.Facts("", facts)
+	return out.Err()
 }
 
 func (s *Summary) printJSON(w io.Writer) error {
