@@ -17,10 +17,22 @@ const MaxZoom = 24
 // needs no more are used instead, and are appended only once. So the tiles of the highest appended zoom that is not above Z cover
 // the boxes as seen at zoom Z. limit must be at least 1. The work is bounded by limit, not by the size of the boxes.
 func AppendTiles(dst []Tile, zooms []int, limit int, boxes ...[4]float64) []Tile {
+	return AppendBufferedTiles(dst, zooms, limit, 0, boxes...)
+}
+
+// tileExtent is the width of a tile in the units of a buffer, as in ST_AsMVTGeom.
+const tileExtent = 4096
+
+// AppendBufferedTiles is AppendTiles for tiles that reach beyond their edges by buffer 4096ths of their width, as a renderer cuts them.
+func AppendBufferedTiles(dst []Tile, zooms []int, limit, buffer int, boxes ...[4]float64) []Tile {
+	margin := 0.0
+	if buffer > 0 {
+		margin = float64(buffer+1) / tileExtent // a renderer rounds positions to its units
+	}
 	last := -1
 	for _, z := range zooms {
 		for ; z > last; z-- {
-			if tiles, ok := appendZoom(dst, z, limit, boxes); ok {
+			if tiles, ok := appendZoom(dst, z, limit, margin, boxes); ok {
 				dst, last = tiles, z
 			}
 		}
@@ -29,10 +41,10 @@ func AppendTiles(dst []Tile, zooms []int, limit int, boxes ...[4]float64) []Tile
 }
 
 // appendZoom appends the tiles of one zoom. It reports false if there are more than limit.
-func appendZoom(dst []Tile, z, limit int, boxes [][4]float64) ([]Tile, bool) {
+func appendZoom(dst []Tile, z, limit int, margin float64, boxes [][4]float64) ([]Tile, bool) {
 	all := make([]block, 0, 4)
 	for _, box := range boxes {
-		all = appendBlocks(all, z, box)
+		all = appendBlocks(all, z, margin, box)
 	}
 	start := len(dst)
 	for i, b := range all {
@@ -64,9 +76,9 @@ func anyHolds(blocks []block, x, y int) bool {
 	return false
 }
 
-// appendBlocks appends the tiles of a box, as two blocks if it crosses the antimeridian.
-func appendBlocks(dst []block, z int, box [4]float64) []block {
-	b := block{left: column(box[0], z), top: row(box[3], z), right: column(box[2], z), bottom: row(box[1], z)}
+// appendBlocks appends the tiles of a box, as two blocks if it crosses the antimeridian. margin is in tiles.
+func appendBlocks(dst []block, z int, margin float64, box [4]float64) []block {
+	b := block{left: pick(column(box[0]), z, -margin), top: pick(row(box[3]), z, -margin), right: pick(column(box[2]), z, margin), bottom: pick(row(box[1]), z, margin)}
 	if box[0] <= box[2] {
 		return append(dst, b)
 	}
@@ -75,18 +87,19 @@ func appendBlocks(dst []block, z int, box [4]float64) []block {
 	return append(dst, west, east)
 }
 
-func column(lon float64, z int) int { return pick(asWritten(lon)/360+0.5, z) }
+// column and row return a position as a share of the map's width and height.
+func column(lon float64) float64 { return asWritten(lon)/360 + 0.5 }
 
-func row(lat float64, z int) int {
+func row(lat float64) float64 {
 	sin := math.Sin(asWritten(lat) * math.Pi / 180)
-	return pick(0.5-math.Atanh(sin)/(2*math.Pi), z)
+	return 0.5 - math.Atanh(sin)/(2*math.Pi)
 }
 
 // asWritten returns an ordinate as AppendNumber writes it, so that a consumer computes the same tiles from the message.
 func asWritten(v float64) float64 { return math.RoundToEven(v*scale) / scale }
 
-// pick returns the tile at a share of the map's width or height. Positions beyond the map get the outermost tile.
-func pick(share float64, z int) int {
+// pick returns the tile at a share of the map's width or height, moved by shift tiles. Positions beyond the map get the outermost tile.
+func pick(share float64, z int, shift float64) int {
 	n := float64(int(1) << z)
-	return int(min(max(math.Floor(share*n), 0), n-1))
+	return int(min(max(math.Floor(share*n+shift), 0), n-1))
 }

@@ -171,7 +171,7 @@ func FuzzTiles(f *testing.F) {
 			t.Fatalf("%d tiles of %d", len(tiles), limit)
 		}
 		z := tiles[0].Z
-		for _, corner := range []Tile{{z, column(west, z), row(box[3], z)}, {z, column(east, z), row(box[1], z)}} {
+		for _, corner := range []Tile{{z, pick(column(west), z, 0), pick(row(box[3]), z, 0)}, {z, pick(column(east), z, 0), pick(row(box[1]), z, 0)}} {
 			if !slices.Contains(tiles, corner) {
 				t.Errorf("%v of %v is not in %v", corner, box, tiles)
 			}

@@ -26,6 +26,8 @@ type Config struct {
 	MaxSubject   int          // the longest subject in bytes; 0 is DefaultMaxSubject
 	// Format is "cloudevents" for CloudEvents in binary mode. "" and "tidegate" mean the bridge's own headers alone.
 	Format string
+	// TileBuffer is the margin around each tile, in 4096ths of a tile, within which a feature counts as being in it.
+	TileBuffer int
 }
 
 // Tiles selects the map tiles that a feature's message lists. These are the tiles of its bounding box at each of the

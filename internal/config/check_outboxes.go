@@ -160,6 +160,7 @@ func (l *loader) checkPlace(path, sridPath string, o Outbox) {
 			fmt.Sprintf("are not ascending zooms from 0 to %d", geometry.MaxZoom), "write them like [12, 14]")
 		last = zoom
 	}
+	l.require(o.Tiles.Buffer >= 0 && o.Tiles.Buffer <= 4096, path+"tiles.buffer", "is not between 0 and 4096", "write the buffer of ST_AsMVTGeom; its default is 256")
 	l.require(o.Tiles.Max >= 1 && o.Tiles.Max <= 1000, path+"tiles.max",
 		"is not between 1 and 1000", "write how many tiles a message may list per zoom level; the default is 64")
 }

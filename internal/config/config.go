@@ -190,10 +190,12 @@ type Feature struct {
 	Properties []string `key:"properties"`
 }
 
-// Tiles are the map tiles that a feature's message lists. It can be converted to router.Tiles.
+// Tiles are the map tiles that a feature's message lists.
 type Tiles struct {
 	Zooms []int `key:"zooms"` // ascending; empty: no tiles
 	Max   int   `key:"max"`   // for each zoom
+	// Buffer is the margin with which a renderer cuts tiles, in 4096ths of a tile. It is no part of Table.Routing, so that a change copies no table.
+	Buffer int `key:"buffer" json:"-"`
 }
 
 // NATS is how to reach the servers. At most one way to log in is given.

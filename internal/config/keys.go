@@ -166,6 +166,9 @@ func Keys() []Key {
 		{Path: "outboxes[].tiles.zooms", Kind: "feature", Default: "[]", Doc: "" +
 			"Kind feature: zoom levels in ascending order, such as `[12, 14]`. For each, the message lists the map tiles (web mercator) that the " +
 			"feature's bounding box touches. Empty: no tiles."},
+		{Path: "outboxes[].tiles.buffer", Kind: "feature", Default: "256", Doc: "" +
+			"The margin with which your renderer cuts tiles, in 4096ths of a tile, 0 to 4096. A tile is listed if the feature reaches into that " +
+			"margin. The default is that of `ST_AsMVTGeom`."},
 		{Path: "outboxes[].tiles.max", Kind: "feature", Default: "64", Doc: "" +
 			"The maximum number of tiles per zoom level, 1 to 1000. If there are more, the next lower zoom level with few enough tiles is listed " +
 			"instead."},
@@ -186,6 +189,7 @@ func Keys() []Key {
 		{Path: "tables[].h3_point", Default: "surface", Values: []string{"surface", "centroid"}, Doc: "The point whose H3 cell is `{h3}`."},
 		{Path: "tables[].assume_srid", Default: "4326", Doc: "The SRID of geometries that have none."},
 		{Path: "tables[].tiles.zooms", Default: "[]", Doc: "The zoom levels whose map tiles a message lists, such as `[12, 14]`."},
+		{Path: "tables[].tiles.buffer", Default: "256", Doc: "The margin with which your renderer cuts tiles, in 4096ths of a tile, 0 to 4096."},
 		{Path: "tables[].tiles.max", Default: "64", Doc: "The maximum number of tiles per zoom level, 1 to 1000."},
 
 		{Path: "nats.url", Default: "nats://localhost:4222", Secret: true, Flag: "nats-url", Doc: "The servers, separated by commas."},

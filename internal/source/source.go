@@ -117,8 +117,8 @@ func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 	}
 	var err error
 	o.Route, err = router.New(router.Config{
-		Source: s.Config.Source.Name, Table: o.Table, Subject: c.Subject, H3Resolution: c.H3Resolution, Tiles: router.Tiles(c.Tiles),
-		Format: c.Format,
+		Source: s.Config.Source.Name, Table: o.Table, Subject: c.Subject, H3Resolution: c.H3Resolution, Format: c.Format,
+		Tiles: tilesOf(c), TileBuffer: c.Tiles.Buffer,
 	})
 	return o, err
 }
@@ -134,7 +134,7 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 	if c.Geometry == "none" {
 		return
 	}
-	o.Features, o.BodyOverhead = o.Places, bodyOverhead+router.Tiles(c.Tiles).MaxBytes()
+	o.Features, o.BodyOverhead = o.Places, bodyOverhead+tilesOf(c).MaxBytes()
 	if c.H3Point == "centroid" {
 		o.Features.Point = geometry.Centroid
 	}
@@ -266,4 +266,8 @@ func (s *Source) Replicas() int {
 		n = max(n, st.Replicas)
 	}
 	return n
+}
+
+func tilesOf(c *config.Outbox) router.Tiles {
+	return router.Tiles{Zooms: c.Tiles.Zooms, Max: c.Tiles.Max}
 }
