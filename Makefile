@@ -63,6 +63,7 @@ SLOW := \
 	./test/retention \
 	./test/outboxes \
 	./test/transcripts \
+	./test/maps \
 	./test/names \
 	./test/upgrade \
 	./internal/bridge/wal/parker \

@@ -72,7 +72,7 @@ func triples(tiles []Tile) (all [][3]int) {
 func checkTileCount(t *testing.T, id string, box [4]float64, z, want int) {
 	t.Helper()
 	got := 0
-	for _, b := range appendBlocks(nil, z, box) {
+	for _, b := range appendBlocks(nil, z, 0, box) {
 		got += b.size()
 	}
 	if got != want {

@@ -30,6 +30,11 @@ const (
 		SELECT json_strip_nulls(json_object_agg(aggregate, CASE WHEN version > ((SELECT $2::text::jsonb) ->> aggregate)::bigint THEN version
 			ELSE (SELECT version FROM tidegate_inbox.version WHERE consumer = $1 AND aggregate = raised.aggregate) END))::text FROM raised`
 
+	// restartSQL lowers the versions that versionSQL has raised to those of the events that were applied last.
+	restartSQL = `WITH lowered AS (UPDATE tidegate_inbox.version SET version = value::bigint FROM jsonb_each_text($2::text::jsonb)
+			WHERE consumer = $1 AND aggregate = key AND version <> value::bigint RETURNING 1)
+		SELECT count(*) FROM lowered`
+
 	// parkSQL claims an event too, so it does nothing if the event was applied after all.
 	parkSQL = `WITH active AS (SELECT consumer FROM tidegate_inbox.active
 			WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time()),
@@ -194,14 +199,22 @@ func (s *session) fresh(ctx context.Context, tx transaction, events []*Event) ([
 	}
 	for _, e := range events {
 		if e.Version != 0 {
-			if version, known := applied[e.aggregate]; known && e.Version < version {
+			if version, known := applied[e.aggregate]; known && e.Version < version && s.mayBeStale(e) {
 				continue
 			}
 			applied[e.aggregate] = e.Version
 		}
 		fresh = append(fresh, e)
 	}
+	if s.cfg.VersionsRestart {
+		return fresh, tx.row(ctx, []any{new(int64)}, restartSQL, s.cfg.Name, toJSON(applied))
+	}
 	return fresh, nil
+}
+
+// mayBeStale reports whether an event with a lower version than the last one is an old event, and not the beginning of new versions.
+func (s *session) mayBeStale(e *Event) bool {
+	return !s.cfg.VersionsRestart || e.Late == "repair" || e.Late == "replay"
 }
 
 // call calls the handler. A panic is a failure like any other: it must not end the application, again after each restart.

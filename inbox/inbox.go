@@ -60,6 +60,9 @@ type Config struct {
 	// DiscardStale skips events whose Version is lower than that of an event of the same aggregate that was applied. It is for
 	// handlers that store an aggregate's latest state, and must not go back when an old event is published again.
 	DiscardStale bool
+	// VersionsRestart limits DiscardStale to events that were repaired or replayed. Set it if an aggregate's versions can start again, as those
+	// of a feature do that is deleted and created again. The other events must be in order.
+	VersionsRestart bool
 	// StartSequence and StartTime set where the first start begins. Default: with the first message of the stream.
 	StartSequence uint64
 	StartTime     time.Time

@@ -273,6 +273,24 @@ func TestStaleEventsAreDiscardedIfConfigured(t *testing.T) {
 	}
 }
 
+func TestVersionsCanRestart(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t, jetstream.StreamConfig{})
+	start(t, e.consumer(t, inbox.Config{DiscardStale: true, VersionsRestart: true}, record))
+	again := func(version int, late string) *nats.Msg {
+		m := message("a", version)
+		m.Header.Set("Nats-Msg-Id", m.Header.Get("Nats-Msg-Id")+"/second"+late)
+		if late != "" {
+			m.Header.Set("Tidegate-Late", late)
+		}
+		return m
+	}
+	e.publish(t, message("a", 8), message("a", 9), again(2, ""))
+	e.waitApplied(t, "a", 8, 9, 2)
+	e.publish(t, again(1, "repair"), again(3, "repair"), again(1, "parked"))
+	e.waitApplied(t, "a", 8, 9, 2, 3, 1)
+}
+
 func TestOldIDsAreRemoved(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})

@@ -305,7 +305,7 @@ func (s *captureScript) checkOutbox(needs []string) error {
 // missingObjects returns the SQL that creates what the triggers use in the schema tidegate, as far as it is missing.
 func missingObjects(ctx context.Context, db *pgx.Conn, features bool) (string, error) {
 	var hasSchema, hasTable, hasPlace bool
-	err := db.QueryRow(ctx, "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($2) IS NOT NULL, to_regproc('tidegate.place') IS NOT NULL", Schema, uncaptured).
+	err := db.QueryRow(ctx, "SELECT to_regnamespace($1) IS NOT NULL, to_regclass($2) IS NOT NULL, to_regproc('tidegate.previous_place') IS NOT NULL", Schema, uncaptured).
 		Scan(&hasSchema, &hasTable, &hasPlace)
 	if err != nil {
 		return "", fmt.Errorf("look for schema %s: %w", Schema, err)
@@ -315,7 +315,7 @@ func missingObjects(ctx context.Context, db *pgx.Conn, features bool) (string, e
 		sql += createSchema + "GRANT USAGE ON SCHEMA " + Schema + " TO PUBLIC;\n"
 	}
 	for _, m := range All() {
-		if m.Name == "uncaptured" && !hasTable || m.Name == "place" && features && !hasPlace {
+		if m.Name == "uncaptured" && !hasTable || m.Name == "previous_place" && features && !hasPlace {
 			text, err := m.sql()
 			if err != nil {
 				return "", err

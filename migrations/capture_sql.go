@@ -48,7 +48,7 @@ const (
 	eventVersion = "coalesce(n.version, o.version + 1)"
 
 	// The bytes are compared, because the equality of PostGIS ignores some differences.
-	previousPlace = "CASE WHEN n.key IS NULL OR o.key IS NOT NULL AND o.geom::bytea IS DISTINCT FROM n.geom::bytea THEN tidegate.place(o.geom) END"
+	previousPlace = "CASE WHEN n.key IS NULL OR o.key IS NOT NULL AND o.geom::bytea IS DISTINCT FROM n.geom::bytea THEN tidegate.previous_place(o.geom) END"
 
 	// A bare r would be a column of that name, if there is one.
 	featureRows = "(SELECT row_number() OVER () AS at, {id} AS key, {version} AS version, {geometry} AS geom, coalesce(r.*) AS whole FROM {rows} AS r)"

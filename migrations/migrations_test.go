@@ -75,7 +75,7 @@ func exec(t *testing.T, conn *pgx.Conn, sql string) {
 	}
 }
 
-const allApplied = "outbox: applied, features: applied, emit: applied, place: applied, uncaptured: applied"
+const allApplied = "outbox: applied, features: applied, emit: applied, place: applied, uncaptured: applied, previous_place: applied, place_in_degrees: applied"
 
 func TestSecondRunChangesNothing(t *testing.T) {
 	url := testkit.SharedPostgres(t).Database(t)
@@ -86,7 +86,7 @@ func TestSecondRunChangesNothing(t *testing.T) {
 		t.Error("List created the schema")
 	}
 	first := up(t, url, migrations.Options{})
-	if names(first.Applied) != "outbox features emit place uncaptured" || len(first.Kept) != 0 {
+	if names(first.Applied) != "outbox features emit place uncaptured previous_place place_in_degrees" || len(first.Kept) != 0 {
 		t.Errorf("first run: %+v", first)
 	}
 	second := up(t, url, migrations.Options{})
@@ -121,7 +121,7 @@ func TestConcurrentRunsApplyEachMigrationOnce(t *testing.T) {
 			applied = append(applied, names(r.Applied))
 		}
 	}
-	if !slices.Equal(applied, []string{"outbox features emit place uncaptured"}) {
+	if !slices.Equal(applied, []string{"outbox features emit place uncaptured previous_place place_in_degrees"}) {
 		t.Errorf("applied: %q", applied)
 	}
 	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 6 {
@@ -151,7 +151,7 @@ func TestSpatialTablesWaitForPostGIS(t *testing.T) {
 	if names(r.Applied) != "outbox emit uncaptured" || names(r.Waiting) != "features place" {
 		t.Errorf("without PostGIS: %+v", r)
 	}
-	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied" {
+	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied, previous_place: applied, place_in_degrees: applied" {
 		t.Errorf("without PostGIS: %s", got)
 	}
 	r = up(t, url, migrations.Options{CreatePostGIS: true, RequirePostGIS: true})
@@ -226,7 +226,7 @@ func TestScriptWithoutPostGISAppliesTheOtherMigrations(t *testing.T) {
 	if _, err := connect(t, url).Exec(t.Context(), script); err == nil {
 		t.Error("the spatial step did not fail")
 	}
-	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied" {
+	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied, previous_place: applied, place_in_degrees: applied" {
 		t.Errorf("status: %s", got)
 	}
 }

@@ -81,9 +81,9 @@ func TestFormat1IsBroughtUpToDate(t *testing.T) {
 		(SELECT array_agg(v ORDER BY id) FROM tidegate.schema_version v WHERE version_id < 5), pg_relation_filenode('outbox'), pg_relation_filenode('feature_outbox'))`
 	tried := released(t, "format2")
 	for _, tt := range []struct{ name, since, pending string }{
-		{"as released", "", "outbox features emit place uncaptured"},
-		{"format 2 was tried", tried, "outbox features emit"},
-		{"interrupted after a column", tried + "ALTER TABLE outbox ADD aggregate_version bigint", "features emit"},
+		{"as released", "", "outbox features emit place uncaptured previous_place place_in_degrees"},
+		{"format 2 was tried", tried, "outbox features emit previous_place place_in_degrees"},
+		{"interrupted after a column", tried + "ALTER TABLE outbox ADD aggregate_version bigint", "features emit previous_place place_in_degrees"},
 	} {
 		for _, by := range []string{"up", "script"} {
 			t.Run(tt.name+"/"+by, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestUpgradeBehindALongTransactionLetsTheApplicationWrite(t *testing.T) {
 				t.Fatalf("got %v, want code %s", err, tt.code)
 			}
 			exec(t, long, "COMMIT")
-			c.want(names(up(t, c.url, migrations.Options{}).Applied), "features emit place uncaptured")
+			c.want(names(up(t, c.url, migrations.Options{}).Applied), "features emit place uncaptured previous_place place_in_degrees")
 			c.wantWritersWork()
 		})
 	}

@@ -38,7 +38,8 @@ type Features struct {
 //
 // The row of an existing feature is locked before change runs, so events of a feature have the order of its changes. While change runs,
 // capture triggers write no events for the features table, so change must not touch other features, or the id. The role needs SELECT and UPDATE on
-// the features table, and PostGIS in its search_path. Coordinates that PostGIS cannot transform to EPSG:4326 are an error.
+// the features table, and PostGIS in its search_path. Coordinates that PostGIS cannot transform to EPSG:4326 are an error. For lines and
+// polygons in another system, it needs the function tidegate.previous_place to agree with capture triggers: run tidegate migrate up.
 //
 // A change of an existing feature has to raise its version, or WriteFeature returns an error: roll the transaction back then, because the
 // change was made. The event of a deleted feature has the next version, because consumers ignore versions that they have seen. A program that is built
@@ -76,7 +77,7 @@ func (o Features) Write(ctx context.Context, tx any, f *Feature, change func() e
 // around runs change and returns the feature's state before and after it. While change runs, capture triggers write no events.
 func (o Features) around(ctx context.Context, t transaction, f *Feature, change func() error) (before, after state, err error) {
 	query := o.query()
-	before, err = read(ctx, t, query, f.ID, nil)
+	before, err = o.read(ctx, t, query, f.ID, nil)
 	if err != nil {
 		return before, after, fmt.Errorf("read feature %v of %s: %w", f.ID, o.Table, err)
 	}
@@ -93,7 +94,7 @@ func (o Features) around(ctx context.Context, t transaction, f *Feature, change 
 	if err := change(); err != nil {
 		return before, after, err
 	}
-	after, err = read(ctx, t, query, f.ID, before.announced)
+	after, err = o.read(ctx, t, query, f.ID, before.announced)
 	if err != nil {
 		return before, after, fmt.Errorf("read feature %v of %s: %w", f.ID, o.Table, err)
 	}
@@ -109,9 +110,20 @@ type state struct {
 	lon, lat  *float64 // of the point; nil if it has none, or if only the bridge can compute it
 }
 
-func read(ctx context.Context, t transaction, query string, id, announced any) (state, error) {
-	var s state
-	err := t.row(ctx, query, id, announced).Scan(&s.announced, new(string), &s.version, &s.place, &s.lon, &s.lat)
+func (o Features) read(ctx context.Context, t transaction, query string, id, announced any) (s state, err error) {
+	var refine *bool
+	if err := t.row(ctx, query, id, announced).Scan(&s.announced, new(string), &s.version, &s.place, &s.lon, &s.lat, &refine); err != nil || refine == nil || !*refine {
+		return s, err
+	}
+	// The point of a place with more than nine elements is one that only the bridge can compute.
+	x := 2
+	if o.Centroid {
+		x = 8
+	}
+	query = fmt.Sprintf(`SELECT place::text, CASE WHEN known THEN place[%d] END, CASE WHEN known THEN place[%d] END
+  FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s = $1 OFFSET 0) AS feature,
+       LATERAL (SELECT place[1] = 4326 AND cardinality(place) = 9 AS known) AS point`, x, x+1, quote(o.Geometry), quote(o.Table), quote(o.ID))
+	err = t.row(ctx, query, id).Scan(&s.place, &s.lon, &s.lat)
 	return s, err
 }
 
@@ -119,6 +131,9 @@ func read(ctx context.Context, t transaction, query string, id, announced any) (
 // to it. ST_CollectionExtract leaves out what makes ST_PointOnSurface fail, and with GEOS 3.11 crash the server: empty members of a
 // collection, curves. The place of such a shape is the middle of its box, and its cell is left to the bridge, as is that of a shape across
 // the antimeridian. The position in degrees is only needed after the change, so a shape that cannot be transformed can be corrected.
+//
+// The last column says whether tidegate.previous_place has to choose the point instead, because the bridge would choose another one than this
+// statement. It is false if the database lacks that function.
 func (o Features) query() string {
 	point := "ST_PointOnSurface"
 	if o.Centroid {
@@ -127,14 +142,18 @@ func (o Features) query() string {
 	return strings.NewReplacer("{table}", quote(o.Table), "{name}", pgquote.Literal(o.Table), "{id}", quote(o.ID),
 		"{version}", quote(o.Version), "{geom}", quote(o.Geometry), "{point}", point).Replace(`
 SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''), {name})), true),
-       version, place::text, ST_X(degrees), ST_Y(degrees)
+       version, place::text, ST_X(degrees), ST_Y(degrees),
+       CASE WHEN NOT plain THEN EXISTS (SELECT FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = pronamespace
+            WHERE nspname = 'tidegate' AND proname = 'previous_place' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')) END
   FROM (SELECT coalesce(current_setting('tidegate.announced', true), '') AS announced OFFSET 0) AS setting
   LEFT JOIN (
        SELECT version, CASE WHEN width + height < 'Infinity' THEN
                        ARRAY[ST_SRID(geom), coalesce(ST_X(point), ST_XMin(geom) + width / 2), coalesce(ST_Y(point), ST_YMin(geom) + height / 2),
                              ST_XMin(geom), ST_YMin(geom), ST_XMax(geom), ST_YMax(geom)] END AS place,
               CASE WHEN $2::text IS NOT NULL AND width + height < 'Infinity' AND (width <= 180 OR ST_SRID(geom) <> 4326)
-                    AND EXISTS (SELECT FROM spatial_ref_sys AS known WHERE known.srid = ST_SRID(geom)) THEN ST_Transform(point, 4326) END AS degrees
+                    AND EXISTS (SELECT FROM spatial_ref_sys AS known WHERE known.srid = ST_SRID(geom)) THEN ST_Transform(point, 4326) END AS degrees,
+              ST_GeometryType(geom) = 'ST_Point' OR ST_SRID(geom) = 4326 AND ST_GeometryType(geom) ~ '^ST_(Multi)?(Point|LineString|Polygon)$'
+                  AND width <= 180 AND ST_XMin(geom) >= -180 AND ST_XMax(geom) <= 180 AS plain
          FROM (SELECT *, ST_XMax(geom) - ST_XMin(geom) AS width, ST_YMax(geom) - ST_YMin(geom) AS height,
                       {point}(ST_CollectionExtract(geom, ST_Dimension(geom) + 1)) AS point
                  FROM (SELECT coalesce({version}::text, '') AS version, {geom}::geometry AS geom FROM {table} WHERE {id} = $1 FOR NO KEY UPDATE) AS feature

@@ -144,11 +144,13 @@ func describe(m migrations.Migration) string {
 }
 
 var contents = map[string]string{
-	"outbox":     "the table public.outbox, for your events",
-	"features":   "the tables public.features and public.feature_outbox, for map features",
-	"emit":       "the function tidegate.emit, which writes an event",
-	"place":      "the functions that record where a map feature was",
-	"uncaptured": "a table for changes that a capture trigger could not write",
+	"outbox":           "the table public.outbox, for your events",
+	"features":         "the tables public.features and public.feature_outbox, for map features",
+	"emit":             "the function tidegate.emit, which writes an event",
+	"place":            "the function tidegate.place, for map features",
+	"previous_place":   "the function that records where a map feature was",
+	"place_in_degrees": "a correction of tidegate.place",
+	"uncaptured":       "a table for changes that a capture trigger could not write",
 }
 
 func migrationNames(all []migrations.Migration) []string {

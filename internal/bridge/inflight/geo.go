@@ -71,13 +71,15 @@ func (r *Row) lookUpGiven(g *geo, text []byte) *lookup.Row {
 	return &g.lookup
 }
 
-// addPlace locates the previous place, or appends the look-ups that transform its point and its box. An invalid place is unknown.
+// addPlace locates the previous place, or appends the look-ups of its shape, or of its point and its box. An invalid place is unknown.
 func (r *Row) addPlace(batch []*lookup.Row) []*lookup.Row {
 	point := r.geo.next()
 	box := point.next()
-	place, ok := geometry.ParsePlace(r.Event.PreviousPlace)
+	place, shape, ok := parsePrevious(r.Event.PreviousPlace, r.Outbox.Places.Point)
 	switch {
 	case !ok:
+	case shape != nil:
+		batch = append(batch, r.lookUpGiven(point, shape))
 	case cmp.Or(place.SRID, r.Outbox.Places.AssumeSRID) == 4326:
 		point.feature.Locate(place)
 	default:
@@ -132,6 +134,9 @@ func (r *Row) previousPlace() *geometry.Feature {
 		return nil
 	}
 	if r.geo.before.lookup.Given {
+		if !r.geo.before.before.lookup.Given { // the shape has both
+			box = point
+		}
 		*point = geometry.Feature{BBox: box.BBox, HasBBox: box.HasBBox, Lon: point.Lon, Lat: point.Lat, HasPoint: true}
 	}
 	return point

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // asFeature maps an outbox that refers to rows of a table with a geometry, by id and version. It reports whether the table is one.
@@ -24,6 +25,9 @@ func (g *guess) asFeature(all []*relation) bool {
 		if features := featuresFor(t, id, stem, all); features != nil {
 			g.id, g.created, g.version = t.column(c.ID), t.column(c.CreatedAt), t.column(c.FeatureVersion)
 			g.setFeature(c, *features)
+			if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
+				g.note("As it is, " + NoPreviousPlace + ". Run ALTER TABLE " + pgquote.Table(t.Name) + " ADD previous_place float8[]; then " + FillPreviousPlace + ".")
+			}
 			return true
 		}
 	}
@@ -144,3 +148,9 @@ func lookUp(t *relation, id *column) config.Feature {
 	}
 	return f
 }
+
+// What is wrong with an outbox of features that has no column for the previous place, and how to fill one.
+const (
+	NoPreviousPlace   = "no column says where a feature was, so one that moves or is deleted sends no message to its old area"
+	FillPreviousPlace = "fill it with outbox.WriteFeature, with tidegate migrate capture, or with tidegate.previous_place(geometry) in your SQL: see docs/producers.md"
+)

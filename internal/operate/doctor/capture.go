@@ -25,6 +25,9 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 		if c.Table != "" && !c.Current {
 			all = append(all, found(Warn, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
+		} else if c.Table != "" && c.OldPlace {
+			all = append(all, found(Warn, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
+				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		}
 	}
 	if len(all) == 0 && len(installed) > 0 {

@@ -253,6 +253,12 @@ func tableChecks() []check {
 			checkFeatures,
 		},
 		{
+			"previous-place", "whether the events of an outbox of features can say where a feature was", "consumers of an area keep a feature that has left it, and its old map tiles are not renewed",
+			"a column `previous_place`, or `geometry: wal` with `REPLICA IDENTITY FULL`",
+			[]need{sql, server, writable},
+			checkPreviousPlace,
+		},
+		{
 			"features-publication", "with `geometry: wal`: whether the feature tables' changes are published, and every table has a replica identity", "`tidegate run` does not start without it; and if a published table has no replica identity, PostgreSQL refuses the application's own UPDATE and DELETE",
 			"a primary key; the SQL in the finding",
 			[]need{withSlot(), sql, server},

@@ -1,0 +1,57 @@
+package inflight
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"math"
+	"strconv"
+
+	"github.com/tidegate-cdc/tidegate/geometry"
+)
+
+// The elements of a previous place, as tidegate.previous_place writes them after those of a geometry.Place.
+const (
+	placeElements = 7
+	wordBytes     = 6 // of an EWKB in each element
+)
+
+// parsePrevious parses a previous place, with the point of a mode. shape is its geometry as hexadecimal EWKB, if the place carries that.
+func parsePrevious(text []byte, mode geometry.PointMode) (place geometry.Place, shape []byte, ok bool) {
+	if bytes.Count(text, []byte(",")) < placeElements {
+		place, ok = geometry.ParsePlace(text)
+		return place, nil, ok
+	}
+	inner, closed := bytes.CutSuffix(text, []byte("}"))
+	more := bytes.SplitN(inner, []byte(","), placeElements+1)[placeElements]
+	place, ok = geometry.ParsePlace(append(bytes.Clone(inner[:len(inner)-len(more)-1]), '}'))
+	var numbers []float64
+	for element := range bytes.SplitSeq(more, []byte(",")) {
+		n, err := strconv.ParseFloat(string(element), 64)
+		ok = ok && err == nil && !math.IsNaN(n) && !math.IsInf(n, 0)
+		numbers = append(numbers, n)
+	}
+	if !ok || !closed || len(numbers) < 2 {
+		return geometry.Place{}, nil, false
+	}
+	// As in geometry.Encode: the centroid of a shape that crosses itself can lie off the Earth.
+	if x, y := numbers[0], numbers[1]; mode == geometry.Centroid && (place.SRID != 4326 || math.Abs(x) <= 540 && math.Abs(y) <= 90) {
+		place.X, place.Y = x, y
+	}
+	return place, unpack(numbers[2:]), true
+}
+
+// unpack returns the bytes that follow their length, in hexadecimal. It returns nil if the numbers are no such thing.
+func unpack(numbers []float64) []byte {
+	if len(numbers) < 2 || math.Ceil(numbers[0]/wordBytes) != float64(len(numbers)-1) {
+		return nil
+	}
+	var data []byte
+	for _, n := range numbers[1:] {
+		if n < 0 || n >= 1<<(8*wordBytes) {
+			return nil
+		}
+		data = append(data, binary.BigEndian.AppendUint64(nil, uint64(n))[8-wordBytes:]...)
+	}
+	return hex.AppendEncode(nil, data[:int(numbers[0])])
+}
