@@ -50,6 +50,9 @@ func BenchmarkCapture(b *testing.B) {
 		{"Update", insert, func() time.Duration {
 			return run("UPDATE features SET geom = ST_Translate(geom, 0.0001, 0), version = version + 1")
 		}},
+		{"UpdateProjected", "ALTER TABLE features ALTER geom TYPE geometry; INSERT INTO features (id, geom) SELECT id, geom FROM import", func() time.Duration {
+			return run("UPDATE features SET geom = ST_Translate(geom, 10, 0), version = version + 1")
+		}},
 	} {
 		b.Run(w.name, func(b *testing.B) {
 			var ratios []float64

@@ -160,6 +160,10 @@ func TestUnusualGeometriesDoNotFailTheStatement(t *testing.T) {
 		"MULTILINESTRING(EMPTY,(0 0,1 1,2 2))":                 "{0,1,1,0,0,2,2}",
 		"GEOMETRYCOLLECTION(POINT EMPTY,POINT(1 1))":           "{0,1,1,1,1,1,1}",
 		"GEOMETRYCOLLECTION(GEOMETRYCOLLECTION(POINT(1 1)))":   "{0,1,1,1,1,1,1}",
+		"MULTIPOLYGON(EMPTY,((0 0,4 0,4 4,0 4,0 0)))":          "{0,2,2,0,0,4,4}",
+		"SRID=3857;LINESTRING(0 0,0 0)":                        "{4326,0,0,0,0,0,0}",
+		"SRID=990001;LINESTRING(0 0,1 1,2 2)":                  "{990001,1,1,0,0,2,2}", // PostGIS does not know the system
+		"SRID=25832;LINESTRING(0 0,1 1,1e30 1e30)":             "a point in its box",   // nor can it transform this
 		"GEOMETRYCOLLECTION EMPTY":                             "",
 		"CIRCULARSTRING(0 0,1 1,2 0)":                          "{0,1,1,0,0,2,1}",
 		"TIN(((0 0 0,0 0 1,0 1 0,0 0 0)))":                     "{0,0,0,0,0,0,1}",
@@ -168,7 +172,7 @@ func TestUnusualGeometriesDoNotFailTheStatement(t *testing.T) {
 	}
 	for shape, want := range places {
 		c.exec("INSERT INTO features (id, geom) VALUES (1, '"+shape+"')", "TRUNCATE feature_outbox", "DELETE FROM features")
-		got := query[string](t, c.conn, "SELECT coalesce(previous_place::text, '') FROM feature_outbox")
+		got := query[string](t, c.conn, "SELECT coalesce(previous_place[1:7]::text, '') FROM feature_outbox")
 		if got != want && (want != "a point in its box" || got == "") {
 			t.Errorf("%s: previous place %s, want %s", shape, got, want)
 		}

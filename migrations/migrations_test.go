@@ -75,11 +75,13 @@ func exec(t *testing.T, conn *pgx.Conn, sql string) {
 	}
 }
 
+const placesWait = ", previous_place: needs postgis, place_in_degrees: needs postgis"
+
 const allApplied = "outbox: applied, features: applied, emit: applied, place: applied, uncaptured: applied, previous_place: applied, place_in_degrees: applied"
 
 func TestSecondRunChangesNothing(t *testing.T) {
 	url := testkit.SharedPostgres(t).Database(t)
-	if got := states(t, url); got != "outbox: pending, features: pending, emit: pending, place: pending, uncaptured: pending" {
+	if got := states(t, url); got != "outbox: pending, features: pending, emit: pending, place: pending, uncaptured: pending, previous_place: pending, place_in_degrees: pending" {
 		t.Errorf("before: %s", got)
 	}
 	if got := query[bool](t, connect(t, url), "SELECT to_regnamespace('tidegate') IS NULL"); !got {
@@ -124,8 +126,8 @@ func TestConcurrentRunsApplyEachMigrationOnce(t *testing.T) {
 	if !slices.Equal(applied, []string{"outbox features emit place uncaptured previous_place place_in_degrees"}) {
 		t.Errorf("applied: %q", applied)
 	}
-	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 6 {
-		t.Errorf("%d rows in tidegate.schema_version, want versions 0, 1, 2, 5, 6 and 7", n)
+	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 8 {
+		t.Errorf("%d rows in tidegate.schema_version, want versions 0, 1, 2, and 5 to 9", n)
 	}
 }
 
@@ -144,18 +146,18 @@ func TestSpatialTablesWaitForPostGIS(t *testing.T) {
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{RequirePostGIS: true}); !errors.Is(err, migrations.ErrNoPostGIS) {
 		t.Errorf("required: %v", err)
 	}
-	if got := states(t, url); got != "outbox: pending, features: needs postgis, emit: pending, place: needs postgis, uncaptured: pending" {
+	if got := states(t, url); got != "outbox: pending, features: needs postgis, emit: pending, place: needs postgis, uncaptured: pending"+placesWait {
 		t.Errorf("after the error: %s", got)
 	}
 	r := up(t, url, migrations.Options{})
-	if names(r.Applied) != "outbox emit uncaptured" || names(r.Waiting) != "features place" {
+	if names(r.Applied) != "outbox emit uncaptured" || names(r.Waiting) != "features place previous_place place_in_degrees" {
 		t.Errorf("without PostGIS: %+v", r)
 	}
-	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied, previous_place: applied, place_in_degrees: applied" {
+	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied"+placesWait {
 		t.Errorf("without PostGIS: %s", got)
 	}
 	r = up(t, url, migrations.Options{CreatePostGIS: true, RequirePostGIS: true})
-	if names(r.Applied) != "features place" || states(t, url) != allApplied {
+	if names(r.Applied) != "features place previous_place place_in_degrees" || states(t, url) != allApplied {
 		t.Errorf("with PostGIS: %+v, %s", r, states(t, url))
 	}
 }
@@ -226,7 +228,7 @@ func TestScriptWithoutPostGISAppliesTheOtherMigrations(t *testing.T) {
 	if _, err := connect(t, url).Exec(t.Context(), script); err == nil {
 		t.Error("the spatial step did not fail")
 	}
-	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied, previous_place: applied, place_in_degrees: applied" {
+	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied"+placesWait {
 		t.Errorf("status: %s", got)
 	}
 }

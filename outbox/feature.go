@@ -115,14 +115,15 @@ func (o Features) read(ctx context.Context, t transaction, query string, id, ann
 	if err := t.row(ctx, query, id, announced).Scan(&s.announced, new(string), &s.version, &s.place, &s.lon, &s.lat, &refine); err != nil || refine == nil || !*refine {
 		return s, err
 	}
-	// The point of a place with more than nine elements is one that only the bridge can compute.
+	// Only the bridge can compute the point of a place with more than nine elements. Otherwise seven are enough, which every release can read.
 	x := 2
 	if o.Centroid {
 		x = 8
 	}
-	query = fmt.Sprintf(`SELECT place::text, CASE WHEN known THEN place[%d] END, CASE WHEN known THEN place[%d] END
-  FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s = $1 OFFSET 0) AS feature,
-       LATERAL (SELECT place[1] = 4326 AND cardinality(place) = 9 AS known) AS point`, x, x+1, quote(o.Geometry), quote(o.Table), quote(o.ID))
+	query = fmt.Sprintf(`SELECT (CASE WHEN point IS NULL THEN place ELSE place[1] || point || place[4:7] END)::text, point[1], point[2]
+  FROM (SELECT place, CASE WHEN place[1] = 4326 AND cardinality(place) = 9 THEN place[%d:%d] END AS point
+          FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s = $1 OFFSET 0) AS feature) AS placed`,
+		x, x+1, quote(o.Geometry), quote(o.Table), quote(o.ID))
 	err = t.row(ctx, query, id).Scan(&s.place, &s.lon, &s.lat)
 	return s, err
 }

@@ -100,11 +100,11 @@ func TestUnusualGeometriesDoNotFailTheChange(t *testing.T) {
 		{"'SRID=4326;MULTIPOINT(EMPTY, 13.405 52.525)'", "881f1d4891fffff", "{4326,13.405,52.525,13.405,52.525,13.405,52.525}"},
 		{"'SRID=4326;MULTILINESTRING(EMPTY, (13.405 52.525, 13.4051 52.525))'", "881f1d4891fffff", "{4326,13.405,52.525,13.405,52.525,13.4051,52.525}"},
 		{"'SRID=4326;MULTIPOINT(EMPTY)'", "-", "-"},
-		{"'SRID=4326;GEOMETRYCOLLECTION(GEOMETRYCOLLECTION(POINT(13.405 52.525)), POINT EMPTY)'", "881f1d4891fffff", "{4326,13.405,52.525,13.405,52.525,13.405,52.525}"},
-		{"'SRID=4326;CIRCULARSTRING(0 0, 1 1, 2 0)'", "-", "{4326,1,0.5,0,0,2,1}"},
-		{"'SRID=4326;CURVEPOLYGON(CIRCULARSTRING(0 0, 1 1, 2 0, 1 -1, 0 0))'", "-", "{4326,1,0,0,-1,2,1}"},
-		{"'SRID=4326;TIN(((0 0, 1 0, 0 1, 0 0)))'", "-", "{4326,0.5,0.5,0,0,1,1}"},
-		{"'SRID=4326;POLYHEDRALSURFACE(((0 0, 1 0, 0 1, 0 0)))'", cellAt(0.25, 0.5, 8), "{4326,0.25,0.5,0,0,1,1}"},
+		{"'SRID=4326;GEOMETRYCOLLECTION(GEOMETRYCOLLECTION(POINT(13.405 52.525)), POINT EMPTY)'", "-", "{4326,13.405,52.525,13.405,52.525,13.405,52.525}"},
+		{"'SRID=4326;CIRCULARSTRING(0 0, 1 1, 2 0)'", cellAt(1, 1, 8), "{4326,1,1,0,0,2,1}"},
+		{"'SRID=4326;CURVEPOLYGON(CIRCULARSTRING(0 0, 1 1, 2 0, 1 -1, 0 0))'", cellAt(1, 0.0245, 8), "{4326,1,0.024533837163708924,0,-1,2,1}"},
+		{"'SRID=4326;TIN(((0 0, 1 0, 0 1, 0 0)))'", "-", "{4326,0.25,0.5,0,0,1,1}"},
+		{"'SRID=4326;POLYHEDRALSURFACE(((0 0, 1 0, 0 1, 0 0)))'", "-", "{4326,0.25,0.5,0,0,1,1}"},
 		{"'SRID=4326;POLYGON((179 0, -179 0, -179 1, 179 1, 179 0))'", "-", "{4326,0,0.5,-179,0,179,1}"},
 		{"ST_SetSRID(ST_MakePoint('NaN', 1), 4326)", "-", "-"},
 		{"ST_SetSRID(ST_MakePoint('Infinity', 1), 4326)", "-", "-"},
@@ -126,7 +126,7 @@ func TestUnusualGeometriesDoNotFailTheChange(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.shape, err)
 		}
-		got := testkit.Column[string](t, url, "SELECT concat_ws(' ', coalesce(routing_key, '-'), coalesce(previous_place::text, '-')) FROM feature_outbox ORDER BY seq DESC LIMIT 2")
+		got := testkit.Column[string](t, url, "SELECT concat_ws(' ', coalesce(routing_key, '-'), coalesce(previous_place[1:7]::text, '-')) FROM feature_outbox ORDER BY seq DESC LIMIT 2")
 		if want := []string{"- " + c.place, c.key + " -"}; !slices.Equal(got, want) {
 			t.Errorf("%s: %q, want %q", c.shape, got, want)
 		}

@@ -30,6 +30,7 @@ type layer struct {
 	name, writer string
 	srid         int
 	centroid     bool
+	onlyWAL      bool // its outbox has no previous_place
 	exists       map[int]bool
 	far          map[int]bool // the shape crosses the antimeridian, where PostGIS is no oracle
 }
@@ -46,7 +47,7 @@ func (l *layer) create() {
 	if l.writer == table || l.writer == fromWAL {
 		testkit.Exec(l, l.url, "ALTER TABLE "+l.name+" REPLICA IDENTITY FULL")
 	}
-	if l.writer == fromWAL {
+	if l.onlyWAL = l.writer == fromWAL && l.random.IntN(3) > 0; l.onlyWAL {
 		testkit.Exec(l, l.url, "ALTER TABLE "+l.name+"_outbox DROP previous_place")
 	}
 	if l.writer != table && l.writer != library {
@@ -110,7 +111,8 @@ func ring(r *rand.Rand, x, y, size float64) string {
 // edit creates, moves and deletes features, and sometimes reloads the layer.
 func (l *layer) edit() (truncated bool) {
 	if l.writer != library && l.random.IntN(4) == 0 {
-		testkit.Exec(l, l.url, "TRUNCATE "+l.name)
+		// The WAL has no rows of a TRUNCATE, so the manual asks for DELETE then.
+		testkit.Exec(l, l.url, map[bool]string{false: "TRUNCATE ", true: "DELETE FROM "}[l.onlyWAL]+l.name)
 		clear(l.exists)
 		truncated = true
 	}
