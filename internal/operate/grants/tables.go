@@ -1,6 +1,7 @@
 package grants
 
 import (
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
@@ -12,8 +13,9 @@ func (s *script) tables() {
 	}
 	name := s.cfg.Slot.TablesPublication
 	s.section("The publication of tables. It has no column lists, which would make the application's UPDATE fail. Each table gets REPLICA IDENTITY",
-		"FULL: updates and deletes then write the old row to the WAL. That needs a brief exclusive lock. If the table is busy for 2 s, the script",
-		"stops and leaves it unchanged. Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.")
+		"FULL: updates and deletes then write the old row to the WAL. From PostgreSQL 18 on, a table gets it only if its key is not enough, as with",
+		"a geometry. A change of the identity needs a brief exclusive lock. If the table is busy for 2 s, the script stops and leaves it unchanged.",
+		"Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.")
 	s.privileged(`BEGIN
   IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = %[1]s) THEN
     CREATE PUBLICATION %[2]s WITH (publish_via_partition_root = true);
@@ -26,16 +28,46 @@ END`, pgquote.Literal(name), pgquote.Ident(name))
 	for _, t := range s.cfg.Tables {
 		s.do(publishTable, pgquote.Literal(pgquote.Table(t.Table)), pgquote.Table(t.Table), pgquote.Ident(schemasOf([]string{t.Table})[0]), pgquote.Ident(s.role),
 			pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Parts("wanted"), pgcatalog.NotFull("wanted"), pgquote.Literal(s.role),
-			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"))
+			pgquote.Literal(s.cfg.Slot.Publication)+", "+pgquote.Literal(s.cfg.Slot.FeaturesPublication), pgcatalog.Disagrees("p", "wanted", "'s'"),
+			keyOf(t), needsFull(t), pgcatalog.Holds("p", "member.name"))
 	}
 }
 
+// keyOf returns an expression for the names of the key's columns, in publishTable.
+func keyOf(t config.Table) string {
+	if len(t.Key) > 0 {
+		return "ARRAY[" + each(t.Key, pgquote.Literal) + "]"
+	}
+	return `ARRAY(SELECT attname FROM pg_index, pg_attribute
+    WHERE indrelid = wanted AND indisprimary AND attrelid = wanted AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))`
+}
+
+// needsFull returns the condition that the bridge needs more of an old row than its key. In publishTable, wanted is the table, and
+// key_columns is its key.
+func needsFull(t config.Table) string {
+	switch t.Geometry {
+	case config.NoGeometry:
+		return "false"
+	case "":
+		return `EXISTS (SELECT FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput
+      WHERE attrelid = wanted AND proname IN ('geometry_out', 'geography_out'))`
+	}
+	return "true"
+}
+
 // publishTable never adds a table whose UPDATE would then fail, or that would stop the slot. A future partition inherits the primary key, and no other identity.
+//
+// From PostgreSQL 18 on, a virtual generated column makes UPDATE fail under FULL, so the key is preferred. A table that has FULL keeps it,
+// also for new partitions. An identity is not replaced by an index if another publication may rely on its columns.
 const publishTable = `DECLARE
   wanted regclass := %[1]s;
   member record;
   not_full text := %[8]s;
   other name := (SELECT min(pubname) FROM pg_publication p WHERE pubname IN (%[10]s) AND %[11]s);
+  key_columns name[] := %[12]s;
+  needs_full boolean := current_setting('server_version_num')::int < 180000 OR (SELECT relreplident = 'f' FROM pg_class WHERE oid = wanted)
+    OR %[13]s;
+  by_key record;
 BEGIN
   SET LOCAL lock_timeout = '2s';
   FOR member IN SELECT c.oid::regclass AS name, c.relreplident, c.oid = wanted OR c.relispartition AS own,
@@ -44,8 +76,19 @@ BEGIN
     FROM pg_class c WHERE c.oid IN (%[7]s)
     ORDER BY c.oid <> wanted
   LOOP
+    SELECT * INTO by_key FROM (SELECT relname, indisprimary,
+        CASE member.relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident ELSE false END AS is_identity,
+        ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = indrelid AND attnotnull AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])) AS names
+      FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indrelid = member.name AND NOT needs_full AND member.relreplident <> 'f'
+        AND indisunique AND indimmediate AND indisvalid AND indpred IS NULL AND indexprs IS NULL
+        AND (indnkeyatts = cardinality(key_columns) OR indisprimary AND member.relreplident = 'd' OR indisreplident)) i
+      WHERE names @> key_columns AND key_columns <> '{}' ORDER BY is_identity DESC, indisprimary DESC, relname LIMIT 1;
     IF NOT (member.own AND (member.has_primary OR member.has_unique)) THEN
       RAISE EXCEPTION '%% cannot be published: it has no usable key, or is inherited from', wanted USING HINT = 'tidegate doctor shows the fix.';
+    ELSIF by_key.is_identity THEN
+      CONTINUE;
+    ELSIF by_key.relname IS NOT NULL AND NOT EXISTS (SELECT FROM pg_publication p WHERE pubname <> %[5]s AND (pubupdate OR pubdelete) AND %[14]s) THEN
+      EXECUTE format('ALTER TABLE %%s REPLICA IDENTITY %%s', member.name, CASE WHEN by_key.indisprimary THEN 'DEFAULT' ELSE format('USING INDEX %%I', by_key.relname) END);
     ELSIF not_full IS NULL AND member.relreplident <> 'f' THEN
       EXECUTE format('ALTER TABLE %%s REPLICA IDENTITY FULL', member.name);
     ELSIF not_full IS NOT NULL AND NOT (member.relreplident = 'd' AND member.has_primary) THEN

@@ -13,18 +13,27 @@ func TestScriptNeverBreaksUpdatesOfATable(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	const role, plain = "tables_reader", "CREATE TABLE @ (id int PRIMARY KEY, n int)"
 	named := strings.NewReplacer("@", `"A $$ pier's %s"`).Replace
-	sql := script(t, load(t, "postgres: {url: '"+url+"'}\ntables: [{table: \"public.A $$ pier's %s\", columns: [n]}]"), grants.SQLOptions{Role: role})
+	const parts = plain + " PARTITION BY LIST (id); CREATE TABLE a_part PARTITION OF @ DEFAULT"
+	const tenants = "; ALTER TABLE @ ALTER n SET NOT NULL, ADD UNIQUE (n, id)"
 	conn, version := testkit.Connect(t, url), testkit.Value[int](t, url, "SELECT current_setting('server_version_num')::int / 10000")
 	for _, c := range []struct {
 		sql, want string // the replica identities, or a part of the error
+		from18    string // replaces want from PostgreSQL 18 on
+		entry     string // further keys of the table
 		since     int
 		busy      bool
 	}{
-		{sql: plain, want: "f"},
-		{sql: plain, busy: true, want: "lock timeout"},
+		{sql: plain, want: "f", from18: "d"},
+		{sql: plain, busy: true, want: "lock timeout", from18: "d"},
+		{sql: plain, entry: "geometry: geom", want: "f"},
+		{sql: plain + "; ALTER TABLE @ REPLICA IDENTITY NOTHING", want: "f", from18: "d"},
+		{sql: plain + tenants, entry: "key: [id, n]", want: "f", from18: "i"},
+		{sql: parts + tenants, entry: "key: [id, n]", want: "ff", from18: "ii"},
+		{sql: parts + "; ALTER TABLE @ REPLICA IDENTITY FULL", want: "ff"},
+		{sql: plain + "; ALTER TABLE @ ALTER n SET NOT NULL, ADD UNIQUE (n); CREATE PUBLICATION filtered FOR TABLE @ WHERE (id > 0)", entry: "key: n", since: 15, want: "f"},
 		{sql: plain + "; ALTER TABLE @ REPLICA IDENTITY FULL", busy: true, want: "f"},
-		{sql: "CREATE TABLE @ (id int NOT NULL UNIQUE, n int, g int GENERATED ALWAYS AS (n) STORED)", want: "f"},
-		{sql: plain + " PARTITION BY LIST (id); CREATE TABLE a_part PARTITION OF @ DEFAULT", want: "ff"},
+		{sql: "CREATE TABLE @ (id int NOT NULL UNIQUE, n int, g int GENERATED ALWAYS AS (n) STORED)", entry: "key: id", want: "f", from18: "i"},
+		{sql: parts, want: "ff", from18: "dd"},
 		{sql: "CREATE TABLE @ (id int, n int)", want: "no usable key"},
 		{sql: plain + "; CREATE TABLE a_child (PRIMARY KEY (id)) INHERITS (@)", want: "inherited from"},
 		{sql: plain + "; CREATE PUBLICATION other FOR TABLE @ (id, n)", since: 15, want: "d"},
@@ -34,10 +43,14 @@ func TestScriptNeverBreaksUpdatesOfATable(t *testing.T) {
 		if version < c.since {
 			continue
 		}
+		if version >= 18 && c.from18 != "" {
+			c.want = c.from18
+		}
+		sql := script(t, load(t, "postgres: {url: '"+url+"'}\ntables: [{table: \"public.A $$ pier's %s\", columns: [n], "+c.entry+"}]"), grants.SQLOptions{Role: role})
 		testkit.Exec(t, url, named("DROP TABLE IF EXISTS @ CASCADE; "+c.sql))
 		application := testkit.Connect(t, url)
 		if c.busy {
-			if _, err := application.Exec(t.Context(), named("BEGIN; INSERT INTO @ VALUES (2)")); err != nil {
+			if _, err := application.Exec(t.Context(), named("BEGIN; INSERT INTO @ VALUES (2, 2)")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -50,7 +63,7 @@ func TestScriptNeverBreaksUpdatesOfATable(t *testing.T) {
 			AND has_table_privilege($1, prrelid, 'SELECT') AND NOT has_table_privilege($1, prrelid, 'INSERT, UPDATE, DELETE')`, role); got != c.want {
 			t.Errorf("%s: published with identity %q, want %s", c.sql, got, c.want)
 		}
-		if _, err := application.Exec(t.Context(), named("INSERT INTO @ VALUES (1); UPDATE @ SET n = 1; DELETE FROM @; COMMIT")); err != nil {
+		if _, err := application.Exec(t.Context(), named("INSERT INTO @ VALUES (1, 1); UPDATE @ SET n = 1; DELETE FROM @; COMMIT")); err != nil {
 			t.Fatalf("%s: %v", c.sql, err)
 		}
 	}
