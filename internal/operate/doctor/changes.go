@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
@@ -17,6 +19,7 @@ import (
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Tables {
 		all = append(all, f.changes(ctx, i, o).of(o.Changes.Table))
+		all = append(all, f.breaksOn18(ctx, o.Changes.Table, f.config.Slot.TablesPublication)...)
 	}
 	return all
 }
@@ -35,6 +38,8 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	case published.Level != OK:
 	case err != nil:
 		return unseen("the table", err)
+	case !o.Shape.Full && f.server.Version >= 180000 && o.Places == nil && !r.Parts[0].Full:
+		published.Seen += "; messages have no previous, which needs REPLICA IDENTITY FULL"
 	case !o.Shape.Full && r.NotFull == "":
 		finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
 		finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
@@ -46,6 +51,29 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 		published.Seen += fmt.Sprintf("; geometries without an SRID are read as %d (tables[%d].assume_srid)", o.Changes.AssumeSRID, i)
 	}
 	return published
+}
+
+// breaksOn18 warns of a generated column in the replica identity of a table or its partitions. An upgrade leaves the publication
+// without publish_generated_columns, and PostgreSQL 18 then refuses updates.
+func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Finding {
+	if f.server.Version >= 180000 {
+		return nil
+	}
+	var column string
+	query := `SELECT coalesce(min(` + pgcatalog.Unidentified("t.id", "'n'") + `), '') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
+		LATERAL (` + pgcatalog.Parts("c.oid") + `) t WHERE n.nspname = $1 AND c.relname = $2`
+	schema, name, _ := strings.Cut(table, ".")
+	if err := f.sql.QueryRow(ctx, query, schema, name).Scan(&column); err != nil {
+		return one(unseen("its generated columns", err).of(table))
+	}
+	if column == "" {
+		return nil
+	}
+	finding := found(Warn, "after an upgrade to PostgreSQL 18, the application's UPDATE and DELETE will fail because of generated column "+column,
+		step(Do, "nothing now. Right after the upgrade, before the application writes, run the SQL of tidegate init --sql, "+
+			"which gives publication %s publish_generated_columns = stored; see docs/incidents/major-upgrade.md", publication))
+	finding.Why = "the column is part of the replica identity, as all are with FULL, and PostgreSQL 18 requires that the publication sends it"
+	return one(finding.of(table))
 }
 
 // changesPublished checks that the tables' publication sends every change of a table, or that run can add it.

@@ -20,9 +20,10 @@ func TestProposedFixesResolveProblemsOfPublishedTables(t *testing.T) {
 			}
 		}}
 	}
-	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "changes", true, []fixCase{
-		fix("ALTER TABLE piers DROP id", true, doctor.Fail, "no primary key"),
-		fix("ALTER TABLE piers REPLICA IDENTITY DEFAULT", true, doctor.Warn, "not FULL"),
-		fix("", false, doctor.Fail, "has no CREATE"),
-	})
+	pg := testkit.SharedPostgres(t)
+	cases := []fixCase{fix("ALTER TABLE piers DROP id", true, doctor.Fail, "no primary key"), fix("", false, doctor.Fail, "has no CREATE")}
+	if testkit.Value[bool](t, pg.URL("postgres"), "SELECT current_setting('server_version_num')::int < 180000") {
+		cases = append(cases, fix("ALTER TABLE piers REPLICA IDENTITY DEFAULT", true, doctor.Warn, "not FULL"))
+	}
+	checkFixes(t, pg, testkit.NATS(t), "changes", true, cases)
 }

@@ -265,7 +265,7 @@ func tableChecks() []check {
 			checkFollowing,
 		},
 		{
-			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication",
+			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication; generated columns that [PostgreSQL 18](incidents/major-upgrade.md#to-postgresql-18-or-later) will refuse",
 			"the table's changes are not published",
 			"the SQL in the finding, or that of `tidegate init --sql`",
 			[]need{withSlot(), sql, server},

@@ -10,9 +10,17 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkFollowing runs the check that run makes: the features' changes must be published, and in a way that does not
-// break the application's own statements.
 func checkFollowing(ctx context.Context, f *Facts) []Finding {
+	all := f.following(ctx)
+	for _, table := range f.slot.FeatureTables {
+		all = append(all, f.breaksOn18(ctx, table, f.slot.Features)...)
+	}
+	return all
+}
+
+// following runs the check that run makes: the features' changes must be published, and in a way that does not
+// break the application's own statements.
+func (f *Facts) following(ctx context.Context) []Finding {
 	name := f.slot.Features
 	if name == "" {
 		return one(ok("no outbox has geometry: wal"))
