@@ -51,6 +51,7 @@ func newInitCmd(s *settings) *cobra.Command {
 		Example: "  tidegate init --url 'postgres://me@db.example:5432/app?sslmode=verify-full' --role tidegate --password-file tidegate.password\n" +
 			"  tidegate init --url postgres://localhost/app --nats-url nats://localhost:4222 --source-kind poll --outbox shop.changes\n" +
 			"  tidegate init --url postgres://localhost/gis --table piers --table roads\n" +
+			"  tidegate init --url postgres://localhost/app --table 'shop.*'\n" +
 			"  tidegate init --sql --provider rds > grants.sql\n" +
 			"  tidegate init --nats > tidegate-user.conf",
 	}
@@ -58,7 +59,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.url, "url", "", "look for outboxes in this database")
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
-	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox; may be repeated")
+	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox, or of all tables of 'schema.*'; may be repeated")
 	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default that of the file; else wal, unless the provider allows no slot or rows are due later)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind")
@@ -169,6 +170,7 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 		return err
 	}
 	r.Notes, r.SourceKind = append([]string{}, d.Notes...), cmp.Or(d.Values["source.kind"], "wal")
+	d.Notes = append(d.Notes, r.omittedNotes()...)
 	var page strings.Builder
 	if err := d.Write(&page); err != nil {
 		return err

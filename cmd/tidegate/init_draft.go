@@ -49,10 +49,13 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 		return config.Draft{}, err
 	}
 	end := f.settings.working("searching the database for outboxes")
-	seen, err := readDatabase(ctx, f.url, f.outboxes, f.tables)
+	seen, err := readDatabase(ctx, f.url, detect.Request{Tables: f.tables, Outboxes: f.outboxes, Role: f.role})
 	end()
 	if err != nil {
 		return config.Draft{}, err
+	}
+	if len(f.tables) > 0 && len(seen.Tables)+len(f.outboxes) == 0 {
+		return config.Draft{}, seen.noTable(f.settings.errs)
 	}
 	// Scripts of 0.2.0 pass --postgres-url before they create public.outbox.
 	if i := slices.IndexFunc(seen.finds, func(o detect.Find) bool { return o.Queue }); i >= 0 && f.mayBeAway {
@@ -75,7 +78,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 	}
 	r.add(seen)
 	r.roleExists = slices.Contains(seen.signs.Roles, f.role)
-	r.needsGrants = polls || f.role != "" || len(seen.tables) > 0
+	r.needsGrants = polls || f.role != "" || len(seen.Tables) > 0
 	d := detect.Draft(seen.finds, seen.skipped, polls)
 	if err := seen.addTables(&d, polls); err != nil {
 		return d, err
@@ -105,10 +108,10 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 
 // addTables adds the tables of --table to a draft, or else a note about the layers that no outbox refers to.
 func (s *seen) addTables(d *config.Draft, polls bool) error {
-	if len(s.tables) > 0 && len(s.finds) == 0 {
+	if len(s.Tables) > 0 && len(s.finds) == 0 {
 		d.Notes, d.Values["slot.snapshot"] = nil, "publish"
 	}
-	for _, t := range s.tables {
+	for _, t := range s.Tables {
 		if polls {
 			return usage("init: --table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/capture.md")
 		}
@@ -117,7 +120,8 @@ func (s *seen) addTables(d *config.Draft, polls bool) error {
 		}
 		d.Tables = append(d.Tables, t.Item())
 	}
-	layers := slices.DeleteFunc(s.layers, func(name string) bool {
+	d.Notes = append(d.Notes, s.tableNotes()...)
+	layers := slices.DeleteFunc(s.Layers, func(name string) bool {
 		return slices.ContainsFunc(s.finds, func(f detect.Find) bool { return f.Table == name || f.Feature.Table == name })
 	})
 	if len(layers) > 0 && !polls {
@@ -142,7 +146,7 @@ func (f *initFlags) keepSlot(finds []detect.Find) {
 // holdRows chooses polling for outboxes whose rows have to wait, if mayPoll is set. If the source needs a slot, it skips these outboxes
 // instead, unless they are streamed. why is the note about the source kind so far.
 func (s *seen) holdRows(why string, mayPoll bool) (polls bool, note string) {
-	if waits := detect.NeedPolling(s.finds); waits != "" && len(s.tables) == 0 && mayPoll {
+	if waits := detect.NeedPolling(s.finds); waits != "" && len(s.Tables) == 0 && mayPoll {
 		return true, waits
 	}
 	var waiting []detect.Skipped
@@ -243,30 +247,34 @@ func loginAs(conn, role string) (at string, hadPassword bool, err error) {
 
 // seen is what init finds in a database.
 type seen struct {
+	detect.Proposal
+
 	finds        []detect.Find
 	skipped      []detect.Skipped
-	tables       []detect.Table
-	layers       []string
 	database     string // its name
 	signs        detect.Signs
 	foreignSlots []string
 }
 
-func readDatabase(ctx context.Context, at string, outboxes, tables []string) (s seen, err error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+func readDatabase(ctx context.Context, at string, asked detect.Request) (s seen, err error) {
+	timeout := readTimeout
+	if slices.ContainsFunc(asked.Tables, detect.IsPattern) {
+		timeout *= 10 // each table takes a few round trips
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := connectToRead(ctx, at)
 	if err == nil {
 		defer conn.Close(context.WithoutCancel(ctx))
 		s.database = conn.Config().Database
 		if s.signs, err = detect.ReadSigns(ctx, conn); err == nil {
-			s.tables, s.layers, err = detect.Tables(ctx, conn, tables)
+			s.Proposal, err = detect.Tables(ctx, conn, asked)
 		}
 		if err == nil {
 			s.foreignSlots, err = detect.ForeignSlots(ctx, conn)
 		}
-		if err == nil && (len(tables) == 0 || len(outboxes) > 0) {
-			s.finds, s.skipped, err = detect.Outboxes(ctx, conn, outboxes...)
+		if err == nil && (len(asked.Tables) == 0 || len(asked.Outboxes) > 0) {
+			s.finds, s.skipped, err = detect.Outboxes(ctx, conn, asked.Outboxes...)
 		}
 	}
 	if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) {

@@ -46,12 +46,16 @@ type foundOutbox struct {
 	Message   *render.Message   `json:"message"`             // of the newest row that would be published, or else of the newest row
 	Problem   string            `json:"problem,omitempty"`   // why it has none
 
-	own bool // tidegate migrate has created it, so nothing was guessed
+	own     bool     // tidegate migrate has created it, so nothing was guessed
+	summary []string // of a table that a pattern has chosen, which gets this line and no message
 }
 
 type skippedTable struct {
 	Table  string `json:"table"`
 	Reason string `json:"reason"`
+	Fix    string `json:"fix,omitempty"`
+
+	matched bool // by a pattern of --table
 }
 
 // add reports the tables that were seen.
@@ -62,14 +66,17 @@ func (r *initReport) add(s seen) {
 			Questions: f.Questions, own: f.Own,
 		})
 	}
-	for _, t := range s.tables {
+	for _, t := range s.Tables {
 		r.Tables = append(r.Tables, foundOutbox{
 			Table: t.Name, Kind: "table", Guessed: t.Keys, Notes: append([]string{}, t.Notes...),
-			Existing: "the first start publishes all (slot.snapshot: skip publishes none)",
+			Existing: "the first start publishes all (slot.snapshot: skip publishes none)", summary: summaryOf(t),
 		})
 	}
 	for _, t := range s.skipped {
-		r.Skipped = append(r.Skipped, skippedTable{t.Table, t.Reason})
+		r.Skipped = append(r.Skipped, skippedTable{Table: t.Table, Reason: t.Reason})
+	}
+	for _, t := range s.Omitted {
+		r.Skipped = append(r.Skipped, omitted(t))
 	}
 }
 
@@ -90,7 +97,7 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 				o.Existing = "depends on your answer; tidegate doctor then shows the plan"
 			case err != nil:
 				o.Problem = "the file is not valid yet: " + oneLine(err).Error()
-			default:
+			case o.summary == nil:
 				o.Message, o.Problem = newestMessage(ctx, src, o.Table)
 			}
 		}
@@ -152,11 +159,17 @@ func (r *initReport) print(out *screen.Screen) {
 		out.Verdict(screen.Good, "", "Wrote "+r.File+". The database was not changed.")
 	}
 	for i := range all {
-		all[i].print(out)
+		if all[i].summary == nil {
+			all[i].print(out)
+		}
 	}
+	printMatched(out, r.Tables)
 	for _, s := range r.Skipped {
-		out.Say("skipped %s: %s; the configuration has it as a comment", s.Table, s.Reason)
+		if !s.matched {
+			out.Say("skipped %s: %s; the configuration has it as a comment", s.Table, s.Reason)
+		}
 	}
+	printOmitted(out, r.Skipped)
 	for _, note := range r.Notes {
 		out.Say("%s", note)
 	}

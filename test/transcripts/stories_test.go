@@ -218,6 +218,10 @@ func TestTables(t *testing.T) {
 		s.quietly("tidegate migrate up" + atDatabase)
 		s.do("tidegate migrate capture products --columns name" + atDatabase)
 		s.do("tidegate migrate capture products --remove" + atDatabase)
+		s.sql(`CREATE SCHEMA port; CREATE TABLE port.boats (id int PRIMARY KEY, name text); CREATE TABLE port.crew (id int PRIMARY KEY, name text, password text);
+			CREATE TABLE port.log (line text); CREATE UNLOGGED TABLE port.cache (id int PRIMARY KEY); CREATE TABLE port.outbox (LIKE outbox INCLUDING ALL)`)
+		s.do(initialize + " -o port.yaml --table 'port.*'")
+		s.do(initialize + " -o other.yaml --table 'prot.*'")
 	})
 }
 

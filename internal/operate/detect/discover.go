@@ -62,9 +62,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	var taken, queues []*guess
 	for _, t := range tables {
-		g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
-		g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
-		g.Streamed, g.Polled = t.streamed, t.polled
+		g := newGuess(ctx, conn, t)
 		switch {
 		case g.recognize(all, len(named) > 0):
 			taken = append(taken, g)
@@ -86,6 +84,13 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
 	return finds, skipped, ctx.Err()
+}
+
+func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
+	g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
+	g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
+	g.Streamed, g.Polled = t.streamed, t.polled
+	return g
 }
 
 // choose returns the named tables, or all if none is named. Schema and case matter only if a name is ambiguous without them.

@@ -19,6 +19,13 @@ type Table struct {
 	Name  string         // schema.table
 	Keys  map[string]any // as in Find
 	Notes []string
+	Key   []string
+	// Matched means that a pattern has chosen it.
+	Matched bool
+	// Full means that it has REPLICA IDENTITY FULL after the SQL of init --sql, and GetsFull that this SQL sets it.
+	Full, GetsFull bool
+
+	conflict string // what keeps it from getting the replica identity that it needs
 }
 
 // Item returns the table as an item of the configuration's list.
@@ -26,29 +33,84 @@ func (t Table) Item() config.DraftItem {
 	return config.DraftItem{Values: map[string]string{"table": t.Name}, Nested: t.Keys, Notes: t.Notes}
 }
 
-// Tables proposes how the changes of the named tables are published. A table that needs more than the SQL of init --sql is a
-// *slot.RefusedError. Without names, it returns the tables that have a geometry as layers.
-func Tables(ctx context.Context, conn *pgx.Conn, named []string) (tables []Table, layers []string, err error) {
+// Request is what init is asked to publish.
+type Request struct {
+	Tables   []string // names, and patterns of the form schema.*
+	Outboxes []string
+	Role     string // that of the bridge; "": the current one
+}
+
+// Proposal is the answer to a Request.
+type Proposal struct {
+	Tables  []Table
+	Omitted []Omitted // what a pattern matches, and Tables lacks
+	Empty   []string  // the schemas of patterns that match nothing
+	Layers  []string  // the tables that have a geometry, if the request has no tables
+}
+
+// Tables proposes how the changes of tables are published. A named table that needs more than the SQL of init --sql is a
+// *slot.RefusedError. One that only a pattern matches is omitted.
+func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err error) {
 	all, err := read(ctx, conn)
 	if err != nil {
-		return nil, nil, fmt.Errorf("look for tables: %w", err)
+		return p, fmt.Errorf("look for tables: %w", err)
 	}
-	chosen, err := choose(all, named, "table")
-	for _, t := range chosen {
-		if len(named) > 0 {
-			proposed, err := proposeTable(ctx, conn, t.Name)
-			if err != nil {
-				return nil, nil, err
+	if len(r.Tables) == 0 {
+		for _, t := range all {
+			if slices.ContainsFunc(t.columns, func(c *column) bool { return c.Spatial }) {
+				p.Layers = append(p.Layers, t.Name)
 			}
-			if slices.ContainsFunc(chosen, func(o *relation) bool { return o != t && o.bareName() == t.bareName() }) {
-				proposed.Keys["collection"] = strings.ReplaceAll(t.Name, ".", "_")
-			}
-			tables = append(tables, proposed)
-		} else if slices.ContainsFunc(t.columns, func(c *column) bool { return c.Spatial }) {
-			layers = append(layers, t.Name)
+		}
+		return p, nil
+	}
+	named, err := chooseNamed(all, slices.DeleteFunc(slices.Clone(r.Tables), IsPattern), "table")
+	if err != nil {
+		return p, err
+	}
+	for _, name := range named {
+		t, err := proposeTable(ctx, conn, name)
+		if err != nil {
+			return p, err
+		}
+		p.Tables = append(p.Tables, t)
+	}
+	if slices.ContainsFunc(r.Tables, IsPattern) {
+		if err := p.expand(ctx, conn, all, named, r); err != nil {
+			return p, err
 		}
 	}
-	return tables, layers, err
+	p.nameCollections()
+	return p, nil
+}
+
+// chooseNamed returns the full names of the named tables, and none without names.
+func chooseNamed(all []*relation, names []string, what string) (full []string, err error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	chosen, err := choose(all, names, what)
+	for _, t := range chosen {
+		full = append(full, t.Name)
+	}
+	return full, err
+}
+
+// nameCollections sets the collection of tables that have the same name in different schemas.
+func (p *Proposal) nameCollections() {
+	bare := func(t Table) string { return t.Name[strings.IndexByte(t.Name, '.')+1:] }
+	uses := map[string]int{}
+	for _, t := range p.Tables {
+		uses[bare(t)]++
+	}
+	for _, t := range p.Tables {
+		if uses[bare(t)] > 1 {
+			name := strings.ReplaceAll(t.Name, ".", "_")
+			for uses[name] > 0 {
+				name += "_"
+			}
+			t.Keys["collection"], uses[name] = name, 1
+		}
+	}
 }
 
 var secretName = regexp.MustCompile(`(?i)passw|passphrase|credential|(secret|token)(_|$)|(api|private|access|secret)_?key|card_?number|(^|_)(pwd|salt|t?otp|ssn|cvv)(_|$)`)
@@ -90,6 +152,25 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 	note("Left out, because the slot does not send these generated columns", r.Names(func(a catalog.Attribute) bool { return a.Unsent }))
 	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && !isSecret(a) })
 	t.Keys["columns"], t.Keys["geometry"] = append([]string{}, columns...), geometry
-	_, err = r.Shape(ctx, conn, columns, key, geometry)
-	return t, err
+	if _, err = r.Shape(ctx, conn, columns, key, geometry); err != nil {
+		return t, err
+	}
+	t.Key = key
+	t.foreseeIdentity(r, geometry != config.NoGeometry || isBefore18(conn) && r.NotFull == "")
+	return t, nil
+}
+
+// foreseeIdentity records what the SQL of init --sql will do with the table's replica identity.
+func (t *Table) foreseeIdentity(r *catalog.Relation, needsFull bool) {
+	t.Full = needsFull || r.Parts[0].Full
+	t.GetsFull = t.Full && slices.ContainsFunc(r.Parts, func(p catalog.Part) bool { return !p.Full })
+	if t.Full || slices.ContainsFunc(r.Parts, func(p catalog.Part) bool { return p.Full || !slices.Equal(p.Identity, t.Key) }) {
+		t.conflict = r.NotFull
+	}
+}
+
+func isBefore18(conn *pgx.Conn) bool {
+	var major int
+	_, _ = fmt.Sscanf(conn.PgConn().ParameterStatus("server_version"), "%d", &major) // as in 17.4 or 18beta1
+	return major < 18
 }
