@@ -178,6 +178,9 @@ func Keys() []Key {
 			"The columns to publish as `properties`. Required, so that a new column is never published by accident. `[name, {owner: owner_name}]` " +
 			"publishes the column `owner_name` as `owner`."},
 		{Path: "tables[].key", Default: "[]", Doc: "The columns that identify a row: unique and NOT NULL. Default: the primary key."},
+		{Path: "tables[].only", Default: "{}", Doc: "" +
+			"Publish only the rows with these values, such as `{state: [listed, sold]}`. `{deleted_at: null}` selects NULL. A row that enters the " +
+			"filter is `created`, and one that leaves it is `removed`. A column outside the key needs `REPLICA IDENTITY FULL`."},
 		{Path: "tables[].geometry", Doc: "The geometry or geography column by which rows are routed, or `none`. Default: the only one, if the table has one."},
 		{Path: "tables[].collection", Doc: "The aggregate type. Default: the table's name without its schema."},
 		{Path: "tables[].stream", Doc: "The stream that the changes are published to. Default: the only stream, if there is just one."},

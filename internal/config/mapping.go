@@ -88,7 +88,7 @@ func yamlField(f event.Field) *yaml.Node {
 	return yamlValue(reflect.ValueOf(group), false)
 }
 
-// setEntries sets outboxes[].only or outboxes[].headers, whose keys the user chooses.
+// setEntries sets outboxes[].only, tables[].only or outboxes[].headers, whose keys the user chooses.
 func (l *loader) setEntries(path string, field reflect.Value) {
 	group, _ := l.values[path].raw.(map[string]any)
 	if len(group) > 0 {
@@ -116,8 +116,8 @@ func (l *loader) setEntries(path string, field reflect.Value) {
 	}
 }
 
-// onlyPath matches the values of outboxes[].only.
-var onlyPath = regexp.MustCompile(`^outboxes\[\d+\]\.only\.`)
+// onlyPath matches the values of outboxes[].only and tables[].only.
+var onlyPath = regexp.MustCompile(`^(outboxes|tables)\[\d+\]\.only\.`)
 
 // withNulls returns a value, or a list of values, with event.Null for null.
 func withNulls(raw any) any {

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,18 +18,19 @@ const NoGeometry = "none"
 
 // Table is a table whose changes are published from the WAL.
 type Table struct {
-	Table        string   `key:"table"`    // schema.table
-	Columns      []string `key:"columns"`  // as the table names them
-	Key          []string `key:"key"`      // empty: the primary key
-	Geometry     string   `key:"geometry"` // a column or NoGeometry; "": the only geometry column, if any
-	Collection   string   `key:"collection"`
-	Stream       string   `key:"stream"`
-	Subject      string   `key:"subject"` // "": the default, which depends on the geometry
-	Format       string   `key:"format"`
-	H3Resolution int      `key:"h3_resolution"`
-	H3Point      string   `key:"h3_point"`
-	AssumeSRID   int      `key:"assume_srid"`
-	Tiles        Tiles    `key:"tiles"`
+	Table        string              `key:"table"`   // schema.table
+	Columns      []string            `key:"columns"` // as the table names them
+	Key          []string            `key:"key"`     // empty: the primary key
+	Only         map[string][]string `key:"only"`
+	Geometry     string              `key:"geometry"` // a column or NoGeometry; "": the only geometry column, if any
+	Collection   string              `key:"collection"`
+	Stream       string              `key:"stream"`
+	Subject      string              `key:"subject"` // "": the default, which depends on the geometry
+	Format       string              `key:"format"`
+	H3Resolution int                 `key:"h3_resolution"`
+	H3Point      string              `key:"h3_point"`
+	AssumeSRID   int                 `key:"assume_srid"`
+	Tiles        Tiles               `key:"tiles"`
 
 	names map[string]string // see PublishedName
 
@@ -55,13 +57,27 @@ func (t Table) Outbox(hasGeometry bool) Outbox {
 	return o
 }
 
-// Routing returns a digest of the settings that decide where the table's rows go, and what their messages say.
+// Routing returns a digest of the settings that decide which of the table's rows go where, and what their messages say.
 func (t Table) Routing(hasGeometry bool) string {
 	t.token = "" // it changes only the wildcards
 	o := t.Outbox(hasGeometry)
-	settings, _ := json.Marshal([]any{o.Stream, o.Subject, o.Format, o.Feature.Collection, o.H3Resolution, o.H3Point, o.Tiles, o.Feature.AssumeSRID}) //nolint:errchkjson // plain data
+	all := []any{o.Stream, o.Subject, o.Format, o.Feature.Collection, o.H3Resolution, o.H3Point, o.Tiles, o.Feature.AssumeSRID}
+	for _, column := range slices.Sorted(maps.Keys(t.Only)) { // without a filter, the digest is that of earlier releases
+		all = append(all, column, slices.Compact(slices.Sorted(slices.Values(t.Only[column]))))
+	}
+	settings, _ := json.Marshal(all) //nolint:errchkjson // plain data
 	sum := sha256.Sum256(settings)
 	return hex.EncodeToString(sum[:8])
+}
+
+// FiltersOutsideKey reports whether Only names a column that key lacks. The table then needs REPLICA IDENTITY FULL.
+func (t Table) FiltersOutsideKey(key []string) bool {
+	for column := range t.Only {
+		if !slices.Contains(key, column) {
+			return true
+		}
+	}
+	return false
 }
 
 // Outboxes returns the one or two results of Outbox that the configuration allows, kind feature first. The catalog decides between two.

@@ -15,6 +15,8 @@ func TestTablesAreChecked(t *testing.T) {
 		piers + "}]\nstreams: [{name: S, subjects: [table.>]}]": "",
 		"tables: [{table: public.piers, columns: []}]":          "",
 		"tables: [{table: public.piers}]":                       "tables[0].columns",
+		piers + ", only: {state: [a, null]}}]":                  "",
+		piers + ", only: {state: a, b}}]":                       "has no value",
 		piers + ", key: [a, a]}]":                               "names a column twice",
 		piers + ", geometry: none, subject: 'a.{h3}'}]":         "is not a valid subject",
 		piers + ", h3_resolution: 16}]":                         "tables[0].h3_resolution",
@@ -31,5 +33,31 @@ func TestTablesAreChecked(t *testing.T) {
 		case err == nil && (len(c.Outboxes) > 0 || c.Slot.TablesPublication != "tidegate_tables" || c.Tables[0].Collection != "piers"):
 			t.Errorf("%s: wrong defaults: %+v", text, c)
 		}
+	}
+}
+
+// A table is copied when its digest changes, so one without a filter must keep that of 0.3.0.
+func TestRoutingChangesOnlyWithTheFilter(t *testing.T) {
+	routing := func(only string) string {
+		text := "tables: [{table: public.piers, columns: [name]" + only + "}]"
+		c, _, err := config.Load(config.Options{Text: text, Environ: []string{"TIDEGATE_POSTGRES_URL=postgres://localhost/app"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.Tables[0].Routing(false) + " " + c.Tables[0].Routing(true)
+	}
+	if want := "1a14c6ff3f5a87a2 81750a68634ec62b"; routing("") != want || routing(", only: {}") != want {
+		t.Errorf("without a filter: %s, want %s", routing(""), want)
+	}
+	if routing(", only: {a: [x, y], b: 1}") != routing(", only: {b: [1], a: [y, x, y]}") {
+		t.Error("the order of a filter changes the digest")
+	}
+	seen := map[string]string{}
+	for _, only := range []string{"", "a: x", "b: x", "a: [x, b]", "a: x, b: x", "a: null", "a: 'null'", "a: ''"} {
+		digest := routing(", only: {" + only + "}")
+		if other, has := seen[digest]; has {
+			t.Errorf("{%s} has the digest of {%s}", only, other)
+		}
+		seen[digest] = only
 	}
 }
