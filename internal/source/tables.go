@@ -49,7 +49,7 @@ func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.T
 	for _, other := range s.Config.Tables {
 		others = append(others, other.Table)
 	}
-	shape, err := catalog.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), others...)
+	shape, err := catalog.ReadShape(ctx, q, t.Table, t.Columns, t.Key, cmp.Or(t.Geometry, s.Outbox(t.Table).geometry), t.Only, others...)
 	if err != nil {
 		return nil, err
 	}

@@ -88,6 +88,8 @@ func (x *explaining) readKey(ctx context.Context, geometry string) error {
 	}
 	if err == nil && len(chunk.Rows) > 0 {
 		x.out.InTable, x.out.ID = true, string(shape.AppendKey(nil, chunk.Rows[0]))
+	} else if err == nil && len(shape.Only) > 0 {
+		x.out.Notes = append(x.out.Notes, "only the rows that tables[].only selects were searched")
 	}
 	return err
 }

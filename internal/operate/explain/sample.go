@@ -12,7 +12,7 @@ import (
 )
 
 // sample builds the message that a copy makes of any one row of a published table, which need not be set up yet. It returns nil if the
-// table is empty.
+// table has no row that its filter selects.
 func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 	c := x.outbox.Changes
 	relation, err := catalog.ReadRelation(ctx, x.sql, c.Table)
@@ -20,6 +20,9 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 		return nil, err
 	}
 	shape, err := relation.Shape(ctx, x.sql, c.Columns, c.Key, c.Geometry)
+	if err == nil {
+		err = relation.Filter(ctx, x.sql, shape, c.Only)
+	}
 	if err == nil {
 		err = x.Source.SetShape(x.outbox, shape)
 	}
@@ -36,7 +39,8 @@ func (x *explaining) sample(ctx context.Context) (*Explanation, error) {
 		columns[i] = outboxsql.Column(column.Name)
 	}
 	var r *inflight.Row
-	err = outboxsql.Rows(ctx, tx, "SELECT "+strings.Join(columns, ", ")+" FROM "+outboxsql.Quote(c.Table)+" AS t LIMIT 1", nil, func(row decoder.Tuple) error {
+	query := "SELECT " + strings.Join(columns, ", ") + " FROM " + outboxsql.Quote(c.Table) + " AS t WHERE " + catalog.Selected(shape) + " LIMIT 1"
+	err = outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
 		change := changes.Change{Action: changes.Existing, Key: shape.AppendKey(nil, row), New: row}
 		r = new(inflight.Pool).Row(inflight.ChangeRecord(x.outbox, change, inflight.Origin{Run: "RUN"}))
 		return nil

@@ -16,7 +16,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// ChunkQuery selects the next rows of a published table, in the order of its key. Only PostgreSQL compares keys.
+// ChunkQuery selects the next rows of a published table, in the order of its key. Only PostgreSQL compares keys. Rows outside the
+// filter are treated as absent, so not even their keys are returned.
 type ChunkQuery struct {
 	Shape       *changes.Shape
 	After, Upto []string   // the keys between which to read; nil: no bound
@@ -35,7 +36,7 @@ type Chunk struct {
 	Last     []string // the last key that was scanned
 	More     bool     // a limit was reached
 	Greatest []string // the table's last key, if the query has no Upto
-	Estimate int64    // of the table's rows
+	Estimate int64    // of the table's rows; 0 with a filter
 
 	Xmax    uint64   // the snapshot sees no transaction from this one on
 	Running []uint64 // nor these
@@ -101,13 +102,16 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	if len(types) != len(names) {
 		return errors.New("it was replaced, or has lost a column of its key")
 	}
+	if len(s.Only) > 0 {
+		c.Estimate = 0
+	}
 	from := outboxsql.Quote(s.Name) + " AS t"
 	if !partitioned {
 		from = "ONLY " + from
 	}
 	key, descending := outboxsql.List(names, outboxsql.Column), outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
 	if q.Upto == nil {
-		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
+		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" WHERE "+Selected(s)+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
 			for _, v := range row {
 				c.Greatest = append(c.Greatest, string(v.Data))
 			}
@@ -129,7 +133,7 @@ func (q *ChunkQuery) scan(from, key string, types []string, postgis string) stri
 		}
 		return "(" + strings.Join(typed, ", ") + ")"
 	}
-	where := "true"
+	where := Selected(q.Shape)
 	if q.After != nil {
 		where += " AND (" + key + ") > " + literal(q.After)
 	}

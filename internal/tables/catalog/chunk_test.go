@@ -14,7 +14,7 @@ import (
 func chunkedKeys(t *testing.T, conn *pgx.Conn, q catalog.ChunkQuery) (ids string, keys [][]string) {
 	t.Helper()
 	var err error
-	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
+	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, "", nil); err != nil {
 		t.Fatal(err)
 	}
 	for more := true; more; {

@@ -43,7 +43,7 @@ func readCounted(t *testing.T, url string, q catalog.ChunkQuery) (*catalog.Chunk
 		t.Fatal(err)
 	}
 	defer conn.Close(t.Context())
-	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, ""); err != nil {
+	if q.Shape, err = catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, "", nil); err != nil {
 		t.Fatal(err)
 	}
 	before := counted.received

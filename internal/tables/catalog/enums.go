@@ -35,9 +35,14 @@ func ReadEnums(ctx context.Context, conn *pgx.Conn, shape *changes.Shape) ([]cha
 	return enums, nil
 }
 
+// columnNames returns the columns that are published or filtered. One that is both appears twice.
 func columnNames(shape *changes.Shape) []string {
-	names := make([]string, len(shape.Columns))
-	for i, c := range shape.Columns {
+	return append(namesOf(shape.Columns), namesOf(shape.Filtered())...)
+}
+
+func namesOf(columns []changes.Column) []string {
+	names := make([]string, len(columns))
+	for i, c := range columns {
 		names[i] = c.Name
 	}
 	return names

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 
@@ -81,9 +82,10 @@ func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, pu
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
-	content, err := json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
+	columns := slices.Concat(shape.Columns, shape.Filtered())
+	content, err := json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
 	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
-	content, _ = json.Marshal([]any{shape.Columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
+	content, _ = json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
 	pub, quoted := pgquote.Idents(publication), outboxsql.Quote(shape.Name)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted

@@ -16,7 +16,7 @@ func TestSignatureShowsTheChangesThatAreNotStreamed(t *testing.T) {
 		CREATE PUBLICATION pub FOR TABLE t WITH (publish_via_partition_root = true)`)
 	conn := testkit.Connect(t, url)
 	read := func() changes.Signature {
-		shape, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"s", "p"}, nil, "")
+		shape, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"s", "p"}, nil, "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,7 +21,9 @@ import (
 //
 // On PostgreSQL 18 and later, the publication must have publish_generated_columns = stored. Without it, UPDATE fails on a table with
 // REPLICA IDENTITY FULL and a generated column.
-func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, key []string, geometry string, others ...string) (*changes.Shape, error) {
+func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, key []string, geometry string, only map[string][]string,
+	others ...string,
+) (*changes.Shape, error) {
 	r, err := ReadRelation(ctx, q, name)
 	if errors.Is(err, outboxsql.ErrMissing) {
 		return nil, &slot.RefusedError{Check: "table " + name, Seen: "it does not exist", Fix: "create it, or correct tables[].table", Err: outboxsql.ErrMissing}
@@ -36,6 +38,9 @@ func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, k
 		return nil, err
 	}
 	s, err := r.Shape(ctx, q, columns, key, geometry)
+	if err == nil {
+		err = r.Filter(ctx, q, s, only)
+	}
 	if err == nil {
 		err = cmp.Or(r.checkIdentity(s), r.checkAccess(s))
 	}
@@ -69,7 +74,7 @@ func (r *Relation) findEmpty(ctx context.Context, q outboxsql.Querier) error {
 	return nil
 }
 
-// Shape is ReadShape without the checks of replica identity and privileges.
+// Shape is ReadShape without the filter, and without the checks of replica identity and privileges.
 func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key []string, geometry string) (*changes.Shape, error) {
 	if len(key) == 0 && len(r.Keys) > 0 && r.Keys[0].Primary {
 		key = r.Keys[0].Columns
@@ -222,6 +227,8 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 			seen = "the replica identity of " + p.Name + " does not include the key"
 		case s.Geometry >= 0:
 			seen = p.Name + " has a geometry and not REPLICA IDENTITY FULL, so a deleted row has no place"
+		case s.NeedsOldRow() && (r.Parts[0].Kind == "p" || !covers(p.Identity, namesOf(s.Filtered()))): // the stream describes partitions like their table
+			seen = p.Name + " is filtered by a column outside its key and lacks REPLICA IDENTITY FULL, so a row that leaves the filter goes unnoticed"
 		}
 	}
 	switch {
@@ -246,9 +253,9 @@ func (r *Relation) FullSQL() string {
 
 func (r *Relation) checkAccess(s *changes.Shape) error {
 	schema, _, _ := strings.Cut(r.Name, ".")
-	for _, c := range s.Columns {
-		if !r.Column(c.Name).Readable {
-			return r.refuse("role "+r.Role+" may not read column "+c.Name,
+	for _, name := range columnNames(s) {
+		if !r.Column(name).Readable {
+			return r.refuse("role "+r.Role+" may not read column "+name,
 				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
 		}
 	}

@@ -20,9 +20,11 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		row    = "INSERT INTO @ VALUES (7); "
 		layer  = plain + "ALTER TABLE @ ADD geom geometry; "
 	)
+	only := map[string][]string{"state": {"listed"}}
 	conn := testkit.Connect(t, testkit.SharedPostgres(t).Database(t))
 	for _, c := range []struct {
 		sql, key, geometry, seen string
+		only                     map[string][]string
 		advice                   bool // the fix is no SQL
 	}{
 		{sql: "CREATE TABLE @ (id int, name text)", seen: "no primary key"},
@@ -42,6 +44,12 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{sql: plain + "CREATE TABLE child () INHERITS (@)", seen: "child inherits"},
 		{sql: plain + "REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id) ON @ TO shape_reader", seen: "may not read column name"},
 		{sql: plain + "ALTER TABLE @ ENABLE ROW LEVEL SECURITY", seen: "row security"},
+		{sql: plain + "ALTER TABLE @ ADD state text", only: only, seen: "is filtered by a column outside its key"},
+		{sql: parted + part + row + "ALTER TABLE @ ADD state text, REPLICA IDENTITY FULL", only: only, seen: "part is filtered by"},
+		{sql: plain + "ALTER TABLE @ ADD state text, REPLICA IDENTITY FULL; REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id, name) ON @ TO shape_reader",
+			only: only, seen: "may not read column state"},
+		{sql: plain, only: only, seen: "no column state", advice: true},
+		{sql: plain + "ALTER TABLE @ ADD state int", only: only, seen: "state cannot be compared", advice: true},
 		{seen: "does not exist", advice: true},
 		{sql: "CREATE VIEW @ AS SELECT 1 AS id", seen: "is a view", advice: true},
 		{sql: "CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w; CREATE FOREIGN TABLE @ () SERVER s", seen: "foreign table", advice: true},
@@ -62,7 +70,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			}
 			read := func() error {
 				exec("SET LOCAL ROLE shape_reader")
-				_, err := catalog.ReadShape(t.Context(), conn, "public.Pier's %s", []string{"name"}, strings.Fields(c.key), c.geometry, "public.root")
+				_, err := catalog.ReadShape(t.Context(), conn, "public.Pier's %s", []string{"name"}, strings.Fields(c.key), c.geometry, c.only, "public.root")
 				return err
 			}
 			defer exec("ROLLBACK")
@@ -88,7 +96,7 @@ func TestShapeListsEachColumnOnce(t *testing.T) {
 	testkit.Exec(t, url, `CREATE DOMAIN place AS geometry(Point, 3857);
 		CREATE TABLE t (a int, b int, hidden text, name text, at place, loose geometry(Point), PRIMARY KEY (b, a)); ALTER TABLE t REPLICA IDENTITY FULL`)
 	conn := testkit.Connect(t, url)
-	s, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"name", "a"}, nil, "at")
+	s, err := catalog.ReadShape(t.Context(), conn, "public.t", []string{"name", "a"}, nil, "at", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,12 +13,13 @@ import (
 type Shape struct {
 	Name           string // "schema.table"
 	OID            uint32
-	Columns        []Column // the key, the published columns and the geometry, each once
-	Key, Published []int    // indexes in Columns
-	Geometry       int      // index in Columns; -1: none
-	Full           bool     // REPLICA IDENTITY FULL, also in every partition
-	Unfit          bool     // a partition may be fit only while it is empty
-	Parts          []uint32 // the OIDs of the table and its partitions
+	Columns        []Column    // the key, the published columns and the geometry, each once
+	Key, Published []int       // indexes in Columns
+	Geometry       int         // index in Columns; -1: none
+	Only           []Condition // the row filter, sorted by column
+	Full           bool        // REPLICA IDENTITY FULL, also in every partition
+	Unfit          bool        // a partition may be fit only while it is empty
+	Parts          []uint32    // the OIDs of the table and its partitions
 }
 
 // Column is a column of a Shape. Its JSON is part of Signature.Content, so a new field must be omitted while it is empty.
@@ -61,7 +62,7 @@ type Change struct {
 	// New and Old are in the order of Shape.Columns, with decoder.ValueUnchanged where a value is unknown. Removed has only Old.
 	// Created and Existing have only New.
 	New, Old decoder.Tuple
-	// NeedsCopy means that the row has a new key and lacks a value, which no consumer knows under that key.
+	// NeedsCopy means that the row has a new key, or has entered the filter, and lacks a value, which no consumer knows under that key.
 	NeedsCopy bool
 	// TooLarge is why values were left unread, or nil. Such a change is parked with its key.
 	TooLarge error

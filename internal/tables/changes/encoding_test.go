@@ -33,7 +33,7 @@ func TestKeysSurviveTheCheckpointOrTheCopyIsRepeated(t *testing.T) {
 func TestLabelsThatAreNotUTF8AreToldApart(t *testing.T) {
 	shape := &Shape{Columns: []Column{{Name: "one"}, {Name: "many", Type: pgjson.Type{Kind: pgjson.Array, Element: &pgjson.Type{}}}}}
 	labels := []string{"Gr\xf6\xdfe"}
-	f := NewLabelFinder(shape, []Enum{{Column: "one", Labels: labels}, {Column: "many", Labels: labels}})
+	f := NewLabelFinder(shape.Columns, []Enum{{Column: "one", Labels: labels}, {Column: "many", Labels: labels}})
 	for label, want := range map[string]int{"Gr\xf6\xdfe": 0, "Gr\xfc\xdfe": 1} {
 		row := decoder.Tuple{{Kind: decoder.ValueText, Data: []byte(label)}, {Kind: decoder.ValueText, Data: []byte("{Gr\xf6\xdfe}")}}
 		if got := f.Find(row); len(got) != want {

@@ -41,20 +41,20 @@ func digestsOf(enums []Enum) map[string]bool {
 
 // LabelFinder finds the labels in streamed rows that the enums did not have when the session began.
 type LabelFinder struct {
-	shape  *Shape
-	enums  []Enum
-	at     []int             // for each of enums its index in Shape.Columns
-	known  map[string]bool   // digests
-	values []map[string]bool // for each of enums some values that have no new label
+	columns []Column
+	enums   []Enum
+	at      []int             // for each of enums its index in columns, or -1
+	known   map[string]bool   // digests
+	values  []map[string]bool // for each of enums some values that have no new label
 }
 
 const maxKnownValues, maxKnownBytes = 1024, 256
 
-// NewLabelFinder returns a finder for the enums of a shape.
-func NewLabelFinder(s *Shape, enums []Enum) *LabelFinder {
-	f := &LabelFinder{shape: s, enums: enums, known: digestsOf(enums)}
+// NewLabelFinder returns a finder for rows of some columns. It ignores the enums of other columns.
+func NewLabelFinder(columns []Column, enums []Enum) *LabelFinder {
+	f := &LabelFinder{columns: columns, enums: enums, known: digestsOf(enums)}
 	for _, e := range enums {
-		f.at = append(f.at, slices.IndexFunc(s.Columns, func(c Column) bool { return c.Name == e.Column }))
+		f.at = append(f.at, slices.IndexFunc(columns, func(c Column) bool { return c.Name == e.Column }))
 		f.values = append(f.values, map[string]bool{})
 	}
 	return f
@@ -63,11 +63,11 @@ func NewLabelFinder(s *Shape, enums []Enum) *LabelFinder {
 // Find returns the digests of the labels in a row that it has not met before. The row may be nil.
 func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
 	for n, i := range f.at {
-		if row == nil || row[i].Kind != decoder.ValueText || f.values[n][string(row[i].Data)] {
+		if row == nil || i < 0 || row[i].Kind != decoder.ValueText || f.values[n][string(row[i].Data)] {
 			continue
 		}
 		var value any = string(row[i].Data)
-		if t := f.shape.Columns[i].Type; t.Kind != pgjson.Text {
+		if t := f.columns[i].Type; t.Kind != pgjson.Text {
 			_ = json.Unmarshal(t.Append(nil, row[i].Data), &value) // otherwise the text is an unknown label, and the table is copied
 		}
 		for _, label := range labelsIn(value, f.enums[n].Path) {

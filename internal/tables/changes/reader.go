@@ -15,10 +15,14 @@ type Reader struct {
 	Differs bool
 	// Partial is set by the caller if some partition lacks REPLICA IDENTITY FULL. PostgreSQL then marks old rows as whole that have only a key.
 	Partial bool
+	// Undecided reports whether the last message lacked a value that the filter needs. It has no changes then, and only a copy can tell
+	// whether consumers should have its row.
+	Undecided bool
 
 	shape   *Shape
 	columns []Column
-	at      []int // for each column its index in the relation; -1: missing
+	at      []int   // for each column its index in the relation; -1: missing
+	filter  *filter // nil if the Shape has none
 
 	now, old    decoder.Tuple
 	key, oldKey []byte
@@ -29,6 +33,7 @@ type Reader struct {
 func (s *Shape) Bind(rel *decoder.Relation) (*Reader, error) {
 	n := len(s.Columns)
 	r := &Reader{shape: s, columns: slices.Clone(s.Columns), at: make([]int, n), now: make(decoder.Tuple, n), old: make(decoder.Tuple, n)}
+	r.filter = s.bindFilter(rel)
 	// A partitioned table may leave the replica identity to its partitions.
 	hasIdentity := slices.ContainsFunc(rel.Columns, func(c decoder.Column) bool { return c.Key })
 	for i, want := range s.Columns {
@@ -45,33 +50,56 @@ func (s *Shape) Bind(rel *decoder.Relation) (*Reader, error) {
 	return r, nil
 }
 
-// Wanted returns the indexes in the relation of the columns that are read, and of the key's.
+// Wanted returns the indexes in the relation of the columns that are read, and of the key's. -1 stands for a missing column, or for
+// a column of the filter that has another type.
 func (r *Reader) Wanted() (columns, key []int) {
 	for _, i := range r.shape.Key {
 		key = append(key, r.at[i])
 	}
+	if r.filter != nil {
+		return slices.Concat(r.at, r.filter.at), key
+	}
 	return r.at, key
 }
 
+// Filtered returns the new values of Shape.Filtered in the last message, also of a row outside the filter. It is nil without a filter.
+func (r *Reader) Filtered() decoder.Tuple {
+	if r.filter == nil {
+		return nil
+	}
+	return r.filter.now
+}
+
 // Read returns the changes of an insert, update, delete or truncate: none if nothing published has changed, and Removed and Created if the
-// key has. Change i takes the message's position i. They alias m, and are valid until the next call.
+// key has. A row that enters the filter is Created, and one that leaves it is Removed. Change i takes the message's position i. They alias
+// m, and are valid until the next call.
 func (r *Reader) Read(m *decoder.Message) []Change { return r.ReadPart(m, nil) }
 
 // ReadPart is Read for a message in which, unless tooLarge is nil, values that were too large are replaced by decoder.ValueUnchanged.
 func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	r.out = r.out[:0]
 	full := m.OldKind == decoder.OldFull && !r.Partial
+	was, is := inside, inside
+	if r.filter != nil {
+		was, is = r.filter.sides(m, full, tooLarge == nil)
+		if r.Undecided = was == undecided || is == undecided; r.Undecided || was == outside && is == outside {
+			return nil
+		}
+	}
 	switch m.Kind {
 	case decoder.KindInsert:
-		r.pick(r.now, m.New, true)
+		pick(r.now, r.at, m.New, true)
 		r.key = r.shape.AppendKey(r.key[:0], r.now)
 		r.out = append(r.out, Change{Action: Created, Key: r.key, New: r.now})
 	case decoder.KindDelete:
-		r.pick(r.old, m.Old, full)
+		pick(r.old, r.at, m.Old, full)
 		r.key = r.shape.AppendKey(r.key[:0], r.old)
 		r.out = append(r.out, Change{Action: Removed, Key: r.key, Old: r.old})
 	case decoder.KindUpdate:
-		r.update(m, full, tooLarge == nil)
+		r.update(m, full, tooLarge == nil, was, is)
+		if was == outside && !slices.ContainsFunc(r.now, unknown) || is == outside && !slices.ContainsFunc(r.old, unknown) {
+			tooLarge = nil // only the row outside the filter was
+		}
 	case decoder.KindTruncate:
 		r.out = append(r.out, Change{Action: Truncated})
 	}
@@ -81,9 +109,9 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	return r.out
 }
 
-// pick fills dst from a row of the relation. Unless the row is whole, NULL stands for a value that was not sent.
-func (r *Reader) pick(dst, row decoder.Tuple, whole bool) {
-	for i, at := range r.at {
+// pick fills dst from some columns of a row. Unless the row is whole, NULL stands for a value that was not sent.
+func pick(dst decoder.Tuple, columns []int, row decoder.Tuple, whole bool) {
+	for i, at := range columns {
 		if at < 0 || at >= len(row) || !whole && row[at].Kind == decoder.ValueNull {
 			dst[i] = decoder.Value{Kind: decoder.ValueUnchanged}
 		} else {
@@ -92,12 +120,12 @@ func (r *Reader) pick(dst, row decoder.Tuple, whole bool) {
 	}
 }
 
-func (r *Reader) update(m *decoder.Message, full, complete bool) {
-	r.pick(r.now, m.New, true)
+func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
+	pick(r.now, r.at, m.New, true)
 	if m.OldKind == decoder.OldNone {
-		r.pick(r.old, nil, false)
+		pick(r.old, r.at, nil, false)
 	} else {
-		r.pick(r.old, m.Old, full)
+		pick(r.old, r.at, m.Old, full)
 	}
 	for _, i := range r.shape.Key {
 		if unknown(r.old[i]) {
@@ -113,9 +141,13 @@ func (r *Reader) update(m *decoder.Message, full, complete bool) {
 	}
 	r.key, r.oldKey = r.shape.AppendKey(r.key[:0], r.now), r.shape.AppendKey(r.oldKey[:0], r.old)
 	switch {
-	case !bytes.Equal(r.key, r.oldKey):
-		r.out = append(r.out, Change{Action: Removed, Key: r.oldKey, Old: r.old},
-			Change{Action: Created, Key: r.key, New: r.now, NeedsCopy: complete && slices.ContainsFunc(r.now, unknown)})
+	case was != is || !bytes.Equal(r.key, r.oldKey):
+		if was == inside {
+			r.out = append(r.out, Change{Action: Removed, Key: r.oldKey, Old: r.old})
+		}
+		if is == inside {
+			r.out = append(r.out, Change{Action: Created, Key: r.key, New: r.now, NeedsCopy: complete && slices.ContainsFunc(r.now, unknown)})
+		}
 	case !same:
 		r.out = append(r.out, Change{Action: Changed, Key: r.key, New: r.now, Old: r.old})
 	}

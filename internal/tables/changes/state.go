@@ -101,7 +101,7 @@ func (s Signature) Drift(now Signature) string {
 	case !listed && s.Content != now.Content:
 		return "its published columns, key or partitions have changed"
 	case s.Routing != "" && s.Routing != now.Routing:
-		return "its stream, subject, format or place is configured differently"
+		return "its stream, subject, format, place or filter is configured differently"
 	case s.Columns != now.Columns && s.File != now.File:
 		return "a published column was rewritten"
 	case !strings.HasPrefix(now.Labels, s.Labels):

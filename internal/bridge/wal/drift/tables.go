@@ -187,7 +187,7 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	if in.Seen != "" {
 		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 	}
-	if unfit := shape.Geometry >= 0 && !shape.Full; unfit != m.warned {
+	if unfit := shape.NeedsOldRow() && !shape.Full && len(shape.Parts) > 1; unfit != m.warned {
 		if m.warned = unfit; unfit {
 			w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
 				"hint", "run the SQL of tidegate init --sql")

@@ -26,8 +26,10 @@ type parkedChanges struct {
 	read   uint64 // messages that next has returned
 }
 
-func newParkedChanges(t *testing.T, setUp string) *parkedChanges {
+// newParkedChanges sets up the table. An entry replaces the settings of the table.
+func newParkedChanges(t *testing.T, setUp string, entry ...string) *parkedChanges {
 	t.Helper()
+	entry = append(entry, "columns: [name]")
 	e := &parkedChanges{Parking: env.NewParking(t, testkit.SharedPostgres(t).Database(t), testkit.NATS(t))}
 	testkit.Exec(t, e.URL, setUp)
 	e.Config = inprocess.Load(t, `
@@ -38,7 +40,7 @@ http: {listen: "127.0.0.1:0"}
 slot: {name: {{.Slot}}, snapshot: publish}
 publish: {max_row: 4KiB}
 streams: [{name: OUTBOX}]
-tables: [{table: public.piers, columns: [name]}]
+tables: [{table: public.piers, `+entry[0]+`}]
 `, map[string]string{"PG": e.URL, "NATS": e.NATS.URL(), "Slot": testkit.Value[string](t, e.URL, "SELECT current_database()::text")})
 	return e
 }

@@ -19,13 +19,14 @@ type tableInput struct {
 	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
 	until   atomic.Uint64  // unless 0, the LSN from which the table is suspended
 
-	listed    bool        // the ledger lists its partitions
-	covered   decoder.LSN // a full copy follows the commits before it
-	labels    *changes.LabelFinder
-	described map[uint32]bool // the partitions that the stream has described
-	partial   map[uint32]bool // those without REPLICA IDENTITY FULL
-	mu        sync.Mutex
-	notes     []changes.Note // for the loop
+	listed       bool        // the ledger lists its partitions
+	covered      decoder.LSN // a full copy follows the commits before it
+	labels       *changes.LabelFinder
+	filterLabels *changes.LabelFinder // in the columns of the filter, also of rows outside it
+	described    map[uint32]bool      // the partitions that the stream has described
+	partial      map[uint32]bool      // those without REPLICA IDENTITY FULL
+	mu           sync.Mutex
+	notes        []changes.Note // for the loop
 
 	relation *decoder.Relation
 	reader   *changes.Reader // of relation; nil if that has another name, lacks a column, or does not identify rows
@@ -38,7 +39,7 @@ func (t *tableInput) bind(rel *decoder.Relation) {
 			t.reader, _ = t.outbox.Shape.Bind(rel)
 		}
 		if t.reader != nil {
-			if at, _ := t.reader.Wanted(); slices.Contains(at, -1) { // its messages would call the missing column unchanged
+			if at, _ := t.reader.Wanted(); slices.Contains(at, -1) { // its messages would call the missing column unchanged, or be filtered by guess
 				t.reader = nil
 			}
 		}
@@ -71,6 +72,12 @@ func (t *tableInput) note(n changes.Note) {
 	t.notes = append(t.notes, n)
 }
 
+func (t *tableInput) noteLabels(f *changes.LabelFinder, row decoder.Tuple) {
+	for _, label := range f.Find(row) {
+		t.note(changes.Note{Label: label})
+	}
+}
+
 func (t *tableInput) takeNotes() (notes []changes.Note) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,7 +106,7 @@ func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 		delete(t.partial, part.OID)
 	}
 	_, lacksKey := t.outbox.Shape.Bind(part)
-	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.Geometry >= 0) && !s.isCovered(t) { // it was unfit then, even if it is fixed by now
+	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.NeedsOldRow()) && !s.isCovered(t) { // it was unfit then, even if it is fixed by now
 		t.suspend(s.at.Commit)
 	}
 	if t.listed {
@@ -143,11 +150,15 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	}
 	t.reader.Partial = len(t.partial) > 0
 	all := t.reader.ReadPart(m, tooLarge)
+	if !covered {
+		if t.reader.Undecided { // to park it would store a key that may be outside the filter
+			t.suspend(s.at.Commit)
+		}
+		t.noteLabels(t.filterLabels, t.reader.Filtered())
+	}
 	for i := range all {
 		if !covered && !t.reader.Differs {
-			for _, label := range t.labels.Find(all[i].New) {
-				t.note(changes.Note{Label: label})
-			}
+			t.noteLabels(t.labels, all[i].New)
 		}
 		if origin.Position.Compare(s.storedUpTo) <= 0 {
 			s.metrics.Skipped.Inc()

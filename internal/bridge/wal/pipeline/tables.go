@@ -93,7 +93,9 @@ func (s *Session) openTables(ctx context.Context) error {
 		}
 		t, state := inputs[o.Shape.OID], s.ledger.Tables[o.Changes.Table]
 		t.outbox, t.listed, t.described, t.partial = o, state.Signature.Shape != "", map[uint32]bool{}, map[uint32]bool{}
-		if t.labels = changes.NewLabelFinder(o.Shape, s.o.Tables.Reading.Tables[o.Changes.Table].Enums); state.Wanted != "" {
+		enums := s.o.Tables.Reading.Tables[o.Changes.Table].Enums
+		t.labels, t.filterLabels = changes.NewLabelFinder(o.Shape.Columns, enums), changes.NewLabelFinder(o.Shape.Filtered(), enums)
+		if state.Wanted != "" {
 			t.covered = s.o.Tables.Reading.Began
 		}
 	}
@@ -123,6 +125,9 @@ func (s *Session) takeNotes() {
 		}
 		if misread {
 			state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
+			if len(t.outbox.Shape.Only) > 0 {
+				state.Problem += ", or with a value for tables[].only that exceeds publish.max_row"
+			}
 		}
 		if live && changed {
 			s.updateTable(t.outbox.Changes.Table, state)
