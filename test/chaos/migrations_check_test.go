@@ -36,6 +36,9 @@ func (s *migrations) awaitOutbox() {
 func (s *migrations) awaitChange(r *relation) {
 	s.t.Helper()
 	from := len(s.of(r))
+	if len(r.only) > 0 { // a migration may have left hardly a row that it selects
+		return
+	}
 	s.flows("changes of "+r.name+" are published", func() bool {
 		return slices.ContainsFunc(s.of(r)[from:], func(m *mirror.Message) bool { return m.Marker == "" && m.Action != "existing" })
 	})
@@ -80,7 +83,7 @@ func (s *migrations) difference() string {
 		out, err := s.tidegate("area", "--bbox", areaBox, "--table", "public."+r.name)
 		s.check(err)
 		messages = slices.DeleteFunc(messages, unmatched(strings.Fields(out)))
-		query += " WHERE " + r.placeSQL() + " && ST_MakeEnvelope(" + areaBox + ", 4326)"
+		query += " AND " + r.placeSQL() + " && ST_MakeEnvelope(" + areaBox + ", 4326)"
 		if d := differs(messages, inArea, mirror.Select(s.t, s.URL, query)); d != "" {
 			return "the consumer of an area of " + r.name + " " + d
 		}
@@ -111,7 +114,14 @@ func (s *migrations) published(r *relation) (query, problem string) {
 	if r.place != "" {
 		query += ", ST_AsGeoJSON(" + r.placeSQL() + ", 7)::json AS geometry"
 	}
-	return query + " FROM " + r.name, ""
+	query += " FROM " + r.name + " WHERE true"
+	for name, values := range r.only {
+		if !r.has(name) {
+			return "", "it has no column " + name
+		}
+		query += fmt.Sprintf(" AND (%s::text IN (%s) OR %[1]s IS NULL AND %[3]v)", name, strings.Join(values, ", "), slices.Contains(values, "null"))
+	}
+	return query, ""
 }
 
 func (r *relation) placeSQL() string {

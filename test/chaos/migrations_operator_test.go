@@ -104,6 +104,9 @@ func (s *migrations) follow(r *relation, text string) {
 	if strings.Contains(text, "tables[].columns") {
 		maps.DeleteFunc(r.listed, func(_, from string) bool { return !r.has(from) })
 	}
+	if strings.Contains(text, "correct tables[].only") {
+		maps.DeleteFunc(r.only, func(name string, _ []string) bool { return strings.Contains(text, "column "+name) })
+	}
 	if strings.Contains(text, "tables[].geometry") {
 		if r.geometry = r.place; r.place == "" {
 			r.geometry = "none"

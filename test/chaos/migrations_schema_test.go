@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -74,7 +75,8 @@ type relation struct {
 	listed           map[string]string // tables[].columns: the column that each property is read from
 	everListed       map[string]bool
 	key              []string
-	geometry, prefix string // prefix is the first token of the subject, unless that is the default
+	only             map[string][]string // tables[].only, as YAML
+	geometry, prefix string              // prefix is the first token of the subject, unless that is the default
 	srid, resolution int
 }
 
@@ -99,7 +101,7 @@ func (s *migrations) exec(format string, args ...any) {
 // createTables creates a plain table, a layer and a partitioned table. With even seeds, that is a layer too.
 func (s *migrations) createTables() {
 	for i, name := range []string{"plain", "layer", "parts"} {
-		r := &relation{name: name, listed: map[string]string{"origin": "origin"}, everListed: map[string]bool{}, srid: 4326, resolution: 6}
+		r := &relation{name: name, listed: map[string]string{"origin": "origin"}, everListed: map[string]bool{}, only: map[string][]string{}, srid: 4326, resolution: 6}
 		s.relations = append(s.relations, r)
 		more, by := "", [3]string{2: "PARTITION BY RANGE (id)"}[i]
 		if s.spatial && (i == 1 || i == 2 && s.seed%2 == 0) {
@@ -110,6 +112,9 @@ func (s *migrations) createTables() {
 			if !c.secret {
 				r.listed[c.name] = c.name
 			}
+		}
+		if s.random.IntN(2) == 0 {
+			r.only["kind"] = []string{"'b'", "null"}
 		}
 		s.exec("CREATE TABLE %s (id int PRIMARY KEY, origin text DEFAULT '%[1]s', code text NOT NULL DEFAULT gen_random_uuid()%s) %s", name, more, by)
 		if by == "" {
@@ -176,6 +181,11 @@ func (r *relation) entry() string {
 	}
 	slices.Sort(columns)
 	text := fmt.Sprintf("table: public.%s, stream: TABLES, columns: [%s], key: [%s]", r.name, strings.Join(columns, ", "), strings.Join(r.key, ", "))
+	var only []string
+	for _, name := range slices.Sorted(maps.Keys(r.only)) {
+		only = append(only, name+": ["+strings.Join(r.only[name], ", ")+"]")
+	}
+	text += ", only: {" + strings.Join(only, ", ") + "}"
 	last := "{aggregate_id}"
 	if r.place != "" {
 		last, text = "{h3}", text+fmt.Sprintf(", assume_srid: %d, h3_resolution: %d", r.srid, r.resolution)

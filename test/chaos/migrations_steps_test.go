@@ -29,6 +29,8 @@ var migrationSteps = map[string]func(*migrations, *relation){
 	"partition": (*migrations).maintainPartition,
 	"config":    (*migrations).changeConfiguration,
 	"routing":   (*migrations).changeRouting,
+	"filter":    (*migrations).changeFilter,
+	"filtered":  (*migrations).alterFiltered,
 	"restore":   (*migrations).restore,
 	"lock":      (*migrations).holdLock,
 	"crash":     (*migrations).detachAndCrash,
@@ -56,11 +58,14 @@ func (s *migrations) add(r *relation, c column) *column {
 	return &c
 }
 
-// some returns a column that is wanted. If there is none, it adds a listed one of a kind.
+// some returns a column that is wanted, and preferably s.target. If there is none, it adds a listed one of a kind.
 func (s *migrations) some(r *relation, kind string, wanted func(*column) bool) *column {
 	among := slices.DeleteFunc(slices.Clone(r.columns), func(c *column) bool { return !wanted(c) })
 	if len(among) == 0 {
 		return s.add(r, column{kind: kind})
+	}
+	if slices.Contains(among, s.target) {
+		return s.target
 	}
 	return pick(s.random, among...)
 }
@@ -270,6 +275,42 @@ func (s *migrations) changeRouting(r *relation) {
 		r.resolution = 6 + 7 - r.resolution
 	}
 	s.configure()
+}
+
+// changeFilter removes the filter, or filters by one more column, or by other values.
+func (s *migrations) changeFilter(r *relation) {
+	if len(r.only) > 0 && s.random.IntN(3) == 0 {
+		clear(r.only)
+		s.configure()
+		return
+	}
+	s.filter(r)
+}
+
+// filter selects some values of an enum, and may cease to list its column. With two conditions, some rows are still selected.
+func (s *migrations) filter(r *relation) *column {
+	c := s.some(r, "enum", func(c *column) bool { return c.kind == "enum" })
+	labels := testkit.Column[string](s.t, s.URL, `SELECT quote_literal(enumlabel) FROM pg_attribute JOIN pg_enum ON enumtypid = atttypid
+		WHERE attrelid = $1::text::regclass AND attname = $2 ORDER BY enumsortorder`, r.name, c.name)
+	last := labels[len(labels)-1] // the one that alterEnum renames
+	r.only[c.name] = pick(s.random, []string{last}, []string{last, "null"}, []string{labels[0], "null"}, labels)
+	if s.random.IntN(2) == 0 {
+		maps.DeleteFunc(r.listed, func(_, from string) bool { return from == c.name })
+	}
+	s.configure()
+	return c
+}
+
+// alterFiltered drops, renames or retypes a column of the filter, or alters its enum.
+func (s *migrations) alterFiltered(r *relation) {
+	s.target = s.filter(r)
+	s.startBridge()
+	s.repair() // or the copy for the new filter would hide a difference
+	if s.random.IntN(2) == 0 {
+		s.stopBridge()
+	}
+	pick(s.random, s.dropColumn, s.renameColumn, s.retypeColumn, s.alterEnum, s.alterEnum)(r)
+	s.target = nil
 }
 
 // restore dumps a table or the whole database, edits the table, and restores the dump. The outbox is not written meanwhile if it is in

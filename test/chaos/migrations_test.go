@@ -35,7 +35,8 @@ type migrations struct {
 	version   int    // PostgreSQL's major version
 	spatial   bool   // the server has PostGIS
 	relations []*relation
-	names     int // how many names were made
+	target    *column // the column that a step is to change, or nil
+	names     int     // how many names were made
 	journal   strings.Builder
 
 	process  *testkit.Process // the bridge; nil while it is stopped
