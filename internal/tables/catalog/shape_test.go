@@ -46,8 +46,10 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{sql: plain + "ALTER TABLE @ ENABLE ROW LEVEL SECURITY", seen: "row security"},
 		{sql: plain + "ALTER TABLE @ ADD state text", only: only, seen: "is filtered by a column outside its key"},
 		{sql: parted + part + row + "ALTER TABLE @ ADD state text, REPLICA IDENTITY FULL", only: only, seen: "part is filtered by"},
-		{sql: plain + "ALTER TABLE @ ADD state text, REPLICA IDENTITY FULL; REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id, name) ON @ TO shape_reader",
-			only: only, seen: "may not read column state"},
+		{
+			sql:  plain + "ALTER TABLE @ ADD state text, REPLICA IDENTITY FULL; REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id, name) ON @ TO shape_reader",
+			only: only, seen: "may not read column state",
+		},
 		{sql: plain, only: only, seen: "no column state", advice: true},
 		{sql: plain + "ALTER TABLE @ ADD state int", only: only, seen: "state cannot be compared", advice: true},
 		{seen: "does not exist", advice: true},
