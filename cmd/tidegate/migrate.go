@@ -191,7 +191,7 @@ func printMigrations(out *screen.Screen, list []migrations.Status) {
 	var table [][]string
 	pending := 0
 	for _, s := range list {
-		table = append(table, []string{fmt.Sprint(s.Version), s.Name, string(s.State), appliedAt(s), contents[s.Name]})
+		table = append(table, []string{fmt.Sprint(s.Version), s.Name, s.State, appliedAt(s), contents[s.Name]})
 		if s.State == migrations.Pending {
 			pending++
 		}

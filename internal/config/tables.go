@@ -70,16 +70,6 @@ func (t Table) Routing(hasGeometry bool) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// FiltersOutsideKey reports whether Only names a column that key lacks. The table then needs REPLICA IDENTITY FULL.
-func (t Table) FiltersOutsideKey(key []string) bool {
-	for column := range t.Only {
-		if !slices.Contains(key, column) {
-			return true
-		}
-	}
-	return false
-}
-
 // Outboxes returns the one or two results of Outbox that the configuration allows, kind feature first. The catalog decides between two.
 func (t Table) Outboxes() []Outbox {
 	layer, plain := t.Outbox(true), t.Outbox(false)

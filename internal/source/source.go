@@ -131,13 +131,13 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 		Table: c.Feature.Table, ID: c.Feature.ID, Version: c.Feature.Version, Geom: c.Feature.Geometry, AssumeSRID: c.Feature.AssumeSRID,
 		Properties: c.Feature.Properties,
 	}
+	if c.H3Point == "centroid" {
+		o.Places.Point = geometry.Centroid
+	}
 	if c.Geometry == "none" {
 		return
 	}
 	o.Features, o.BodyOverhead = o.Places, bodyOverhead+tilesOf(c).MaxBytes()
-	if c.H3Point == "centroid" {
-		o.Features.Point = geometry.Centroid
-	}
 	if c.Geometry == "wal" && o.Changes == nil {
 		o.FeatureTable = s.addFeatureTable(o.Features)
 	}

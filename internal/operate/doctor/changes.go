@@ -38,12 +38,12 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	case published.Level != OK:
 	case err != nil:
 		return unseen("the table", err)
-	case !o.Shape.Full && f.server.Version >= 180000 && o.Places == nil && !r.Parts[0].Full:
+	case !o.Shape.Full && r.PrefersKey && o.Places == nil && !r.Parts[0].Full:
 		published.Seen += "; messages have no previous, which needs REPLICA IDENTITY FULL"
 	case !o.Shape.Full && r.NotFull == "":
 		finding := found(Warn, "its replica identity is not FULL", statements(r.FullSQL())...)
 		finding.Why = "messages lack previous values and large unchanged ones; if its key is dropped, the application's UPDATE and DELETE fail"
-		if o.Places != nil {
+		if o.Places != nil || o.Shape.NeedsOldRow() && len(r.Parts) > 1 {
 			finding.Seen, finding.Why = "an empty partition lacks REPLICA IDENTITY FULL", "its first row will suspend the table"
 		}
 		return finding

@@ -1,6 +1,9 @@
 package grants
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -14,8 +17,8 @@ func (s *script) tables() {
 	name := s.cfg.Slot.TablesPublication
 	s.section("The publication of tables. It has no column lists, which would make the application's UPDATE fail. Each table gets REPLICA IDENTITY",
 		"FULL: updates and deletes then write the old row to the WAL. From PostgreSQL 18 on, a table gets it only if its key is not enough, as with",
-		"a geometry. A change of the identity needs a brief exclusive lock. If the table is busy for 2 s, the script stops and leaves it unchanged.",
-		"Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.")
+		"a geometry or a filter. A change of the identity needs a brief exclusive lock. If the table is busy for 2 s, the script stops and leaves it",
+		"unchanged. Run it again then, and after a table was recreated (ogr2ogr -overwrite) or has got a new partition.")
 	s.privileged(`BEGIN
   IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = %[1]s) THEN
     CREATE PUBLICATION %[2]s WITH (publish_via_partition_root = true);
@@ -45,11 +48,15 @@ func keyOf(t config.Table) string {
 // needsFull returns the condition that the bridge needs more of an old row than its key. In publishTable, wanted is the table, and
 // key_columns is its key.
 func needsFull(t config.Table) string {
+	filtered := "false"
+	if len(t.Only) > 0 {
+		filtered = "NOT key_columns @> ARRAY[" + each(slices.Sorted(maps.Keys(t.Only)), pgquote.Literal) + "]::name[]"
+	}
 	switch t.Geometry {
 	case config.NoGeometry:
-		return "false"
+		return filtered
 	case "":
-		return `EXISTS (SELECT FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput
+		return filtered + ` OR EXISTS (SELECT FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_proc p ON p.oid = typoutput
       WHERE attrelid = wanted AND proname IN ('geometry_out', 'geography_out'))`
 	}
 	return "true"

@@ -26,6 +26,8 @@ type Relation struct {
 	Role      string      // the current role, quoted
 	Hidden    bool        // row security applies to Role
 	NotFull   string      // see pgcatalog.NotFull
+	// PrefersKey is set from PostgreSQL 18 on, where a virtual generated column makes UPDATE fail under REPLICA IDENTITY FULL.
+	PrefersKey bool
 }
 
 // Attribute is a column of a Relation.
@@ -86,11 +88,12 @@ func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relat
 		array(SELECT s.nspname || '.' || p.relname FROM pg_class p JOIN pg_namespace s ON s.oid = p.relnamespace
 			WHERE p.oid <> c.oid AND p.oid IN (SELECT pg_partition_ancestors(c.oid))),
 		array(SELECT format('%s.%I', p.relnamespace::regnamespace, p.relname) FROM pg_inherits JOIN pg_class p ON p.oid = inhrelid
-			WHERE inhparent = c.oid AND NOT p.relispartition)
+			WHERE inhparent = c.oid AND NOT p.relispartition),
+		current_setting('server_version_num')::int >= 180000
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
 	schema, table, _ := strings.Cut(name, ".")
 	r := &Relation{Name: name}
-	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children)
+	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children, &r.PrefersKey)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = outboxsql.ErrMissing
 	}

@@ -234,6 +234,8 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	switch {
 	case seen == "":
 		return nil
+	case r.PrefersKey && !s.NeedsOldRow() && !r.Parts[0].Full:
+		return r.refuse(seen, "run the SQL of tidegate init --sql, which makes the key the replica identity")
 	case r.NotFull != "":
 		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
 	}
