@@ -5,8 +5,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/uber/h3-go/v4"
-
 	"github.com/tidegate-cdc/tidegate/geometry"
 )
 
@@ -62,8 +60,9 @@ func parseTemplate(subject string) (template, error) {
 }
 
 // filter returns the filter for everything in cell c. resolution is that of the cells in the subjects.
-func (t template) filter(c h3.Cell, resolution int) string {
-	return t.around(string(geometry.AppendCellTokens(nil, uint64(c), c.Resolution())), resolution-c.Resolution())
+func (t template) filter(c uint64, resolution int) string {
+	own := geometry.Resolution(c)
+	return t.around(string(geometry.AppendCellTokens(nil, c, own)), resolution-own)
 }
 
 // markers returns the filter for a table's markers, in which each token of the cell is $all.

@@ -1,37 +1,9 @@
 package geometry
 
-import (
-	"math"
-	"strconv"
-
-	"github.com/uber/h3-go/v4"
-)
+import "strconv"
 
 // MaxResolution is the finest resolution of H3.
 const MaxResolution = 15
-
-// Cell returns the H3 cell of a position in degrees. It reports false if the position is not on Earth, for which the H3 library
-// would return an arbitrary cell, or if res is not in 0 to MaxResolution. Longitudes up to one turn beyond 180 are accepted.
-func Cell(lon, lat float64, res int) (h3.Cell, bool) {
-	if !(math.Abs(lon) <= maxLon && math.Abs(lat) <= 90) || res < 0 || res > MaxResolution {
-		return 0, false
-	}
-	c := h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, res)
-	return c, c.IsValid()
-}
-
-// ParseCell parses an H3 cell of any resolution from its usual form, 15 or 16 hexadecimal digits. It reports false for anything
-// else, including H3 indexes that are not cells.
-func ParseCell(s []byte) (uint64, bool) {
-	if len(s) != 15 && len(s) != 16 {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(s), 16, 64)
-	if err != nil || !h3.Cell(n).IsValid() {
-		return 0, false
-	}
-	return n, true
-}
 
 // AppendCell appends a cell in the form that ParseCell reads.
 func AppendCell(dst []byte, cell uint64) []byte { return strconv.AppendUint(dst, cell, 16) }

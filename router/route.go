@@ -112,12 +112,18 @@ func (r *Route) Subjects() string { return r.filter }
 // stream may take only a part of Subjects.
 func (r *Route) Open() bool { return r.open }
 
+// hasH3 is false in a program that was built without cgo.
+var _, hasH3 = geometry.Cell(0, 0, 0)
+
 // Fill makes m the message of ev, which must belong to the outbox of r. m does not alias memory of ev or g. g is the
 // feature's geometry. If none was looked up, it is nil or has no Status, and the message does not describe it.
 //
 // The error is a *event.PoisonError: this row can never be published as it is. m is then empty.
 func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) error {
 	m.Reset()
+	if r.config.Table.Kind == event.KindFeature && !hasH3 {
+		return r.poison(ev, "", "a feature needs H3, which is written in C, and this program was built without cgo")
+	}
 	r.locate(ev, g)
 	if r.config.Table.Changes {
 		if err := r.readKeyColumns(ev); err != nil {

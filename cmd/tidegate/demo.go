@@ -42,6 +42,9 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 		if o.Source != "wal" && o.Source != "poll" {
 			return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("demo: unknown --source %s", o.Source), Hint: "wal or poll"}
 		}
+		if !config.HasH3() {
+			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("demo: its map " + config.NoH3), Hint: config.GetH3}
+		}
 		o.Out, o.Progress = cmd.OutOrStdout(), cmd.ErrOrStderr()
 		return demo.Run(cmd.Context(), o)
 	}
@@ -51,7 +54,7 @@ func newDemoCmd(bridge demo.Bridge) *cobra.Command {
 // demoConsole returns the console of the demo's bridge.
 func demoConsole(cfg *config.Config) (demo.Console, error) {
 	if !console.Built() {
-		return nil, errors.New("this program was built without its page; make build includes it")
+		return nil, errors.New("this program was built without its page, which needs Node.js; make build includes it")
 	}
 	return console.New(cfg, console.Options{Listen: "127.0.0.1:0", Version: readBuild().Version})
 }

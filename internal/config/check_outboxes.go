@@ -139,6 +139,7 @@ func (l *loader) checkColumns(path string, o Outbox) {
 
 func (l *loader) checkFeature(path string, o Outbox) {
 	f := o.Feature
+	l.require(HasH3(), path+"kind", NoH3, GetH3)
 	l.require(f.Table != "", path+"feature.table", "is missing, and "+path+"kind is feature", "write the features' table as schema.table, such as public.features")
 	l.checkTable(path+"feature.table", f.Table)
 	l.require(f.Version != "", path+"feature.version", "is empty", "write the column's name, or remove the key for the default")

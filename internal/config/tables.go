@@ -136,6 +136,7 @@ func (l *loader) checkTables(c *Config) {
 		l.checkPublishedNames(path+"columns", t)
 		l.checkOutboxStream(c, path+"stream", t.Stream)
 		l.checkPlace(path, path+"assume_srid", t.Outbox(true))
+		l.require(HasH3() || t.Geometry == "" || t.Geometry == NoGeometry, path+"geometry", NoH3, "write geometry: none; or "+GetH3)
 		l.checkTableSubject(c, path, t)
 		l.checkCollection(collections[t.Collection], path+"collection", t)
 	}

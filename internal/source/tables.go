@@ -56,6 +56,12 @@ func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.T
 	if err := nameColumns(t, shape); err != nil {
 		return nil, err
 	}
+	if shape.Geometry >= 0 && !config.HasH3() {
+		return nil, &slot.RefusedError{
+			Check: "table " + t.Table, Seen: "its geometry " + GeometryOf(shape) + " " + config.NoH3,
+			Fix: "write tables[].geometry: none to publish it without its place; or " + config.GetH3,
+		}
+	}
 	if seen, fix := t.SubjectOutside(keyOf(shape)); seen != "" {
 		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "its subject " + seen, Fix: fix}
 	}

@@ -76,7 +76,7 @@ func (w *writer) retireFeature(ctx context.Context, tx pgx.Tx, i int) (string, e
 	}
 	var key *string
 	if cell, ok := geometry.Cell(f.at.lon, f.at.lat, h3Resolution); ok {
-		text := cell.String()
+		text := string(geometry.AppendCell(nil, uint64(cell)))
 		key = &text
 	}
 	return featureEvent(ctx, tx, f.id, version, "retired", key)
