@@ -124,7 +124,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 	metrics := maintain.NewMetrics(registry)
 	state := health.NewHealth(m.Source.Config.HTTP.ReadyGrace)
 	var last atomic.Pointer[[]*maintain.Result]
-	srv, err := health.Listen(m.Source.Config.HTTP.Listen, registry, state, func() any { return map[string]any{"outboxes": last.Load()} })
+	srv, err := health.Listen(m.Source.Config.HTTP.Listen, health.Routes(registry, state, func() any { return map[string]any{"outboxes": last.Load()} }))
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "the bridge may use this address; choose another with --listen"}
 	}

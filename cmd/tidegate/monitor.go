@@ -208,7 +208,7 @@ func monitor(ctx context.Context, o slotmonitor.Options, listen string) error {
 		state.SetRole(health.RoleActive, "")
 		state.Clear("postgres")
 	}
-	srv, err := health.Listen(listen, registry, state, last.get)
+	srv, err := health.Listen(listen, health.Routes(registry, state, last.get))
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with --monitor-listen"}
 	}

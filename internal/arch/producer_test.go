@@ -59,3 +59,22 @@ func modules(t *testing.T, pkg, cgo string) []string {
 	}
 	return found
 }
+
+func TestBridgeLinksOnlyWhatItRuns(t *testing.T) {
+	command := exec.Command("go", "list", "-deps", "./bridge")
+	command.Dir, command.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
+	out, err := command.Output()
+	if err != nil || !strings.Contains(string(out), module+"/internal/bridge/relay") {
+		t.Fatalf("go list: %v: %s", err, out)
+	}
+	for pkg := range strings.FieldsSeq(string(out)) {
+		for _, unwanted := range []string{
+			"github.com/nats-io/nats-server", "github.com/spf13/cobra", "github.com/uber/h3-go", "os/signal", "net/http/pprof",
+			module + "/internal/operate", module + "/internal/sandbox", module + "/internal/testkit", module + "/migrations",
+		} {
+			if under(pkg, unwanted) {
+				t.Errorf("an application that imports bridge gets %s", pkg)
+			}
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -70,10 +71,28 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	return b, nil
 }
 
-// Run serves metrics and health, and publishes until ctx ends, the HTTP server fails, or an error is permanent. After a clean
-// stop it returns nil. Permanent errors are *exitcode.Error.
+// Run is Publish, and serves Routes at http.listen. It also ends if the HTTP server fails.
 func (b *Relay) Run(ctx context.Context) error {
-	srv, err := health.Listen(b.Resources.Config.HTTP.Listen, b.Resources.Metrics.Registry, b.Resources.Health, func() any {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	srv, err := health.Listen(b.Resources.Config.HTTP.Listen, b.Routes(ctx))
+	if err != nil {
+		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with http.listen"}
+	}
+	b.Resources.Log.Info("serving metrics and health", "address", srv.Addr())
+	served := make(chan error, 1)
+	go func() {
+		defer cancel() // a bridge that cannot be monitored any more stops, and Run returns the error
+		served <- srv.Serve(ctx)
+	}()
+	err = b.Publish(ctx)
+	cancel()
+	return errors.Join(err, <-served)
+}
+
+// Routes returns the handler for metrics, health and status. A request for the status waits for fresh figures, until ctx ends.
+func (b *Relay) Routes(ctx context.Context) http.Handler {
+	return health.Routes(b.Resources.Metrics.Registry, b.Resources.Health, func() any {
 		var both sync.WaitGroup
 		if !b.Resources.Source.Polls() {
 			both.Go(func() { b.lastReport.refresh(ctx) })
@@ -82,29 +101,24 @@ func (b *Relay) Run(ctx context.Context) error {
 		both.Wait()
 		return b.Status()
 	})
-	if err != nil {
-		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with http.listen"}
-	}
-	b.Resources.Log.Info("serving metrics and health", "address", srv.Addr())
+}
+
+// Publish publishes, and watches the slot and the outboxes, until ctx ends or an error is permanent. After a clean stop it returns nil.
+// Permanent errors are *exitcode.Error.
+func (b *Relay) Publish(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	served := make(chan error, 1)
-	go func() {
-		defer cancel() // a bridge that cannot be monitored any more stops, and Run returns the error
-		served <- srv.Serve(ctx)
-	}()
 	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
 	if !b.Resources.Source.Polls() {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
 	watching.Go(func() { b.watchUnsent(ctx) })
-	err = b.RunSessions(ctx)
-	cancel()
-	watching.Wait()
-	return errors.Join(err, <-served)
+	return b.RunSessions(ctx)
 }
 
-// RunSessions is Run without the HTTP endpoints and the slot monitor.
+// RunSessions is Publish without the watching.
 func (b *Relay) RunSessions(ctx context.Context) error {
 	beating, stop := context.WithCancel(context.WithoutCancel(ctx)) // stall detection goes on during the shutdown, which still sends messages
 	var watching sync.WaitGroup

@@ -16,6 +16,7 @@ const (
 	RoleStarting Role = "starting"
 	RoleStandby  Role = "standby" // another instance holds the slot; ready to take over
 	RoleActive   Role = "active"
+	RoleStopped  Role = "stopped" // only inside an application: see Stopped
 )
 
 // Health collects the problems of the bridge. It is safe for concurrent use.

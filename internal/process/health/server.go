@@ -35,13 +35,8 @@ const (
 	maxHeaderBytes = 16 << 10
 )
 
-// Listen opens the address at once, so that a port in use is an error at the start, and not a missing scrape later. status
-// returns the response of /status. It is called concurrently.
-func Listen(address string, registry *prometheus.Registry, health *Health, status func() any) (*Server, error) {
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("listen for metrics and health (http.listen): %w", err)
-	}
+// Routes returns the handler for /metrics, /livez, /readyz and /status. status returns the response of /status. It is called concurrently.
+func Routes(registry *prometheus.Registry, health *Health, status func() any) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
@@ -52,14 +47,35 @@ func Listen(address string, registry *prometheus.Registry, health *Health, statu
 		answer(w, r.Ready, r)
 	})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { answer(w, true, status()) })
+	return mux
+}
+
+// Stopped returns the handler that stands in for Routes while a bridge does not run in a process that lives on. Only /livez succeeds, so a
+// scrape fails as it does when a process has ended.
+func Stopped(why string) http.Handler {
+	r := Readiness{Role: RoleStopped, Problems: []Problem{{What: ProblemSession, Why: why, Since: time.Now()}}}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, true, map[string]bool{"alive": true}) })
+	for _, route := range []string{"GET /metrics", "GET /readyz", "GET /status"} {
+		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) { answer(w, false, r) })
+	}
+	return mux
+}
+
+// Listen opens the address at once, so that a port in use is an error at the start, and not a missing scrape later.
+func Listen(address string, routes http.Handler) (*Server, error) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("listen for metrics and health (http.listen): %w", err)
+	}
 	s := &Server{listener: l}
 	s.http = &http.Server{
-		Handler: mux, ConnState: s.limit,
+		Handler: routes, ConnState: s.limit,
 		ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 	}
 	if at, ok := l.Addr().(*net.TCPAddr); ok && at.IP.IsLoopback() {
 		name, _, _ := net.SplitHostPort(address) // valid, because Listen has parsed it
-		s.http.Handler = localOnly(mux, name)
+		s.http.Handler = localOnly(routes, name)
 	}
 	return s, nil
 }

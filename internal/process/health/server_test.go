@@ -14,7 +14,7 @@ import (
 // serve runs a server on address until the test ends and returns where it listens.
 func serve(t *testing.T, address string) string {
 	t.Helper()
-	s, err := Listen(address, NewRegistry(), NewHealth(time.Second), func() any { return "fine" })
+	s, err := Listen(address, Routes(NewRegistry(), NewHealth(time.Second), func() any { return "fine" }))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,109 @@
+// Package bridge runs tidegate's bridge inside a Go application, in place of the process `tidegate run`.
+//
+//	b, err := bridge.New(configuration, logger)
+//	…
+//	mux.Handle("/tidegate/", http.StripPrefix("/tidegate", b.Handler()))
+//	err = b.Run(ctx)
+//
+// Each replica of the application can run a bridge with the same configuration. With a slot, one is active and the others stand by; with
+// polling they share the work. One process can run several bridges, for several databases.
+//
+// A bridge opens no port, handles no signal, and changes nothing that is global. The package builds without cgo, but then refuses map
+// features, which need H3.
+package bridge
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+)
+
+// Bridge publishes the outboxes and tables of one database. Its methods are safe for concurrent use.
+type Bridge struct {
+	configuration string
+	log           *slog.Logger
+	running       atomic.Bool
+	routes        atomic.Pointer[http.Handler]
+}
+
+// New checks a configuration, and returns its bridge. It connects to no server. Its error is an *Error of KindConfiguration.
+//
+// configuration is the text of a tidegate.yaml. The keys log.* and http.listen have no effect here, and no TIDEGATE_* variable is read.
+// What postgres.url leaves out comes from PGPASSWORD and the other variables of PostgreSQL, as in every client. Relative paths begin at the
+// working directory. If log is nil, slog.Default() is used.
+func New(configuration string, log *slog.Logger) (*Bridge, error) {
+	if log == nil {
+		log = slog.Default()
+	}
+	b := &Bridge{configuration: configuration, log: log}
+	_, origins, err := b.load()
+	if err != nil {
+		return nil, exported(err)
+	}
+	for _, p := range origins.Warnings() {
+		log.Warn("deprecated configuration key", "key", p.Key, "value", p.Value, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
+	}
+	b.serve(health.Stopped("Run has not been called"))
+	return b, nil
+}
+
+func (b *Bridge) load() (*config.Config, *config.Origins, error) {
+	if strings.TrimSpace(b.configuration) == "" { // config.Load would look for a file
+		return nil, nil, &exitcode.Error{
+			Code: exitcode.Usage, Err: errors.New("the configuration is empty"), Hint: "pass the text of a tidegate.yaml, which tidegate init writes",
+		}
+	}
+	return config.Load(config.Options{File: "configuration", Text: b.configuration, Environ: []string{}})
+}
+
+// Run publishes until ctx ends. It then waits for the messages in flight, stores its position, closes its connections, and returns nil.
+//
+// Run waits for as long as waiting can help, such as while a server is down. So every error needs a person, and is an *Error. Do not ignore
+// it: nothing is published any more, and a slot retains WAL.
+//
+// After Run has returned, it can be called again. That is like a new start of `tidegate run`: files with secrets are read again, and the
+// metrics begin at zero.
+func (b *Bridge) Run(ctx context.Context) error {
+	if !b.running.CompareAndSwap(false, true) {
+		return &Error{Kind: KindConfiguration, Err: errors.New("this bridge is running already"), Hint: "for a standby, make another one with New"}
+	}
+	defer b.running.Store(false)
+	err := exported(b.run(ctx))
+	why := "the application has stopped the bridge"
+	if err != nil {
+		why = err.Error()
+	}
+	b.serve(health.Stopped(why))
+	return err
+}
+
+func (b *Bridge) run(ctx context.Context) error {
+	cfg, _, err := b.load()
+	if err != nil {
+		return err
+	}
+	r, err := relay.New(cfg, b.log)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	b.serve(r.Routes(ctx))
+	return cfg.Supervise(ctx, r.Publish)
+}
+
+func (b *Bridge) serve(routes http.Handler) { b.routes.Store(&routes) }
+
+// Handler answers /metrics, /livez, /readyz and /status, as `tidegate run` does. It asks for no credentials, so serve it on an internal port.
+// While Run is not running, all but /livez answer with status 503 and the reason.
+func (b *Bridge) Handler() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*b.routes.Load()).ServeHTTP(w, r) })
+}
