@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -17,7 +17,10 @@ help: ## show this list
 setup: ## install PostgreSQL, PostGIS, PgBouncer and a C compiler if they are missing (Debian, Ubuntu)
 	@scripts/setup.sh
 
-demo: setup build ## watch events go from a throwaway PostgreSQL to JetStream (DURATION=20s RATE=50 SOURCE=poll)
+demo: ## watch events go from a throwaway PostgreSQL to JetStream; the console needs Node.js (DURATION=20s RATE=50 SOURCE=poll)
+	@scripts/setup.sh demo
+	@if command -v node >/dev/null && command -v npm >/dev/null; then $(MAKE) --no-print-directory page; fi
+	go build -o bin/tidegate ./cmd/tidegate
 	bin/tidegate demo $(if $(DURATION),--duration $(DURATION)) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
 
 examples: ## run the examples and the recipes, in Go, TypeScript and Python
@@ -84,6 +87,7 @@ SLOW := \
 	./deploy
 # The race detector watches the packages whose goroutines share memory.
 CONCURRENT := \
+	./bridge \
 	./inbox \
 	./slot \
 	./publish \
@@ -115,6 +119,7 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	$(GOTEST) $(FLAGS) $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES))) & plain=$$!; \
 	$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
 	$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
+	$(MAKE) --no-print-directory -o programs test-nocgo FORM=-short || status=1; \
 	wait $$plain || status=1; \
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
@@ -126,6 +131,12 @@ test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 s
 # Without these, each package's tests would link their own.
 programs: setup
 	go build -ldflags=-s -o bin/test/ ./cmd/tidegate ./internal/testkit/natsd ./internal/testkit/gotest
+
+test-nocgo: programs ## build the program without cgo, and test it from end to end, and the package bridge in another module
+	CGO_ENABLED=0 go build -ldflags=-s -o bin/nocgo/ ./cmd/tidegate
+	ln -sf ../test/natsd bin/nocgo/
+	$(subst =$(CURDIR)/bin/test,=$(CURDIR)/bin/nocgo,$(GOTEST)) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance
+	$(subst =$(CURDIR)/bin/test,=$(CURDIR)/bin/nocgo,$(GOTEST)) -tags nocgo $(FLAGS) ./test/nocgo
 
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
 	go -C test/chart mod tidy -diff

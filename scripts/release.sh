@@ -67,6 +67,15 @@ for arch in amd64 arm64; do
 	done
 done
 
+# No C compiler for macOS is at hand, so these programs lack H3.
+for arch in amd64 arm64; do
+	say "archive for macOS on $arch"
+	root=$work/darwin-$arch
+	CGO_ENABLED=0 GOOS=darwin GOARCH=$arch go build -buildvcs=true -trimpath -ldflags '-s -w' -o "$root/bin/tidegate" ./cmd/tidegate
+	cp -r "$share" "$root/"
+	pack "$root" -type f | gzip -9n >"dist/tidegate_${version}_darwin_$arch.tar.gz"
+done
+
 say "image"
 image=$work/image
 mkdir -p "$image/blobs/sha256"

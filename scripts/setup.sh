@@ -2,7 +2,7 @@
 # Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, and systemd-analyze. Prints
 # what it does, does nothing if everything is there, and may run any number of times. `setup.sh examples` also installs Node.js and psycopg,
 # `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
-# `setup.sh page` installs only Node.js, which builds the console's page, and
+# `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page, and
 # `setup.sh release` only what builds a release.
 set -euo pipefail
 source "$(dirname "$0")/as_root.sh"
@@ -60,8 +60,8 @@ install_packages() {
 explain_missing() {
 	say "missing: ${missing[*]}" >&2
 	case "$(uname -s)" in
-	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis pgbouncer" >&2 ;;
-	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer and PgBouncer with your package manager" >&2 ;;
+	Darwin) say "run: xcode-select --install; brew install postgresql@17 postgis${pooler:+ pgbouncer}" >&2 ;;
+	*) say "install a C compiler, PostgreSQL 13 or newer (server), PostGIS 3.3 or newer${pooler:+ and PgBouncer} with your package manager" >&2 ;;
 	esac
 	say "where PostgreSQL is in an unusual place, set POSTGRES_BIN to the folder of initdb and postgres" >&2
 	exit 1
@@ -112,9 +112,13 @@ elif ! has_postgis "$bin"; then
 	missing+=(PostGIS)
 fi
 
-command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(PgBouncer)
-# Only one test needs it. Systems without apt-get may not have it at all.
-! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
+pooler=
+if [ "${1:-}" != demo ]; then
+	pooler=pgbouncer
+	command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(PgBouncer)
+	# Only one test needs it. Systems without apt-get may not have it at all.
+	! command -v apt-get >/dev/null || command -v systemd-analyze >/dev/null || missing+=(systemd)
+fi
 if [ "${1:-}" = examples ]; then
 	need_node
 	need_python psycopg
@@ -137,7 +141,7 @@ if [ "${1:-}" = gis ]; then
 fi
 
 if [ "${#missing[@]}" -eq 0 ]; then
-	say "nothing to do: C compiler, PgBouncer, PostgreSQL and PostGIS in $bin"
+	say "nothing to do: C compiler, ${pooler:+PgBouncer, }PostgreSQL and PostGIS in $bin"
 	exit 0
 fi
 if ! command -v apt-get >/dev/null || [ -n "${POSTGRES_BIN:-}" ]; then
