@@ -172,6 +172,7 @@ func TestAlteredPublication(t *testing.T) {
 func TestServersAreDown(t *testing.T) {
 	tell(t, "servers-down", func(s *session) {
 		s.publishing("")
+		s.await(caughtUp)
 		s.nats.Stop(s.t)
 		s.await(`"what": "nats"`)
 		s.look("tidegate status")
