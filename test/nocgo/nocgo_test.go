@@ -33,22 +33,22 @@ func TestWhatNeedsH3IsRefused(t *testing.T) {
 }
 
 // Only the catalog shows that a table has a geometry.
-func TestATableWithAGeometryStopsNoOther(t *testing.T) {
+func TestATableIsPublishedOnlyWithoutItsGeometry(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{
-		Setup: `CREATE EXTENSION IF NOT EXISTS postgis;
-			CREATE TABLE piers (id int PRIMARY KEY, geom geometry(Point, 4326)); CREATE TABLE buoys (LIKE piers INCLUDING ALL);
-			INSERT INTO piers VALUES (1, 'SRID=4326;POINT(7 51)'); INSERT INTO buoys TABLE piers`,
-		Config: env.Config + "tables: [{table: public.piers, columns: []}, {table: public.buoys, columns: [], geometry: none}]",
+		Setup: `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, geom geometry(Point, 4326));
+			INSERT INTO piers VALUES (1, 'SRID=4326;POINT(7 51)')`,
+		Config: env.Config + "tables: [{table: public.piers, columns: []}]",
 	})
-	p := s.Start(t)
-	p.WaitLog(t, time.Minute, "without cgo")
-	s.AwaitStored(t, 1)
-	testkit.Eventually(t, time.Minute, func() bool { stored, _ := s.Stored(); return stored == 3 }, "buoys is not copied: two markers and a row")
-	code, output := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"doctor"}, Config: s.Config})
-	if code != 3 || !strings.Contains(output, "geometry: none") {
-		t.Errorf("doctor exits with %d:\n%s", code, output)
+	for _, command := range []string{"doctor", "run"} {
+		code, output := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{command}, Config: s.Config})
+		if code == 0 || !strings.Contains(output, "without cgo") || !strings.Contains(output, "geometry: none") {
+			t.Errorf("%s exits with %d:\n%s", command, code, output)
+		}
 	}
+	s.Config = strings.Replace(s.Config, "columns: []", "columns: [], geometry: none", 1)
+	s.Start(t)
+	testkit.Eventually(t, time.Minute, func() bool { stored, _ := s.Stored(); return stored == 3 }, "the stream lacks the row or the two markers")
 }
 
 const application = `package main
