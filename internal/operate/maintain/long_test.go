@@ -3,7 +3,6 @@ package maintain_test
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -70,8 +69,8 @@ func TestMillionRowsAreDeletedWhileEventsArePublished(t *testing.T) {
 	m := maintainer(t, s)
 	paused, resume, ended := make(chan struct{}), make(chan struct{}), make(chan error)
 	part := 1
-	m.Progress = func(task, progress string) {
-		if deleted, err := strconv.Atoi(progress); err == nil && strings.HasPrefix(task, "deleting") && deleted >= part*rows/pairs {
+	m.Progress = func(task string, deleted int64) {
+		if strings.HasPrefix(task, "deleting") && int(deleted) >= part*rows/pairs {
 			part++
 			paused <- struct{}{}
 			<-resume

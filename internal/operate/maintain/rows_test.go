@@ -42,7 +42,7 @@ func TestOnlyPublishedOldRowsAreDeleted(t *testing.T) {
 		t.Errorf("a dry run would delete %d rows of 350, and leaves %d of 353", r.Deleted, rowCount(t, s))
 	}
 	m.DryRun = false
-	m.Progress = func(task, _ string) {
+	m.Progress = func(task string, _ int64) {
 		if strings.HasPrefix(task, "deleting") && bridge.Running() { // after the first of several pages
 			bridge.Kill(t)
 			if err := long.Commit(t.Context()); err != nil {
