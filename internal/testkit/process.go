@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -103,6 +104,18 @@ func (p *Process) Signal(t testing.TB, signal syscall.Signal) {
 	if err := p.cmd.Process.Signal(signal); err != nil {
 		t.Fatalf("send %v to %s: %v", signal, p.name, err)
 	}
+	if signal == syscall.SIGSTOP { // on a busy machine, its threads work on for a while
+		Eventually(t, stopTimeout, p.isFrozen, "%s stops", p.name)
+	}
+}
+
+// isFrozen reports whether every thread of the process is stopped, or has ended.
+func (p *Process) isFrozen() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.cmd.Process.Pid))
+	return !slices.ContainsFunc(threads, func(stat string) bool {
+		text, err := os.ReadFile(stat)
+		return err == nil && !strings.Contains(string(text), ") T ") && !strings.Contains(string(text), ") Z ")
+	})
 }
 
 // Kill kills the process with SIGKILL and waits until it has ended.

@@ -153,7 +153,7 @@ func hugeElementCount(t *testing.T, c *reportedBug) {
 
 func movedFeature(t *testing.T, c *reportedBug) {
 	s := featureSystem(t)
-	s.config = strings.Replace(s.config, "kind: feature", fmt.Sprintf("kind: feature\n    geometry: wal\n    tiles: {zooms: %d}", c.Config.TilesZoom), 1)
+	s.config = strings.Replace(s.config, "kind: feature", fmt.Sprintf("kind: feature\n    geometry: wal\n    tiles: {zooms: %d, buffer: 0}", c.Config.TilesZoom), 1)
 	s.grant(t, nil)
 	testkit.Exec(t, s.url, "ALTER TABLE features REPLICA IDENTITY FULL")
 	p := s.start(t)

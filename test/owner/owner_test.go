@@ -282,7 +282,7 @@ func TestRefusedReplayHasChangedNothing(t *testing.T) {
 			testkit.Exec(p, p.URL, "ALTER PUBLICATION tidegate SET (publish = 'update')")
 		}, 7, "does not publish inserts", "replay"},
 		"unknown id":         {func(*production) {}, 2, "there is no row with id", "replay --from-id 00000000-0000-4000-8000-000000000000"},
-		"step for the owner": {func(p *production) { testkit.Exec(p, p.URL, "DROP PUBLICATION tidegate") }, 3, "a step needs you", "recover --yes"},
+		"step for the owner": {func(p *production) { testkit.Exec(p, p.URL, "DROP PUBLICATION tidegate") }, 3, `do the steps marked "you"`, "recover --yes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProduction(t, env.Options{})

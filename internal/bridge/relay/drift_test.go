@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -101,7 +100,7 @@ func (d *driftEnv) wantDrift(t *testing.T, before decoder.LSN, wantText string) 
 // publishes again.
 func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 	t.Helper()
-	sql, accepted, _ := strings.Cut(exitcode.Hint(err), "; "+incident.PublicationAltered.Headline())
+	sql, accepted, _ := strings.Cut(exitcode.Hint(err), "; to publish the missing rows")
 	if _, fix, guarded := strings.Cut(sql, "Only if none does: "); guarded {
 		sql = fix
 	}

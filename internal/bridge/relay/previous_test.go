@@ -63,7 +63,7 @@ const (
 	replicaIdentityFull = `ALTER TABLE features REPLICA IDENTITY FULL; ALTER TABLE features_1 REPLICA IDENTITY FULL; ALTER TABLE features_2 REPLICA IDENTITY FULL;`
 )
 
-const tiledOutbox = `- {table: public.feature_outbox, kind: feature, subject: "outbox.{h3}", geometry: wal, tiles: {zooms: [14]}, feature: {table: public.features}}`
+const tiledOutbox = `- {table: public.feature_outbox, kind: feature, subject: "outbox.{h3}", geometry: wal, tiles: {zooms: [14], buffer: 0}, feature: {table: public.features}}`
 
 func TestEventHasThePreviousPlaceOfItsFeature(t *testing.T) {
 	t.Parallel()

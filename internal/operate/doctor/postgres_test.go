@@ -307,6 +307,9 @@ func featureCases() []fixCase {
 			name: "features not readable", spatial: true, do: func(s *setup) { feature(s, features) },
 			want: expected{check: "features", level: doctor.Fail, seen: "may not read"},
 		},
+		{name: "features without a previous place", spatial: true, do: func(s *setup) {
+			s.exec("GRANT SELECT ON features TO " + feature(s, features))
+		}, want: expected{check: "previous-place", level: doctor.Warn, seen: "where a feature was"}},
 		{name: "no PostGIS", own: true, do: func(s *setup) {
 			s.exec("GRANT SELECT ON features TO " + feature(s, "CREATE TABLE features (id bigint PRIMARY KEY, version bigint, geom text)"))
 		}, want: expected{check: "features", level: doctor.Fail, seen: "no PostGIS"}},
