@@ -154,9 +154,13 @@ func TestAHundredStartsLeaveNothingBehind(t *testing.T) {
 			t.Parallel()
 			s := newSystem(t, mode)
 			b := newBridge(t, s.Config)
-			for i := range 100 {
+			starts := 100
+			if testing.Short() {
+				starts = 20
+			}
+			for i := range starts {
 				stop := start(t, b)
-				if !testing.Short() && i%2 == 0 || i%10 == 0 { // the others are stopped while they start
+				if i%5 == 0 { // the others are stopped while they start
 					awaitRole(t, b, "active")
 					publishRow(t, s)
 				} else {

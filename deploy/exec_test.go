@@ -174,7 +174,7 @@ func TestExecPodRunsWhileAllServersAreDown(t *testing.T) {
 	for _, kind := range []string{"wal", "poll"} {
 		m.write(t, "etc/tidegate/tidegate.yaml", strings.NewReplacer("nats:4222", nowhere, "kind: wal", "kind: "+kind).Replace(read(t, "deploy/kubernetes/tidegate.yaml")))
 		pod := m.inPod(t, nowhere)(t, document[deployment](t, "deploy/kubernetes/exec.yaml").container(t).Args...)
-		again := func() bool { return strings.Count(pod.Log(), "not reached") > 1 }
+		again := func() bool { return strings.Count(pod.Log(), "No bridge answers") > 1 }
 		testkit.Eventually(t, 30*time.Second, again, "%s: the status is shown again", kind)
 		pod.Signal(t, syscall.SIGTERM)
 		if code := pod.Wait(t, 10*time.Second); code != 0 {

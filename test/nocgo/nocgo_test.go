@@ -38,7 +38,7 @@ func TestATableIsPublishedOnlyWithoutItsGeometry(t *testing.T) {
 	s := env.New(t, env.Options{
 		Setup: `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, geom geometry(Point, 4326));
 			INSERT INTO piers VALUES (1, 'SRID=4326;POINT(7 51)')`,
-		Config: env.Config + "tables: [{table: public.piers, columns: []}]",
+		Config: env.Config + "slot: {snapshot: publish}\ntables: [{table: public.piers, columns: []}]",
 	})
 	for _, command := range []string{"doctor", "run"} {
 		code, output := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{command}, Config: s.Config})

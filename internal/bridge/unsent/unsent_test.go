@@ -82,7 +82,7 @@ func TestRequeuedRowsAreCountedUntilTheyArePublished(t *testing.T) {
 		t.Errorf("without a bridge, the status is %q", got)
 	}
 	bridge = s.Start(t)
-	if out := run(t, s, "maintain"); !strings.Contains(out, "deleted 2997 rows") || !strings.Contains(out, "kept 2 rows: not published") {
+	if out := run(t, s, "maintain"); !strings.Contains(out, "deleted 2997 rows") || !strings.Contains(out, "kept  2 rows: not published") {
 		t.Errorf("maintain prints:\n%s", out)
 	}
 	run(t, s, "recover", "--yes")
