@@ -137,7 +137,7 @@ func TestRowsFromBeforeTheBoundaryNeedARecordOrAMessage(t *testing.T) {
 	const old = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at) SELECT 'order', '1', 'made', now() - interval '9 days' FROM generate_series(1, 3)"
 	for name, c := range map[string]struct{ setup, want string }{
 		"the only table of its publication": {"", "deleted 6 rows"},
-		"one of two":                        {"CREATE TABLE other (); ALTER PUBLICATION tidegate ADD TABLE other", "deleted 3 rows\n  kept 3 rows: no record shows"},
+		"one of two":                        {"CREATE TABLE other (); ALTER PUBLICATION tidegate ADD TABLE other", "deleted 3 rows\n  kept  3 rows: no record shows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
