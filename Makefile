@@ -215,32 +215,32 @@ cover: setup $(PROMTOOL) ## show the coverage of each package; fail if the core 
 fuzz: setup ## run every fuzz target (FUZZTIME=30s each)
 	scripts/fuzz.sh
 
-# 0.2.0 takes turns with today's build.
-BESIDE := -released bin/released/8e3129e8 -rows 100000 -rounds $(or $(ROUNDS),5)
+# 0.3.0 takes turns with today's build.
+BESIDE := -released bin/released/70b98081 -rows 100000 -rounds $(or $(ROUNDS),7)
 
-bench: bench-durable ## compare the speed with 0.2.0, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=5)
+bench: bench-durable ## compare the speed with 0.3.0, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=7)
 	bench/run $(BESIDE) -shapes S,B,G -polling=false
 
-bench-durable: setup build bin/released/8e3129e8/tidegate ## measure with fsync and sync_interval: always, on one nats-server and on three
-	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,8e3129e8
-	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate polling,8e3129e8 polling'
-	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,8e3129e8
+bench-durable: setup build bin/released/70b98081/tidegate ## measure with fsync and sync_interval: always, on one nats-server and on three
+	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,70b98081
+	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate polling,70b98081 polling'
+	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,70b98081
 
-bench-cluster: setup build bin/released/8e3129e8/tidegate ## measure with 3 replicas, on servers a millisecond apart
-	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,8e3129e8,raw publish'
+bench-cluster: setup build bin/released/70b98081/tidegate ## measure with 3 replicas, on servers a millisecond apart
+	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,70b98081,raw publish'
 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
 		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
 
-bench-tables: setup build bin/released/8e3129e8/tidegate ## measure published tables: their changes, the cost to a writer, and a copy at a distance
+bench-tables: setup build bin/released/70b98081/tidegate ## measure published tables: their changes, the cost to a writer, and a copy
 	bench/run -changes -rows 100000
-	bench/run $(BESIDE) -copy -distance 2ms
+	bench/run $(BESIDE) -copy
 
-bench-stages: setup build bin/released/8e3129e8/tidegate bin/released/8e3129e8/bench-consumer ## measure slot, polling and inbox beside 0.2.0 (ONLY='inbox effect')
+bench-stages: setup build bin/released/70b98081/tidegate bin/released/70b98081/bench-consumer ## measure slot, polling and inbox beside 0.3.0 (ONLY='inbox effect')
 	go build -o bin/drain ./bench/drain
 	go build -o bin/bench-consumer ./bench/consumer
-	bench/stages bin/released/8e3129e8 $(ONLY)
+	bench/stages bin/released/70b98081 $(ONLY)
 
 bench-recover: setup bin/released/70b98081/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with 0.3.0
 	go test -count=1 -vet=off -timeout 30m -tags large -run '^$$' -bench Recover -benchtime 1x ./test/repair

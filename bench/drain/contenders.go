@@ -32,6 +32,7 @@ type figures struct {
 	PeakBytes    int64   `json:"peak_bytes,omitempty"`
 	NATSCPU      float64 `json:"nats_cpu_seconds,omitempty"`
 	WalsenderCPU float64 `json:"walsender_cpu_seconds,omitempty"`
+	QueryCPU     float64 `json:"query_cpu_seconds,omitempty"` // of the backends that look geometries up, or read a table
 }
 
 // timed returns the figures that follow from the duration for a number of rows.
@@ -144,13 +145,25 @@ func (p *pass) watchBridge(ctx context.Context, proc *process) (f figures, err e
 	bridge.look()
 	walsender.look()
 	nats.look()
+	queries, err := p.queryCPU(ctx, "tidegate lookup")
+	if err != nil {
+		return f, err
+	}
 	state, err := p.streamState(ctx)
 	if err == nil && state.Msgs > uint64(p.rows) {
 		err = fmt.Errorf("look at stream: it holds %d messages for %d rows", state.Msgs, p.rows)
 	}
 	f = timed(int(state.Msgs), state.LastTime.Sub(began))
 	f.CPU, f.PeakBytes, f.WalsenderCPU, f.NATSCPU = bridge.cpu, bridge.peak, walsender.cpu, nats.cpu
+	f.QueryCPU = queries.cpu
 	return f, err
+}
+
+// queryCPU follows the backends whose application_name matches a pattern, from their start.
+func (e *environment) queryCPU(ctx context.Context, application string) (*usage, error) {
+	var pids []int
+	err := e.sql.QueryRow(ctx, "SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name LIKE $1", application).Scan(&pids)
+	return followWhole(pids...), err
 }
 
 // stored returns the number of messages in the stream.

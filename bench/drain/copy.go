@@ -28,7 +28,7 @@ func (p *pass) measureCopies(ctx context.Context, out io.Writer) error {
 	for _, r := range p.options.bridges() {
 		turns, bridges[r.name] = append(turns, turn{name: r.name}), r
 	}
-	peaks, waits := map[string][]float64{}, map[string][]float64{}
+	peaks, waits, copies := map[string][]float64{}, map[string][]float64{}, map[string]result{}
 	fmt.Fprintf(out, "A copy of %d rows, beside %d outbox events a second\n", p.options.rows, eventRate)
 	err := p.takeTurns(ctx, out, "rows/s", turns, func(ctx context.Context, t turn) (rate float64, err error) {
 		if t.name == fromSlot {
@@ -38,6 +38,7 @@ func (p *pass) measureCopies(ctx context.Context, out io.Writer) error {
 		}
 		f, p99, err := p.copyRows(ctx, bridges[t.name])
 		peaks[t.name], waits[t.name] = append(peaks[t.name], float64(f.PeakBytes>>20)), append(waits[t.name], p99.Seconds()*1000)
+		copies[t.name] = result{Rounds: append(copies[t.name].Rounds, f)}
 		return f.RowsPerSec, err
 	})
 	if err != nil {
@@ -45,7 +46,9 @@ func (p *pass) measureCopies(ctx context.Context, out io.Writer) error {
 	}
 	for _, t := range turns {
 		if fmt.Fprintf(out, "  %-15s peak %s MiB", t.name, ranged(0, peaks[t.name])); t.name != fromSlot {
-			fmt.Fprintf(out, ", p99 of the events %s ms", ranged(0, waits[t.name]))
+			c := copies[t.name]
+			fmt.Fprintf(out, ", p99 of the events %s ms; CPU µs/row: own %.1f, nats-server %.1f, queries %.1f", ranged(0, waits[t.name]), c.median(cpuPerRow),
+				c.median(func(f figures) float64 { return f.perRow(f.NATSCPU) }), c.median(func(f figures) float64 { return f.perRow(f.QueryCPU) }))
 		}
 		fmt.Fprintln(out)
 	}
@@ -61,7 +64,12 @@ func (p *pass) copyRows(ctx context.Context, r rival) (f figures, p99 time.Durat
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	err = p.withBridge(r, func(proc *process) error {
-		began, err := p.awaitMarker(ctx, proc, "snapshot_begin")
+		began, err := p.awaitMarker(ctx, proc, "snapshot_begin", func() {})
+		if err != nil {
+			return err
+		}
+		bridge, nats := follow(proc.pid()), p.followNATS()
+		queries, err := p.queryCPU(ctx, "tidegate%copy")
 		if err != nil {
 			return err
 		}
@@ -72,7 +80,9 @@ func (p *pass) copyRows(ctx context.Context, r rival) (f figures, p99 time.Durat
 		defer over()
 		group.Go(func() (err error) {
 			defer over()
-			ended, err = p.awaitMarker(running, proc, "snapshot_end")
+			ended, err = p.awaitMarker(running, proc, "snapshot_end", queries.look) // the backend ends with the copy
+			bridge.look()
+			nats.look()
 			return err
 		})
 		group.Go(func() error { return p.commitEvents(running, copying.Done()) })
@@ -85,20 +95,21 @@ func (p *pass) copyRows(ctx context.Context, r rival) (f figures, p99 time.Durat
 		}
 		slices.Sort(took)
 		f, p99 = timed(rows, ended.Sub(began)), took[len(took)*99/100]
-		f.PeakBytes = peakBytes(proc.pid())
+		f.PeakBytes, f.CPU, f.NATSCPU, f.QueryCPU = peakBytes(proc.pid()), bridge.cpu, nats.cpu, queries.cpu
 		return nil
 	})
 	return f, p99, errors.Join(err, p.dropSlot(ctx, p.slot))
 }
 
-// awaitMarker returns when a marker of the table was stored.
-func (p *pass) awaitMarker(ctx context.Context, proc *process, marker string) (at time.Time, err error) {
+// awaitMarker returns when a marker of the table was stored. It calls sample while it waits.
+func (p *pass) awaitMarker(ctx context.Context, proc *process, marker string, sample func()) (at time.Time, err error) {
 	stream, err := p.js.Stream(ctx, streamName)
 	if err != nil {
 		return at, err
 	}
 	err = poll(ctx, "wait for "+marker, proc, func() (bool, error) {
 		<-time.After(lookInterval)
+		sample()
 		m, err := stream.GetLastMsgForSubject(ctx, "outbox.table."+marker+".$all")
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
 			return false, nil

@@ -97,9 +97,26 @@ func measure(ctx context.Context, o *options, say func(string, ...any)) (_ *repo
 	return r, nil
 }
 
-// buildBridge builds tidegate, unless the options name a program.
+// buildBridge builds tidegate, unless the options name a program. Every bridge then runs from a copy of its program: Linux maps a file that
+// the linker has just written in larger pieces, which can add 20 MiB to the resident memory.
 func (e *environment) buildBridge(ctx context.Context, o *options) error {
-	return e.build(ctx, &o.tidegate, "cmd/tidegate")
+	if err := e.build(ctx, &o.tidegate, "cmd/tidegate"); err != nil {
+		return err
+	}
+	programs := []*string{&o.tidegate}
+	for i := range o.rivals {
+		if o.rivals[i].program != "" {
+			programs = append(programs, &o.rivals[i].program)
+		}
+	}
+	for i, program := range programs {
+		copied := filepath.Join(e.held.Dir(), fmt.Sprint("tidegate-", i))
+		if out, err := exec.CommandContext(ctx, "cp", *program, copied).CombinedOutput(); err != nil {
+			return fmt.Errorf("copy %s: %w: %s", *program, err, out)
+		}
+		*program = copied
+	}
+	return nil
 }
 
 // build builds a package of this module and sets program to its path, unless program is set.

@@ -111,7 +111,7 @@ func (r *report) writeText(out io.Writer) error {
 	for _, s := range r.Shapes {
 		fmt.Fprintf(out, "\n%s: %s\n", s.Shape, s.Describe)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(w, "\trows/s min\tmedian\tmax\tCPU s\tCPU µs/row\tpeak MiB\tnats-server CPU s\twalsender CPU s\t")
+		fmt.Fprintln(w, "\trows/s min\tmedian\tmax\tpeak MiB\tCPU µs/row: own\tnats-server\twalsender\tqueries\t")
 		for _, c := range s.Contenders {
 			c.writeRow(w)
 		}
@@ -129,20 +129,21 @@ func (r *report) writeText(out io.Writer) error {
 func (r *report) writeVaried(out io.Writer) error {
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprint(w, "\trows\trows/s\tMB/s\tCPU s\tCPU µs/row\tpeak MiB\t")
+	fmt.Fprint(w, "\trows\trows/s\tMB/s\tpeak MiB\tCPU µs/row: own\tnats-server\twalsender\t")
 	for _, c := range r.Shapes[0].Contenders[1:] {
 		fmt.Fprintf(w, "%s rows/s\tratio\t", c.Name)
 	}
 	fmt.Fprintln(w)
 	for _, s := range r.Shapes {
 		bridge := s.Contenders[0]
-		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.1f\t%.2f\t%.1f\t%.0f\t", s.Shape,
+		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.1f\t%.0f\t%.1f\t%.1f\t%.1f\t", s.Shape,
 			bridge.median(func(f figures) float64 { return float64(f.Rows) }),
 			bridge.median(rowsPerSec),
 			bridge.median(rowsPerSec)*float64(s.Payload)/1e6,
-			bridge.median(func(f figures) float64 { return f.CPU }),
+			bridge.median(func(f figures) float64 { return float64(f.PeakBytes) / (1 << 20) }),
 			bridge.median(cpuPerRow),
-			bridge.median(func(f figures) float64 { return float64(f.PeakBytes) / (1 << 20) }))
+			bridge.median(func(f figures) float64 { return f.perRow(f.NATSCPU) }),
+			bridge.median(func(f figures) float64 { return f.perRow(f.WalsenderCPU) }))
 		for _, c := range s.Contenders[1:] {
 			fmt.Fprintf(w, "%.0f\t%.2f\t", c.median(rowsPerSec), compare(bridge, c).Median)
 		}
@@ -153,8 +154,10 @@ func (r *report) writeVaried(out io.Writer) error {
 
 func rowsPerSec(f figures) float64 { return f.RowsPerSec }
 
-// cpuPerRow returns microseconds.
-func cpuPerRow(f figures) float64 { return f.CPU / float64(f.Rows) * 1e6 }
+func cpuPerRow(f figures) float64 { return f.perRow(f.CPU) }
+
+// perRow converts the seconds of a pass to microseconds for each row.
+func (f figures) perRow(seconds float64) float64 { return seconds / float64(f.Rows) * 1e6 }
 
 // ranged formats the median of values, and their range.
 func ranged(decimals int, values []float64) string {
@@ -175,11 +178,11 @@ func (r result) writeRow(w io.Writer) {
 		format string
 		value  func(figures) float64
 	}{
-		{"%.2f", func(f figures) float64 { return f.CPU }},
-		{"%.1f", cpuPerRow},
 		{"%.0f", func(f figures) float64 { return float64(f.PeakBytes) / (1 << 20) }},
-		{"%.2f", func(f figures) float64 { return f.NATSCPU }},
-		{"%.2f", func(f figures) float64 { return f.WalsenderCPU }},
+		{"%.1f", cpuPerRow},
+		{"%.1f", func(f figures) float64 { return f.perRow(f.NATSCPU) }},
+		{"%.1f", func(f figures) float64 { return f.perRow(f.WalsenderCPU) }},
+		{"%.1f", func(f figures) float64 { return f.perRow(f.QueryCPU) }},
 	} {
 		median := r.median(of.value)
 		if median == 0 {
