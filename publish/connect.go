@@ -160,8 +160,8 @@ func (c *Conn) options(ctx context.Context, cfg Config, h Hooks) ([]nats.Option,
 	opts := []nats.Option{
 		nats.Name(cfg.Name),
 		nats.ReconnectBufSize(-1),
-		nats.WriteBufferSize(pieceSize - 1<<10), // so that a full buffer and the small message that fills it are one write
-		nats.SkipSubjectValidation(),            // Stream.Check validates subjects
+		nats.WriteBufferSize(gulpSize - 4<<10), // so that a full buffer and the small message that fills it are one write
+		nats.SkipSubjectValidation(),           // Stream.Check validates subjects
 		nats.MaxReconnects(-1),
 		nats.CustomReconnectDelay(reconnectDelay),
 		nats.Timeout(dialTimeout(ctx)),

@@ -3,6 +3,7 @@ package publish
 import (
 	"errors"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -73,20 +74,31 @@ type guarded struct {
 	fence func() error
 }
 
-// pieceSize is how many bytes the peer must accept within the limit. The slowest usable link transfers 16 KiB in 4 s.
-const pieceSize = 16 << 10
+const (
+	// pieceSize is how many bytes the peer must accept within the limit. The slowest usable link transfers 16 KiB in 4 s.
+	pieceSize = 16 << 10
+	// gulpSize is how many bytes are offered at once to a peer that keeps up, because each write costs both sides much time.
+	gulpSize = 64 << 10
+)
 
 func (c *guarded) Write(p []byte) (written int, err error) {
-	for {
+	for most := gulpSize; ; {
 		if c.fence != nil {
 			if err := c.fence(); err != nil {
 				return written, err
 			}
 		}
-		if err := c.SetWriteDeadline(time.Now().Add(c.limit)); err != nil {
+		size, limit := min(len(p), most), c.limit
+		if size > pieceSize {
+			limit /= 16
+		}
+		if err := c.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 			return written, err
 		}
-		n, err := c.Conn.Write(p[:min(len(p), pieceSize)])
+		n, err := c.Conn.Write(p[:size])
+		if size > pieceSize && errors.Is(err, os.ErrDeadlineExceeded) {
+			most, err = pieceSize, nil
+		}
 		written += n
 		if p = p[n:]; err != nil || len(p) == 0 {
 			return written, err

@@ -1,8 +1,10 @@
 package publish
 
 import (
+	"bytes"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"time"
 )
@@ -35,5 +37,29 @@ func TestClosingAConnectionDiscardsUnsentData(t *testing.T) {
 	read, err := io.Copy(io.Discard, peer)
 	if err == nil || read >= written {
 		t.Fatalf("%d of %d bytes were delivered, and then %v", read, written, err)
+	}
+}
+
+// slowPeer accepts a piece in each write, and lets a larger write time out.
+type slowPeer struct {
+	net.Conn
+	got []byte
+}
+
+func (*slowPeer) SetWriteDeadline(time.Time) error { return nil }
+
+func (p *slowPeer) Write(data []byte) (int, error) {
+	if len(data) > pieceSize {
+		p.got = append(p.got, data[:100]...)
+		return 100, os.ErrDeadlineExceeded
+	}
+	p.got = append(p.got, data...)
+	return len(data), nil
+}
+
+func TestASlowPeerGetsALargeWriteInPieces(t *testing.T) {
+	peer, data := &slowPeer{}, bytes.Repeat([]byte("1234567"), gulpSize)
+	if n, err := (&guarded{Conn: peer, limit: time.Second}).Write(data); n != len(data) || err != nil || !bytes.Equal(peer.got, data) {
+		t.Errorf("%d of %d bytes are written, and the peer has %d: %v", n, len(data), len(peer.got), err)
 	}
 }

@@ -63,8 +63,7 @@ func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	return d.alone == 0 && d.inFlight >= worthAlone && p.canBatch(first.head, d.stream) &&
-		(d.ready.rows < p.fullBatch() || d.inFlight >= 3*p.fullBatch() && d.pace.isNear())
+	return d.alone == 0 && d.inFlight >= worthAlone && p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
 }
 
 // backlogOf returns about how many rows wait for a stream.
@@ -165,7 +164,7 @@ func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []
 		return nil
 	}
 	last.batch = nil
-	last.acks.pace.measure(last, len(rows), last.acks.inFlight-len(rows), p.backlogOf(last.acks), now)
+	last.acks.pace.measure(len(rows), last.sentAt, last.acks.inFlight, p.backlogOf(last.acks), now)
 	for i, r := range rows {
 		r.acks.window.succeeded(r, p.opts.MaxInFlight)
 		p.complete(r, ack.seq-uint64(len(rows)-1-i))

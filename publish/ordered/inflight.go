@@ -2,6 +2,8 @@ package ordered
 
 import (
 	cryptorand "crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -67,7 +69,9 @@ func (f *inFlightTable) replyTo(r *Row) string {
 	b := append(f.scratch[:0], f.inbox...)
 	b = strconv.AppendInt(b, int64(r.entry), 10)
 	b = append(b, '.')
-	b = strconv.AppendUint(b, f.attempts[r.entry].token, 10)
+	var token [8]byte
+	binary.BigEndian.PutUint64(token[:], f.attempts[r.entry].token)
+	b = hex.AppendEncode(b, token[:])
 	f.scratch = b
 	return string(b)
 }
@@ -91,9 +95,12 @@ func (f *inFlightTable) find(subject string) *attempt {
 		return nil
 	}
 	index, token, _ := strings.Cut(rest, ".")
-	i, err1 := strconv.ParseUint(index, 10, 31)
-	t, err2 := strconv.ParseUint(token, 10, 64)
-	if err1 != nil || err2 != nil || i >= uint64(len(f.attempts)) || f.attempts[i].token != t || f.attempts[i].stream == nil {
+	i, err := strconv.ParseUint(index, 10, 31)
+	var t [8]byte
+	if err != nil || i >= uint64(len(f.attempts)) || len(token) != 2*len(t) {
+		return nil
+	}
+	if _, err := hex.Decode(t[:], []byte(token)); err != nil || f.attempts[i].token != binary.BigEndian.Uint64(t[:]) || f.attempts[i].stream == nil {
 		return nil
 	}
 	return &f.attempts[i]

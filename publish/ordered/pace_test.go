@@ -19,6 +19,7 @@ type pacedServer struct {
 func newPacedServer(t *testing.T, single, batched time.Duration) *pacedServer {
 	s := &pacedServer{batchPublisher: newBatchPublisher(t, Options{}), single: single, batched: batched, last: map[string]int{}, aggregateOf: map[string]string{}}
 	s.stream.Replicas = 1
+	s.Publisher.tracker.acksOf(s.stream).pace.replicated = false
 	return s
 }
 
@@ -76,6 +77,31 @@ func TestRowsAreBatchedWhereThatIsFaster(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestABacklogForReplicasIsBatched(t *testing.T) {
+	s := newPacedServer(t, 30*time.Microsecond, 25*time.Microsecond)
+	s.batchPublisher = newBatchPublisher(t, Options{}) // its stream has three
+	if share := s.drain(200, 10_000); share != 0 {
+		t.Errorf("without a backlog, %.2f of the rows came in batches", share)
+	}
+	if share := s.drain(20_000, 10_000); share < 0.95 {
+		t.Errorf("%.2f of the rows came in batches", share)
+	}
+}
+
+// On a busy machine, a server that does not sync is as slow as one that does, for a fifth of a second and more.
+func TestABusySpellBeginsNoBatches(t *testing.T) {
+	s := newPacedServer(t, 25*time.Microsecond, 35*time.Microsecond)
+	s.drain(10_000, 10_000)
+	s.single = 200 * time.Microsecond
+	if share := s.drain(20_000, 10_000); share != 0 {
+		t.Errorf("%.2f of the rows came in batches", share)
+	}
+	s.now = s.now.Add(longestPeriod) // the stream may have moved to a server that syncs
+	if share := s.drain(100_000, 10_000); share < 0.9 {
+		t.Errorf("%.2f of the rows came in batches", share)
 	}
 }
 

@@ -181,7 +181,7 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		p.takeOutOfFlight(r)
 		return p.only(r), &DuplicateError{Row: r, Seq: ack.seq}
 	}
-	r.acks.pace.measure(r, 1, r.acks.inFlight-1, p.backlogOf(r.acks), now)
+	r.acks.pace.measure(1, r.sentAt, r.acks.inFlight, p.backlogOf(r.acks), now)
 	if !p.succeeded(r, ack.seq, ack.duplicate, now) {
 		return nil, nil
 	}

@@ -25,7 +25,6 @@ type Row struct {
 	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
 	epoch             uint32    // window.epoch when it was last sent
 	sentAt            time.Time
-	storedBefore      int    // pace.stored when it was last sent
 	batch             []*Row // on the last row of a batch in flight: all of its rows
 }
 

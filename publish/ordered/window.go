@@ -155,7 +155,7 @@ func (p *Publisher) begin(r *Row, now time.Time) {
 		r.Sent = now
 		p.tracker.sent(r)
 	}
-	r.epoch, r.storedBefore = r.acks.window.epoch, r.acks.pace.stored
+	r.epoch = r.acks.window.epoch
 	p.inFlight.add(r, now)
 	p.stats.Sent++
 }
