@@ -26,12 +26,20 @@ func DecodeHeaderValue(s string) (v string, ok bool) {
 	return string(append(out, s...)), true
 }
 
+// usual holds the bytes of which most values consist. None is ever a separator.
+var usual = func() (set [256]bool) {
+	for _, b := range []byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_") {
+		set[b] = true
+	}
+	return set
+}()
+
 // appendEscaped appends v. It percent-encodes the bytes that a header must not contain, and both separators. 0 means no
 // separator.
 func appendEscaped[T string | []byte](dst []byte, v T, separator, another byte) []byte {
 	plain := 0 // v[plain:i] is still to be copied unchanged
 	for i := range len(v) {
-		if v[i] != separator && v[i] != another && !mustEscape(v[i], i == 0 || i == len(v)-1) {
+		if usual[v[i]] || v[i] != separator && v[i] != another && !mustEscape(v[i], i == 0 || i == len(v)-1) {
 			continue
 		}
 		const digits = "0123456789ABCDEF"

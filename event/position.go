@@ -43,14 +43,14 @@ func (p Position) AppendText(dst []byte) []byte {
 	binary.BigEndian.PutUint32(raw[0:], p.Timeline)
 	binary.BigEndian.PutUint64(raw[4:], uint64(p.Commit))
 	binary.BigEndian.PutUint32(raw[12:], p.Index)
+	var text [PositionLen]byte
 	for i, b := range raw {
-		if i == 4 || i == 12 {
-			dst = append(dst, '-')
-		}
 		const digits = "0123456789ABCDEF"
-		dst = append(dst, digits[b>>4], digits[b&15])
+		at := 2*i + (i+4)/8 // a dash follows bytes 3 and 11
+		text[at], text[at+1] = digits[b>>4], digits[b&15]
 	}
-	return dst
+	text[8], text[25] = '-', '-'
+	return append(dst, text[:]...)
 }
 
 // String returns the text that AppendText writes.

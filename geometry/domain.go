@@ -44,7 +44,12 @@ func extent(coords []float64, stride int) (west, south, east, north float64) {
 	east, north = west, south
 	for i := stride; i < len(coords); i += stride {
 		x, y := coords[i], coords[i+1]
-		west, south, east, north = min(west, x), min(south, y), max(east, x), max(north, y)
+		if !(x >= west && x <= east) { // min and max of floats are slow
+			west, east = min(west, x), max(east, x)
+		}
+		if !(y >= south && y <= north) {
+			south, north = min(south, y), max(north, y)
+		}
 	}
 	return west, south, east, north
 }

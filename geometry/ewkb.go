@@ -131,6 +131,14 @@ func (c *cursor) positions(s *shape, h header, n int) {
 		return
 	}
 	s.coords = slices.Grow(s.coords, n*s.stride)
+	if !c.big && h.dims == s.stride { // as PostGIS usually writes them
+		added := s.coords[len(s.coords):][:n*s.stride]
+		for i := range added {
+			added[i] = math.Float64frombits(binary.LittleEndian.Uint64(b[8*i : 8*i+8]))
+		}
+		s.coords = s.coords[:len(s.coords)+len(added)]
+		return
+	}
 	for i := 0; i < n*h.dims; i += h.dims {
 		for j := range s.stride {
 			s.coords = append(s.coords, c.float(b, i+j))

@@ -24,25 +24,31 @@ func AppendNumber(dst []byte, v float64) []byte {
 		return appendSlow(dst, v)
 	}
 	scaled := float64(a * scale)
-	whole := math.Floor(scaled)
-	frac := scaled - whole
-	if frac == 0.5 {
+	n := int64(scaled)
+	rest := scaled - float64(n)
+	if rest == 0.5 {
 		// Rounding the product never moves it across a half, so the direction is uncertain only here.
 		return appendSlow(dst, v)
 	}
-	n := uint64(whole)
-	if frac > 0.5 {
-		n++
-	}
+	n += int64(rest * 2) // rounds up without a branch, which no processor could predict
 	if v < 0 && n > 0 {
 		dst = append(dst, '-')
 	}
-	return appendFixed(dst, n)
+	return appendFixed(dst, uint64(n))
 }
 
 // appendFixed appends n / 10^7.
 func appendFixed(dst []byte, n uint64) []byte {
-	dst = appendUint(dst, uint32(n/scale))
+	switch whole := uint32(n / scale); { // degrees have up to three digits
+	case whole < 10:
+		dst = append(dst, '0'+byte(whole))
+	case whole < 100:
+		dst = append(dst, '0'+byte(whole/10), '0'+byte(whole%10))
+	case whole < 1000:
+		dst = append(dst, '0'+byte(whole/100), '0'+byte(whole/10%10), '0'+byte(whole%10))
+	default:
+		dst = strconv.AppendUint(dst, uint64(whole), 10)
+	}
 	frac := uint32(n % scale)
 	if frac == 0 {
 		return dst
@@ -55,20 +61,6 @@ func appendFixed(dst []byte, n uint64) []byte {
 	digits := high | (pairs-10*high)<<8
 	dst = binary.LittleEndian.AppendUint64(dst, digits|0x30303030_30303000|'.')
 	return dst[:len(dst)-mathbits.LeadingZeros64(digits)/8]
-}
-
-// appendUint is a faster strconv.AppendUint for numbers of up to three digits, which degrees are.
-func appendUint(dst []byte, n uint32) []byte {
-	switch {
-	case n < 10:
-		return append(dst, '0'+byte(n))
-	case n < 100:
-		return append(dst, '0'+byte(n/10), '0'+byte(n%10))
-	case n < 1000:
-		return append(dst, '0'+byte(n/100), '0'+byte(n/10%10), '0'+byte(n%10))
-	default:
-		return strconv.AppendUint(dst, uint64(n), 10)
-	}
 }
 
 func appendSlow(dst []byte, v float64) []byte {

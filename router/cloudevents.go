@@ -66,7 +66,7 @@ func (r *Route) cloudHeaders(ev *event.Event) {
 	}
 	if year := at.UTC().Year(); !at.IsZero() && year >= 0 && year <= 9999 { // the years of RFC 3339
 		start := len(r.text)
-		r.text = appendTime(r.text, at)
+		r.text = r.created.append(r.text, at)
 		r.add("ce-time", start)
 	}
 	r.addAttribute("ce-datacontenttype", []byte(mediaType))

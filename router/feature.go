@@ -31,7 +31,7 @@ func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geo
 	if ev.CreatedAt.IsZero() {
 		dst = append(dst, "null"...)
 	} else {
-		dst = append(appendTime(append(dst, '"'), ev.CreatedAt), '"')
+		dst = append(r.created.append(append(dst, '"'), ev.CreatedAt), '"')
 	}
 	dst = r.appendValues(dst, ev, g)
 	return append(r.appendTiles(dst, g), '}')

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +34,11 @@ func (f field) header(text string) event.Header {
 // ownHeaders adds the bridge's own headers in their fixed order, Nats-Msg-Id first.
 func (r *Route) ownHeaders(ev *event.Event) {
 	start := len(r.text)
-	r.text = event.AppendMsgID(r.text, r.config.Source, r.config.Table.Name, ev.Key, ev.Run)
+	if ev.Run == "" {
+		r.text = append(append(r.text, r.table...), ev.Key...)
+	} else {
+		r.text = event.AppendMsgID(r.text, r.config.Source, r.config.Table.Name, ev.Key, ev.Run)
+	}
 	r.add(event.HeaderMsgID, start)
 	r.addValue(event.HeaderID, ev.ID)
 	r.addValue(event.HeaderEventType, ev.EventType)
@@ -44,7 +49,7 @@ func (r *Route) ownHeaders(ev *event.Event) {
 	}
 	if !ev.CommittedAt.IsZero() {
 		start = len(r.text)
-		r.text = appendTime(r.text, ev.CommittedAt)
+		r.text = r.committed.append(r.text, ev.CommittedAt)
 		r.add(event.HeaderCommittedAt, start)
 	}
 	if !ev.Position.IsZero() {
@@ -120,11 +125,18 @@ func (r *Route) addConstant(name, value string) {
 	}
 }
 
-// appendTime appends t as RFC 3339 in UTC with microseconds. The length is fixed, so times can be compared as text. The fraction is
-// written here, because package time is several times slower with any layout but its own.
-func appendTime(dst []byte, t time.Time) []byte {
-	dst = t.UTC().AppendFormat(dst, time.RFC3339)
-	dst = append(dst[:len(dst)-1], ".000000Z"...)
+// clock formats times. It remembers the text of the last second, which most rows share with the row before.
+type clock struct {
+	second int64
+	text   []byte // of that second, without a zone
+}
+
+// append appends t as RFC 3339 in UTC with microseconds. The length is fixed, so times can be compared as text.
+func (c *clock) append(dst []byte, t time.Time) []byte {
+	if second := t.Unix(); second != c.second || c.text == nil {
+		c.second, c.text = second, bytes.TrimSuffix(t.UTC().AppendFormat(c.text[:0], time.RFC3339), []byte("Z"))
+	}
+	dst = append(append(dst, c.text...), ".000000Z"...)
 	for i, micros := len(dst)-2, t.Nanosecond()/1000; micros > 0; i, micros = i-1, micros/10 {
 		dst[i] += byte(micros % 10)
 	}

@@ -49,6 +49,7 @@ type Route struct {
 	subject []element
 	filter  string
 	source  string // the encoded source and its slash, with which positions begin
+	table   string // the same with the table, with which message ids begin
 	usesH3  bool
 
 	open       bool         // see Open
@@ -64,6 +65,8 @@ type Route struct {
 	before place    // where the feature was
 	marker bool     // it concerns a whole table
 	tiles  []geometry.Tile
+
+	committed, created clock
 }
 
 // New parses the subject template. Its error names the template and the problem, and suggests a correction.
@@ -85,6 +88,7 @@ func New(c Config) (*Route, error) {
 	}
 	r := &Route{config: c, subject: subject, filter: filter(subject, c.H3Resolution)}
 	r.source = strings.TrimSuffix(string(event.AppendMsgID(nil, c.Source, "", nil, "")), "/")
+	r.table = string(event.AppendMsgID(nil, c.Source, c.Table.Name, nil, ""))
 	for _, e := range subject {
 		r.usesH3 = r.usesH3 || e.token == h3Cells
 		r.open = r.open || e.dots || e.token == column
