@@ -3,9 +3,12 @@ package inflight
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/router"
 )
 
 // Builder makes the messages of rows. It writes nothing to PostgreSQL or NATS. It is not safe for concurrent use.
@@ -94,7 +97,7 @@ func (r *Row) route() error {
 	}
 	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
 	hasPrevious := feature != nil && feature.Previous != nil
-	err := route.Fill(&r.Pub.Msg, &r.Event, feature)
+	err := r.fill(route, feature)
 	if err == nil && (r.Event.PreviousKey != nil || hasPrevious || feature != nil && r.isChange()) {
 		var moved bool
 		if moved, err = route.Left(r.Departure(), &r.Pub.Msg, &r.Event, feature); err == nil && moved {
@@ -108,6 +111,28 @@ func (r *Row) route() error {
 		r.addProperties()
 	}
 	return err
+}
+
+// fill is Route.Fill. The body of an event is its payload, so the message shares the event's memory instead of copying it.
+func (r *Row) fill(route *router.Route, feature *geometry.Feature) error {
+	r.unshare()
+	ev, payload := &r.Event, r.Event.Payload
+	if ev.Table.Kind == event.KindFeature || ev.Table.Changes {
+		return route.Fill(&r.Pub.Msg, ev, feature)
+	}
+	ev.Payload = payload[:0]
+	err := route.Fill(&r.Pub.Msg, ev, feature)
+	if ev.Payload = payload; err == nil {
+		r.Pub.Msg.Body, r.shared = payload, true
+	}
+	return err
+}
+
+// unshare makes sure that the next message is not written into the event's memory.
+func (r *Row) unshare() {
+	if r.shared {
+		r.Pub.Msg.Body, r.shared = nil, false
+	}
 }
 
 // check marks a row as unpublishable if a message exceeds a limit. A subject that the stream does not cover is not the row's fault.

@@ -19,7 +19,7 @@ type Queue struct {
 func NewQueue() *Queue { return &Queue{Ready: make(chan struct{}, 1), Taken: func() {}} }
 
 // long is the number of items at which a queue is long. It keeps the transformer busy with look-ups while the queue is refilled.
-const long = 1024
+const long = 512
 
 // Long reports whether the reader is far behind, so that more items would only fill memory.
 func (q *Queue) Long() bool { return q.long.Load() }

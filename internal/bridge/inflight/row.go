@@ -23,6 +23,7 @@ type Row struct {
 	geo    *geo           // for a looked-up geometry; nil until first needed
 	left   *event.Message // see Departure; nil until first needed
 	kept   int64          // its Memory while it is in the Pool
+	shared bool           // the body of Pub.Msg is the payload of Event
 	Outbox *source.Outbox
 	Number uint64 // in the session's tracker; unused in late rows
 	// Unpublishable is the reason why the row cannot be published; nil if it can.
@@ -141,6 +142,7 @@ func (p *Pool) Put(r *Row) {
 	if r.Pub.Size > maxKeptBody {
 		return
 	}
+	r.unshare()
 	r.Pub.Reset()
 	for g := r.geo; g != nil; g = g.before {
 		g.lookup, g.feature.Previous = lookup.Row{}, nil
@@ -202,6 +204,9 @@ const rowOverhead = int64(unsafe.Sizeof(Row{})) + 256
 func (r *Row) Memory() int64 {
 	m := &r.Pub.Msg
 	held := r.Event.Size() + messageMemory(m) + cap(r.Pub.Aggregate)
+	if r.shared {
+		held -= cap(m.Body)
+	}
 	if r.left != nil { // its header values are shared with m
 		held += messageMemory(r.left) + len(r.left.ID)
 	}

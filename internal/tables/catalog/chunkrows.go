@@ -87,6 +87,7 @@ func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 // query returns the scanned rows until those with values exceed q.Bytes. For most and estimate see sql.
 func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, most int, estimate bool) (rows []scanned, err error) {
 	size := 0
+	rows = make([]scanned, 0, q.Rows)
 	err = outboxsql.Rows(ctx, conn, q.sql(scan, most, estimate), nil, func(row decoder.Tuple) (err error) {
 		if size > q.Bytes {
 			return nil

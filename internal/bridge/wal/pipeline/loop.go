@@ -153,11 +153,11 @@ func (s *Session) FinishRow(r *inflight.Row) {
 }
 
 // enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.
-const enoughReady = 512
+const enoughReady = 256
 
 // enoughWaiting is the number of waiting rows that keeps batches full. It counts while enoughSent rows are in flight, or
-// enoughReady if the rows may be waiting for a stream that takes none.
-const enoughWaiting, enoughSent = 4096, 32
+// manySent if the rows may be waiting for a stream that takes none.
+const enoughWaiting, enoughSent, manySent = 4096, 32, 512
 
 // applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
 // as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
@@ -165,7 +165,7 @@ const enoughWaiting, enoughSent = 4096, 32
 func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
 	sent, _ := s.Publisher.InFlight()
-	busy := sent >= enoughReady || sent >= enoughSent && !s.Publisher.Stalled()
+	busy := sent >= manySent || sent >= enoughSent && !s.Publisher.Stalled()
 	switch ready := s.Publisher.Ready(); {
 	case ready >= window, busy && s.Publisher.Waiting()-s.Publisher.ReadyBulk() >= enoughWaiting:
 		s.receiver.saturated.Store(true)

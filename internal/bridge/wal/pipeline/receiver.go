@@ -263,7 +263,13 @@ func (s *receiver) record(b *tableBinding, at event.Position, values decoder.Tup
 	}
 }
 
-func (s *receiver) add(r *inflight.Row) { s.pending = s.geometry.Add(s.pending, r) }
+// add appends a row. One read can bring thousands, so they are passed on in parts: Full sees only what was passed on.
+func (s *receiver) add(r *inflight.Row) {
+	const part = 256
+	if s.pending = s.geometry.Add(s.pending, r); len(s.pending) >= part {
+		s.Flush()
+	}
+}
 
 // bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
 func (s *receiver) bind(rel *decoder.Relation) *tableBinding {

@@ -36,7 +36,7 @@ type content struct {
 
 	chunk *catalog.Chunk
 	held  []changes.Change // without an Action if the row is gone
-	index map[string]int   // in held, by key
+	index map[string]int   // in held, by key; nil until a change arrives
 }
 
 type streamedChange struct {
@@ -91,10 +91,12 @@ func (w *window) hold(chunk *catalog.Chunk) (bool, error) {
 	if missed || !read.reading || chunk.Rewritten {
 		return false, nil
 	}
-	w.chunk, w.held, w.index = chunk, make([]changes.Change, len(chunk.Rows)), make(map[string]int, len(chunk.Rows))
+	w.chunk, w.held = chunk, make([]changes.Change, len(chunk.Rows))
+	keys := make([]byte, 0, 16*len(chunk.Rows))
 	for i, row := range chunk.Rows {
-		w.held[i] = changes.Change{Action: changes.Existing, Key: w.shape.AppendKey(nil, row), New: row, TooLarge: chunk.TooLarge[i]}
-		w.index[string(w.held[i].Key)] = i
+		start := len(keys)
+		keys = w.shape.AppendKey(keys, row)
+		w.held[i] = changes.Change{Action: changes.Existing, Key: slices.Clip(keys[start:]), New: row, TooLarge: chunk.TooLarge[i]}
 	}
 	for i := range read.early {
 		w.apply(read.early[i].xid, &read.early[i].Change)
@@ -109,6 +111,12 @@ func (w *window) holdMarker(marker changes.Action) {
 }
 
 func (w *window) apply(xid uint32, c *changes.Change) {
+	if w.index == nil {
+		w.index = make(map[string]int, len(w.held))
+		for i := range w.held {
+			w.index[string(w.held[i].Key)] = i
+		}
+	}
 	switch i, held := w.index[string(c.Key)]; {
 	case w.chunk.Sees(xid):
 	case c.Action == changes.Truncated:
