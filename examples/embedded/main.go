@@ -27,8 +27,7 @@ import (
 
 // A real service reads its tidegate.yaml, so that tidegate doctor and the other commands see the same text.
 const configuration = `
-source: {name: shop}
-slot: {name: shop, snapshot: publish} # also what is written before the first start
+source: {name: shop, kind: poll} # a slot needs a role with REPLICATION
 postgres: {url: %q}
 nats: {url: %q}
 streams: [{name: SHOP}]
