@@ -27,7 +27,7 @@ func parseTimestamp(text []byte) (t time.Time, zoned, ok bool) {
 		year = 1 - year
 	}
 	t = time.Date(year, time.Month(month), day, hour, minute, second, micro*1000, time.UTC)
-	if _, m, d := t.Date(); m != time.Month(month) || d != day {
+	if month < 1 || month > 12 || day < 1 || day > 28 && t.Day() != day {
 		return time.Time{}, false, false
 	}
 	return t.Add(-offset), zoned, true

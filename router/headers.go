@@ -20,7 +20,7 @@ type field struct {
 }
 
 // header returns f as a Header, whose strings are parts of text if f does not have them.
-func (f field) header(text string) event.Header {
+func (f *field) header(text string) event.Header {
 	h := event.Header{Name: f.name, Value: f.value}
 	if h.Name == "" {
 		h.Name = text[f.nameFrom:f.nameTo]
@@ -109,7 +109,9 @@ func (r *Route) isNamed(f field, name string) bool {
 
 // add adds a header whose value is r.text from start to the end.
 func (r *Route) add(name string, start int) {
-	r.fields = append(r.fields, field{name: name, from: start, to: len(r.text)})
+	r.fields = append(r.fields, field{}) // filling it in place is faster than copying a literal
+	f := &r.fields[len(r.fields)-1]
+	f.name, f.from, f.to = name, start, len(r.text)
 }
 
 func (r *Route) addValue(name string, value []byte) {

@@ -153,8 +153,8 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	text := string(r.text)
 	m.Subject = text[:subject]
 	m.Headers = slices.Grow(m.Headers, len(r.fields))
-	for _, f := range r.fields {
-		m.Headers = append(m.Headers, f.header(text))
+	for i := range r.fields {
+		m.Headers = append(m.Headers, r.fields[i].header(text))
 	}
 	m.ID = m.Headers[0].Value
 	switch {

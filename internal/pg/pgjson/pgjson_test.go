@@ -131,6 +131,20 @@ func TestScalarsDoNotAllocate(t *testing.T) {
 	}
 }
 
+func TestEveryByteSurvivesAtEveryPlaceOfAString(t *testing.T) {
+	for _, around := range []string{"a", " ", "!", "#", "]", "ä"} {
+		for at := range 20 {
+			for c := range rune(utf8.RuneSelf) {
+				want := strings.Repeat(around, at) + string(c) + strings.Repeat(around, 19-at)
+				var got string
+				if text := pgjson.AppendString(nil, []byte(want)); json.Unmarshal(text, &got) != nil || got != want {
+					t.Fatalf("%q is written as %s", want, text)
+				}
+			}
+		}
+	}
+}
+
 func FuzzAppendWritesJSON(f *testing.F) {
 	types := []pgjson.Type{{Kind: pgjson.Hstore}, {Kind: pgjson.Array}}
 	for kind, value := range scalars {

@@ -2,6 +2,7 @@ package pgjson
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"strconv"
 	"unicode/utf8"
@@ -117,7 +118,11 @@ func appendEscaped(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
 	text = validUTF8(text)
 	start := 0
-	for i, c := range text {
+	for i := 0; i < len(text); i++ {
+		for len(text)-i > 8 && isPlain(binary.LittleEndian.Uint64(text[i:])) {
+			i += 8
+		}
+		c := text[i]
 		if c >= ' ' && c != '"' && c != '\\' {
 			continue
 		}
@@ -132,4 +137,10 @@ func appendEscaped(dst, text []byte) []byte {
 		}
 	}
 	return append(dst, text[start:]...)
+}
+
+// isPlain reports whether none of eight bytes needs an escape. Subtracting n from a byte below n sets its highest bit.
+func isPlain(word uint64) bool {
+	const each = 0x01010101_01010101
+	return ((word-' '*each)|((word^'"'*each)-each)|((word^'\\'*each)-each))&^word&(0x80*each) == 0
 }
