@@ -25,6 +25,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 )
 
 // pubAck is a stream's acknowledgement. stream may share memory with the reply it was read from.
@@ -562,6 +563,9 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	p.stats.Batches++
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
+		if r != last {
+			prefetch.Message(&rows[i+1].Msg)
+		}
 		m, reply := r.Msg, ""
 		p.headers = append(append(p.headers[:0], m.Headers...), id, event.Header{Name: HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
 		if r == last {
@@ -912,6 +916,28 @@ func (m *orderedpace) endRound(each time.Duration, now time.Time) {
 	}
 }
 
+// prefetchNext prefetches the message of the first queue, and the two queues of which one follows it.
+func (h *orderedqueueHeap) prefetchNext() {
+	for i, q := range h.queues[:min(len(h.queues), 3)] {
+		if i == 0 {
+			prefetch.Message(q.row.Outgoing())
+		} else {
+			prefetch.Value(q.row)
+			prefetch.Value(q.orderedaggregateQueue)
+		}
+	}
+}
+
+// prefetchAfter prefetches what the next answers will need, once r is answered. Answers usually come in the order of sending.
+func (p *orderedPublisher) prefetchAfter(r *orderedRow) {
+	if next := r.next; next != nil {
+		prefetch.Value(next.queue)
+		prefetch.Value(next.behind)
+		prefetch.Value(next.next)
+		prefetch.Value(p.tracker.at(next.ord))
+	}
+}
+
 // Covered records that a checkpoint with this Progress.FinishedRows was written. That may make room for waiting rows.
 func (p *orderedPublisher) Covered(upto uint64, now time.Time) {
 	p.tracker.cover(upto)
@@ -1169,6 +1195,7 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
+	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
@@ -1425,9 +1452,10 @@ type orderedqueueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons touch no other memory.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext touch no other memory.
 type orderedreadyQueue struct {
 	ord uint64
+	row *orderedRow
 	*orderedaggregateQueue
 }
 
@@ -1455,7 +1483,7 @@ func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q})
+	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q.head, q})
 	h.rows += q.rows
 	h.up(q.index)
 }
@@ -1772,6 +1800,7 @@ func (p *orderedPublisher) pump(now time.Time) {
 		}
 		if q.ready {
 			d.ready.remove(q)
+			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

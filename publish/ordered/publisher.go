@@ -173,6 +173,7 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
+	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &publish.ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}

@@ -9,9 +9,10 @@ type queueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons touch no other memory.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext touch no other memory.
 type readyQueue struct {
 	ord uint64
+	row *Row
 	*aggregateQueue
 }
 
@@ -39,7 +40,7 @@ func (h *queueHeap) push(q *aggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, readyQueue{q.head.rank(), q})
+	h.queues = append(h.queues, readyQueue{q.head.rank(), q.head, q})
 	h.rows += q.rows
 	h.up(q.index)
 }

@@ -70,6 +70,7 @@ func (p *Publisher) pump(now time.Time) {
 		}
 		if q.ready {
 			d.ready.remove(q)
+			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

@@ -90,6 +90,7 @@ type Session struct {
 	duplicateSince, duplicateUntil time.Time
 	drops                          uint64 // disconnections of NATS that the loop has handled
 	results                        chan result
+	acked                          []*ordered.Row // see finishAcked
 	spare                          []inflight.Item
 
 	barriers    map[*source.Outbox]*barrier
