@@ -830,6 +830,8 @@ const (
 	orderedround = 50 * time.Millisecond
 	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
 	orderedrounds = 4
+	// doubtfulRounds replaces it while single messages take less than twice slowRow, as they do on a server that has just started.
+	ordereddoubtfulRounds = 16
 	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
 	orderedslowRow, orderedquickRow = 90 * time.Microsecond, 45 * time.Microsecond
 	// The first period is short, so that an error costs little.
@@ -907,7 +909,11 @@ func (m *orderedpace) endRound(each time.Duration, now time.Time) {
 	if m.against++; !poor {
 		m.against = 0
 	}
-	if m.against == orderedrounds {
+	needed := orderedrounds
+	if !m.gathers && !m.again && m.single < 2*orderedslowRow {
+		needed = ordereddoubtfulRounds
+	}
+	if m.against >= needed {
 		period := orderedlongestPeriod
 		if !m.gathers && !m.again {
 			period = orderedfirstPeriod

@@ -13,6 +13,8 @@ const (
 	round = 50 * time.Millisecond
 	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
 	rounds = 4
+	// doubtfulRounds replaces it while single messages take less than twice slowRow, as they do on a server that has just started.
+	doubtfulRounds = 16
 	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
 	slowRow, quickRow = 90 * time.Microsecond, 45 * time.Microsecond
 	// The first period is short, so that an error costs little.
@@ -88,7 +90,11 @@ func (m *pace) endRound(each time.Duration, now time.Time) {
 	if m.against++; !poor {
 		m.against = 0
 	}
-	if m.against == rounds {
+	needed := rounds
+	if !m.gathers && !m.again && m.single < 2*slowRow {
+		needed = doubtfulRounds
+	}
+	if m.against >= needed {
 		period := longestPeriod
 		if !m.gathers && !m.again {
 			period = firstPeriod

@@ -105,6 +105,24 @@ func TestABusySpellBeginsNoBatches(t *testing.T) {
 	}
 }
 
+// A server that has just started is slow for a while, before any quick round.
+func TestASlowStartBeginsNoBatches(t *testing.T) {
+	s := newPacedServer(t, 120*time.Microsecond, 35*time.Microsecond)
+	first := s.drain(5_000, 10_000)
+	s.single = 25 * time.Microsecond
+	if then := s.drain(20_000, 10_000); first != 0 || then != 0 {
+		t.Errorf("%.2f of the first rows came in batches, and %.2f of the others", first, then)
+	}
+}
+
+func TestAServerWithFastSyncsGetsBatchesToo(t *testing.T) {
+	s := newPacedServer(t, 110*time.Microsecond, 30*time.Microsecond)
+	s.drain(20_000, 10_000)
+	if share := s.drain(10_000, 10_000); share < 0.9 {
+		t.Errorf("%.2f of the rows came in batches", share)
+	}
+}
+
 func TestBatchesEndWhenTheStreamStopsSyncing(t *testing.T) {
 	s := newPacedServer(t, 220*time.Microsecond, 30*time.Microsecond)
 	s.drain(20_000, 10_000)
