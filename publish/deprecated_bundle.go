@@ -852,7 +852,7 @@ type orderedpace struct {
 	again   bool          // single messages were slow before the last period too
 	against int           // rounds in a row that speak against the mode
 	single  time.Duration // the best time for a row in the last slow rounds of single messages
-	singles int           // how many single messages the stream stores in a round
+	singles int           // how many single messages the stream stores in a round: a moving average
 
 	answered time.Time     // of the last acknowledgement
 	owed     int           // rows of a backlog that are still in flight
@@ -904,7 +904,7 @@ func (m *orderedpace) endRound(each time.Duration, now time.Time) {
 		if m.against == 0 || each < m.single {
 			m.single = each
 		}
-		m.singles, poor = max(m.singles/2, int(orderedround/max(each, 1))), each > orderedslowRow && !now.Before(m.until)
+		m.singles, poor = (3*m.singles+int(orderedround/max(each, 1)))/4, each > orderedslowRow && !now.Before(m.until)
 	}
 	if m.against++; !poor {
 		m.against = 0

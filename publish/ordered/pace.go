@@ -35,7 +35,7 @@ type pace struct {
 	again   bool          // single messages were slow before the last period too
 	against int           // rounds in a row that speak against the mode
 	single  time.Duration // the best time for a row in the last slow rounds of single messages
-	singles int           // how many single messages the stream stores in a round
+	singles int           // how many single messages the stream stores in a round: a moving average
 
 	answered time.Time     // of the last acknowledgement
 	owed     int           // rows of a backlog that are still in flight
@@ -85,7 +85,7 @@ func (m *pace) endRound(each time.Duration, now time.Time) {
 		if m.against == 0 || each < m.single {
 			m.single = each
 		}
-		m.singles, poor = max(m.singles/2, int(round/max(each, 1))), each > slowRow && !now.Before(m.until)
+		m.singles, poor = (3*m.singles+int(round/max(each, 1)))/4, each > slowRow && !now.Before(m.until)
 	}
 	if m.against++; !poor {
 		m.against = 0
