@@ -23,45 +23,41 @@ func AppendNumber(dst []byte, v float64) []byte {
 	if a >= maxFixed {
 		return appendSlow(dst, v)
 	}
+	// Adding 2^52 rounds to an integer, and leaves it in the lowest bits.
 	scaled := float64(a * scale)
-	n := int64(scaled)
-	rest := scaled - float64(n)
-	if rest == 0.5 {
+	rounded := float64(scaled + 1<<52)
+	if math.Abs(scaled-(rounded-1<<52)) == 0.5 {
 		// Rounding the product never moves it across a half, so the direction is uncertain only here.
 		return appendSlow(dst, v)
 	}
-	n += int64(rest * 2) // rounds up without a branch, which no processor could predict
+	n := math.Float64bits(rounded) & (1<<52 - 1)
 	if v < 0 && n > 0 {
 		dst = append(dst, '-')
 	}
-	return appendFixed(dst, uint64(n))
-}
-
-// appendFixed appends n / 10^7.
-func appendFixed(dst []byte, n uint64) []byte {
-	switch whole := uint32(n / scale); { // degrees have up to three digits
+	whole, tenths, thousands := n/scale, n/1e6, n/1000
+	switch { // degrees have up to three digits
 	case whole < 10:
 		dst = append(dst, '0'+byte(whole))
 	case whole < 100:
-		dst = append(dst, '0'+byte(whole/10), '0'+byte(whole%10))
+		dst = append(dst, '0'+byte(threeDigits[whole]>>8), '0'+byte(threeDigits[whole]>>16))
 	case whole < 1000:
-		dst = append(dst, '0'+byte(whole/100), '0'+byte(whole/10%10), '0'+byte(whole%10))
+		dst = append(dst, '0'+byte(threeDigits[whole]), '0'+byte(threeDigits[whole]>>8), '0'+byte(threeDigits[whole]>>16))
 	default:
-		dst = strconv.AppendUint(dst, uint64(whole), 10)
+		dst = strconv.AppendUint(dst, whole, 10)
 	}
-	frac := uint32(n % scale)
-	if frac == 0 {
-		return dst
-	}
-	// The eight digits of 0xxxxxxx are computed side by side in one word, the first in its lowest byte: halves, then pairs, then digits.
-	halves := uint64(frac/10000) | uint64(frac%10000)<<32
-	high := halves * 10486 >> 20 & 0x7f_0000_007f
-	pairs := high | (halves-100*high)<<16
-	high = pairs * 103 >> 10 & 0xf_000f_000f_000f
-	digits := high | (pairs-10*high)<<8
+	// The point and the seven decimals are one word, the first in its lowest byte. Its highest bytes that are 0 are trailing zeros.
+	digits := (tenths-10*whole)<<8 | uint64(threeDigits[thousands-1000*tenths])<<16 | uint64(threeDigits[n-1000*thousands])<<40
 	dst = binary.LittleEndian.AppendUint64(dst, digits|0x30303030_30303000|'.')
 	return dst[:len(dst)-mathbits.LeadingZeros64(digits)/8]
 }
+
+// threeDigits holds the decimal digits of each index, the first in the lowest byte.
+var threeDigits = func() (table [1000]uint32) {
+	for n := range uint32(len(table)) {
+		table[n] = n/100 | n/10%10<<8 | n%10<<16
+	}
+	return table
+}()
 
 func appendSlow(dst []byte, v float64) []byte {
 	if math.Abs(v) >= 1e15 {
