@@ -33,7 +33,11 @@ func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
 			}
 			rows = nil
 		}
-		if s.acked = append(s.acked, rows...); more == 0 {
+		s.acked = append(s.acked, rows...)
+		if len(rows) == 1 && rows[0].OutOfOrder { // late rows and writes to the bucket: the parker must react before the next answer
+			s.finishAcked(now)
+		}
+		if more == 0 {
 			return nil
 		}
 		if more%32 == 0 {
