@@ -73,7 +73,7 @@ func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
 	})
 }
 
-// The programs swap roles: today's writes all state, and the release continues with it.
+// The programs swap roles: today's writes all state, and the release continues with it. Migrations and triggers stay.
 func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
@@ -81,7 +81,7 @@ func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 		s := install(t, to, kind)
 		s.migrate(s.today, "up")
 		s.grant(s.today)
-		s.old, s.today = s.today, s.old
+		s.old, s.today, s.back = s.today, s.old, true
 		s.replaceUnderLoad(consumer, to.program(t, "consumer"))
 	})
 }
@@ -107,7 +107,9 @@ func (s *installation) replaceUnderLoad(oldConsumer, newConsumer *testkit.Progra
 	s.exec("ALTER TABLE applied DROP CONSTRAINT fails")
 	s.consume(newConsumer, s.from.subjects...)
 	s.upgrade()
-	capture(s.today)
+	if !s.back {
+		capture(s.today)
+	}
 	s.awaitProgress()
 	end()
 	s.finish()
@@ -181,7 +183,9 @@ func (s *installation) upgrade() {
 	s.killFirstStarts()
 	s.awaitDuplicateWindow()
 	s.run(s.today)
-	s.migrate(s.today, "up")
+	if !s.back {
+		s.migrate(s.today, "up")
+	}
 	s.awaitProgress()
 
 	checkListed()
