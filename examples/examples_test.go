@@ -147,7 +147,7 @@ func TestEveryOrderIsBilledAndSentOnceAndInOrder(t *testing.T) {
 		LEFT JOIN shop.invoices AS i ON i.order_id = o.id LEFT JOIN shop.parcels AS p ON p.order_id = o.id
 		WHERE (i.cents, i.paid, p.sent) IS DISTINCT FROM (o.cents, o.cents * (o.state = 'paid')::int, (o.state = 'paid')::int)`
 	testkit.Eventually(t, workTimeout, func() bool { return testkit.Value[int](t, d.url, unfinished) == 0 }, "every order is billed and sent")
-	testkit.Exec(t, d.url, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()") // as a restart does
+	testkit.Exec(t, d.url, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid()") // as a restart does
 	running["shop.parcels"].WaitLog(t, startTimeout, "PostgreSQL: ")
 	for table, p := range running {
 		p.Signal(t, syscall.SIGTERM)

@@ -69,7 +69,7 @@ func TestParkedRowIsRetriedFromThePage(t *testing.T) {
 	b.open("Parked")
 	b.await(timeout, shows("order/1001"))
 	s.limitMessages(t, 10*maxMessage)
-	do(b, chromedp.Click(byName("Select row 1")))
+	do(b, chromedp.Click(`input[aria-label^="Select row "]`))
 	do(b, chromedp.Click(byName("Retry 1")))
 	do(b, chromedp.Click(byName("Retry")))
 	b.await(timeout, shows("No row is parked")+" && "+shows("1 row published"))
@@ -143,7 +143,7 @@ func TestEventContentIsNeverRenderedAsHTML(t *testing.T) {
 	b.await(timeout, shows(`"note"`)+harmless)
 	b.open("Parked")
 	b.await(timeout, shows("order/1002")+harmless)
-	do(b, chromedp.Click(byName("1")))
+	do(b, chromedp.Click("main tbody button"))
 	b.await(timeout, shows(hostile)+harmless)
 }
 
