@@ -23,8 +23,8 @@ func AppendNumber(dst []byte, v float64) []byte {
 	if a >= maxFixed {
 		return appendSlow(dst, v)
 	}
-	// Adding 2^52 rounds to an integer, and leaves it in the lowest bits.
 	scaled := float64(a * scale)
+	// Adding 2^52 rounds to an integer, and leaves it in the lowest bits.
 	rounded := float64(scaled + 1<<52)
 	if math.Abs(scaled-(rounded-1<<52)) == 0.5 {
 		// Rounding the product never moves it across a half, so the direction is uncertain only here.

@@ -830,7 +830,8 @@ const (
 	orderedround = 50 * time.Millisecond
 	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
 	orderedrounds = 4
-	// doubtfulRounds replaces it while single messages take less than twice slowRow, as they do on a server that has just started.
+	// doubtfulRounds is how many slow rounds are needed if a single message takes less than twice slowRow. A server that has just
+	// started can be that slow without syncing.
 	ordereddoubtfulRounds = 16
 	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
 	orderedslowRow, orderedquickRow = 90 * time.Microsecond, 45 * time.Microsecond
@@ -922,7 +923,8 @@ func (m *orderedpace) endRound(each time.Duration, now time.Time) {
 	}
 }
 
-// prefetchNext prefetches the message of the first queue, and the two queues of which one follows it.
+// prefetchNext prefetches the message that is sent next. It also prefetches the two children of the heap's root, because one of them is
+// sent after that.
 func (h *orderedqueueHeap) prefetchNext() {
 	for i, q := range h.queues[:min(len(h.queues), 3)] {
 		if i == 0 {
@@ -1458,7 +1460,7 @@ type orderedqueueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext touch no other memory.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type orderedreadyQueue struct {
 	ord uint64
 	row *orderedRow

@@ -13,7 +13,8 @@ const (
 	round = 50 * time.Millisecond
 	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
 	rounds = 4
-	// doubtfulRounds replaces it while single messages take less than twice slowRow, as they do on a server that has just started.
+	// doubtfulRounds is how many slow rounds are needed if a single message takes less than twice slowRow. A server that has just
+	// started can be that slow without syncing.
 	doubtfulRounds = 16
 	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
 	slowRow, quickRow = 90 * time.Microsecond, 45 * time.Microsecond

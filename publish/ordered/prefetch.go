@@ -2,7 +2,8 @@ package ordered
 
 import "github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 
-// prefetchNext prefetches the message of the first queue, and the two queues of which one follows it.
+// prefetchNext prefetches the message that is sent next. It also prefetches the two children of the heap's root, because one of them is
+// sent after that.
 func (h *queueHeap) prefetchNext() {
 	for i, q := range h.queues[:min(len(h.queues), 3)] {
 		if i == 0 {

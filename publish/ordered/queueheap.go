@@ -9,7 +9,7 @@ type queueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext touch no other memory.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type readyQueue struct {
 	ord uint64
 	row *Row

@@ -6,7 +6,7 @@ import (
 )
 
 // A loop calls one of these functions in each step, with the rows that are left. A row's struct must be in the cache before its buffers
-// can be found. So each call prefetches the struct of the row that is far steps ahead, and the buffers of the one that is near.
+// can be found. So each call prefetches the struct of the row four steps ahead (far), and the buffers of the row two steps ahead (near).
 const near, far = 2, 4
 
 // ahead prefetches the far row, and returns the near one or nil.

@@ -2,7 +2,7 @@
 //
 // Thousands of rows are on their way at once. So each step finds a row outside the cache, and would wait for its struct, then for its
 // headers, then for its payload. A prefetch lets these loads overlap with the work on earlier rows. It is only a hint: it never faults,
-// and changes no result. On other processors than amd64 it does nothing.
+// and changes no result. It is implemented only for amd64, and does nothing elsewhere.
 package prefetch
 
 import (
