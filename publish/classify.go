@@ -46,6 +46,7 @@ const (
 	codeAccountResources            = 10002
 	codeNoPeers                     = 10005
 	codeUnavailable                 = 10008
+	codeServerResources             = 10023
 	codeMessageTooLarge             = 10054
 	codeSubjectOverlap              = 10065
 	codeNotEnabledForAccount        = 10039
@@ -111,7 +112,7 @@ func isVerdict(err error) bool {
 
 func classifyCode(code, errCode int) (Class, string) {
 	switch errCode {
-	case codeStoreFailed, codeAccountResources:
+	case codeStoreFailed, codeAccountResources, codeServerResources:
 		return Transient, ReasonStreamFull
 	case codeDuplicateInProcess:
 		return Transient, ReasonDuplicateInProcess

@@ -148,6 +148,7 @@ func maintainEvery(ctx context.Context, m *maintain.Maintainer, every time.Durat
 			}
 			if err == nil {
 				state.SetRole(health.RoleActive, "")
+				state.Prove()
 				state.Clear("maintain")
 			} else {
 				state.Report("maintain", err.Error())

@@ -206,6 +206,7 @@ func monitor(ctx context.Context, o slotmonitor.Options, listen string) error {
 			return
 		}
 		state.SetRole(health.RoleActive, "")
+		state.Prove()
 		state.Clear("postgres")
 	}
 	srv, err := health.Listen(listen, health.Routes(registry, state, last.get))

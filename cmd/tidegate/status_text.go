@@ -48,7 +48,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 	if f.Slot != nil {
 		addSlot(&facts, f.Slot, findings)
 	}
-	addBridge(&facts, f.Bridge, listen)
+	addBridge(&facts, f, listen)
 	if tablesSaved {
 		facts.Add("tables", "as the bridge last saved them")
 	}
@@ -152,7 +152,8 @@ func growthText(r *slotmonitor.Report) string {
 	return text
 }
 
-func addBridge(facts *screen.Facts, b *slotmonitor.Bridge, listen string) {
+func addBridge(facts *screen.Facts, f *status.Facts, listen string) {
+	b := f.Bridge
 	if b == nil {
 		facts.Add("bridge", "no answer at %s", listen)
 		return
@@ -170,6 +171,9 @@ func addBridge(facts *screen.Facts, b *slotmonitor.Bridge, listen string) {
 	parked := rows(b.Parked - b.Waiting)
 	if b.Waiting > 0 {
 		parked += fmt.Sprintf(", and %d waiting", b.Waiting)
+	}
+	if f.ParkedUnknown != "" {
+		parked = "not known"
 	}
 	facts.Add("parked", "%s", parked)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -44,9 +45,12 @@ func (p *Policy) Fatal(err error) error {
 // mayPass reports whether an error for which Fatal has an exit code may pass by itself. A session can end with several errors, so each
 // reason to end is looked for first.
 func mayPass(err error, code int) bool {
+	var coded *exitcode.Error
 	switch {
-	case IsCoded(err), IsLost(err), IsDrift(err):
+	case IsLost(err), IsDrift(err):
 		return false
+	case errors.As(err, &coded):
+		return coded.Denied
 	case code == exitcode.Postgres:
 		return mayPassInPostgres(err)
 	case code == exitcode.NATS:
@@ -60,7 +64,6 @@ func mayPass(err error, code int) bool {
 // lastingStates returns the SQLSTATEs that end a running bridge.
 func lastingStates() []string {
 	return []string{
-		"42501",                   // the role lacks a privilege
 		"3F000", "42P01", "42703", // a schema, table or column does not exist
 		"42804", "42883", // a column has a type that does not fit
 		"54000",          // a row is too large to be sent
@@ -87,15 +90,42 @@ func mayPassInNATS(err error) bool {
 	var stream *publish.StreamError
 	class, reason := publish.Classify(err)
 	switch {
+	case errors.Is(err, nats.ErrPermissionViolation), class == publish.Poison: // the second: a record of the bridge exceeds a limit
+		return true
+	case is[closedError](err):
+		return reason != publish.ReasonPermission // a restart may renew refused credentials
 	case is[*publish.RefusedError](err), is[*publish.CheckpointError](err), reason == publish.ReasonLost, reason == publish.ReasonPermission:
-		return false
-	case class == publish.Poison: // a record of the bridge is too large
 		return false
 	case errors.As(err, &stream): // without a cause, the stream's settings are unfit
 		return stream.Err != nil || strings.HasPrefix(stream.Reason, "none of its subjects covers")
 	}
 	return isAnswerOfNATS(err)
 }
+
+// closedError is the reason for which a connection to NATS cannot be used any more.
+type closedError struct{ NATSError }
+
+func (e closedError) Unwrap() error { return e.NATSError }
+
+// Closed marks the reason for which a connection to NATS cannot be used any more, such as a limit that the server has lowered. A new
+// connection may work.
+func Closed(err error) error { return closedError{NATSError{err}} }
+
+// Describe returns the text of an error, and adds its cause where the words of NATS do not name it.
+func Describe(err error) string {
+	if isFull(err) {
+		return "NATS has no room (" + publish.ReasonStreamFull + "): " + err.Error()
+	}
+	return err.Error()
+}
+
+func isFull(err error) bool {
+	_, reason := publish.Classify(err)
+	return reason == publish.ReasonStreamFull
+}
+
+// MakeRoom is the advice for publish.ReasonStreamFull.
+const MakeRoom = "raise the limit that is reached: the stream's max_bytes or max_msgs, the account's storage, or the server's max_file_store or disk"
 
 func isAnswerOfNATS(err error) bool {
 	return is[*publish.AckError](err) || is[jetstream.JetStreamError](err) || errors.Is(err, publish.ErrNotAck)
@@ -114,6 +144,10 @@ func WaitingHint(err error) string {
 		return "the bridge stays disconnected meanwhile. Patroni sets * while it has no synchronous replica: bring one back. Otherwise name the real standbys"
 	case IsNotCovered(err):
 		return "if a controller such as NACK or Terraform owns the stream, add the subject to its list: see docs/high-availability.md"
+	case IsCoded(err):
+		return exitcode.Hint(err)
+	case isFull(err):
+		return MakeRoom
 	case side == SideNATS:
 		return publish.Explain(err)
 	case slot.Transient(err):

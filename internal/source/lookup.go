@@ -1,6 +1,12 @@
 package source
 
 import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/tidegate-cdc/tidegate/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -30,4 +36,18 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		}
 	}
 	return l, nil
+}
+
+// TryLookup tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
+func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away string, err error) {
+	l, err := lookup.NewWithLogin(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return "", err
+	}
+	defer l.Close()
+	err = l.Batch(ctx, []*lookup.Row{{Table: t, ID: []byte("0"), Commit: 1, Feature: &geometry.Feature{}}})
+	if cause, waits := l.Waiting(); err != nil && waits {
+		return "", fmt.Errorf("%s: %w", cause, err)
+	}
+	return l.Away(), err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -27,6 +28,9 @@ func (s *Source) ReadServer(ctx context.Context, sql *pgx.Conn) (owner.Server, e
 	here, err := owner.Read(ctx, sql)
 	if err == nil && !s.Polls() {
 		here.Timeline, err = s.readTimeline(ctx, sql)
+		for _, o := range s.Outboxes {
+			here.Mappings = strings.TrimSpace(here.Mappings + " " + o.Mapping)
+		}
 	}
 	return here, err
 }

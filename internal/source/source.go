@@ -3,8 +3,10 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"slices"
 
@@ -42,6 +44,7 @@ type Outbox struct {
 	Config       *config.Outbox
 	Table        *event.Table
 	Route        *router.Route
+	Mapping      string // a digest of Table as it is configured
 	StreamName   string
 	Stream       *publish.Stream // nil until the stream is opened
 	Features     *lookup.Table   // nil if no geometry is looked up
@@ -109,6 +112,8 @@ func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
 	o.UnreadableKey = parking.AggregateOf(o.UnreadableAggregate)
+	mapping, _ := json.Marshal(o.Table) //nolint:errchkjson // plain data
+	o.Mapping = fmt.Sprintf("%08x", crc32.ChecksumIEEE(mapping))
 	if t != nil {
 		o.Binding = changes.Binding(o.Table)
 	}

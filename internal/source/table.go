@@ -56,21 +56,29 @@ func (s *Source) CheckColumns(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	for _, o := range s.Outboxes {
-		t, err := outboxsql.Open(ctx, sql, o.Spec())
-		if errors.Is(err, outboxsql.ErrMissing) {
-			continue
-		}
-		if err != nil {
+		if err := s.CheckColumnsOf(ctx, sql, o); err != nil {
 			return err
 		}
-		if err := s.requireSent(ctx, sql, o); err != nil {
-			return err
-		}
-		t.Binding.Pin()
-		s.LogUnnamed(o, t.Binding)
-		if order, err := t.Order(); err == nil && order.Doubt() != "" {
-			s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", outboxsql.OrderHint)
-		}
+	}
+	return nil
+}
+
+// CheckColumnsOf is CheckColumns for one outbox.
+func (s *Source) CheckColumnsOf(ctx context.Context, sql *pgx.Conn, o *Outbox) error {
+	t, err := outboxsql.Open(ctx, sql, o.Spec())
+	if errors.Is(err, outboxsql.ErrMissing) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := s.requireSent(ctx, sql, o); err != nil {
+		return err
+	}
+	t.Binding.Pin()
+	s.LogUnnamed(o, t.Binding)
+	if order, err := t.Order(); err == nil && order.Doubt() != "" {
+		s.Log.Warn("rows that are read from the table may be out of order", "table", o.Table.Name, "reason", order.Doubt(), "hint", outboxsql.OrderHint)
 	}
 	return nil
 }

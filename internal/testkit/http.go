@@ -24,9 +24,14 @@ func (p *Process) WaitReady(t testing.TB, timeout time.Duration) {
 		if !p.Running() {
 			t.Fatalf("%s ended before it was ready", p.name)
 		}
-		status, _, err := p.get("/readyz")
-		return err == nil && status == http.StatusOK
+		return p.IsReady()
 	}, "%s is ready", p.name)
+}
+
+// IsReady reports whether /readyz returns 200.
+func (p *Process) IsReady() bool {
+	status, _, err := p.get("/readyz")
+	return err == nil && status == http.StatusOK
 }
 
 // Get returns a page's status and text. The test fails if there is no response.

@@ -243,7 +243,15 @@ func (n *NATSServer) Permit(t testing.TB, permissions string) {
 	if !n.options.hasBridgeUser() || n.options.bridgePermissions == permissions {
 		return
 	}
-	n.options.bridgePermissions = permissions
+	n.Reload(t, func(o *natsOptions) { o.bridgePermissions = permissions })
+}
+
+// Reload changes the server's configuration without a restart.
+func (n *NATSServer) Reload(t testing.TB, options ...NATSOption) {
+	t.Helper()
+	for _, option := range options {
+		option(&n.options)
+	}
 	if err := n.writeConf(); err != nil {
 		t.Fatal(err)
 	}

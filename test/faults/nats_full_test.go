@@ -16,7 +16,7 @@ func fullFaults() []fault {
 	disk := &smallDisk{}
 	return []fault{
 		{
-			name: "stream full", description: "max_msgs or max_bytes is reached with discard new, and raised after the outage",
+			name: "stream full", description: "max_msgs or max_bytes is reached with discard new beside two bridges, and raised after the outage",
 			quick: []env.Mode{env.Slot}, short: 1, inject: fillStream, check: checkReady,
 		},
 		{
@@ -33,6 +33,7 @@ func fullFaults() []fault {
 const unlimited = -1
 
 func fillStream(tr *testRun) {
+	tr.startStandby()
 	stream, err := tr.JS.Stream(tr.Context(), env.Stream)
 	if err != nil {
 		tr.Fatal(err)

@@ -56,6 +56,7 @@ func run(t *testing.T, f settings, x fault, mode env.Mode, rounds int) result {
 		options.Program = testkit.PlainBinary(t)
 	}
 	tr.System = env.New(t, options)
+	tr.Config += signalSettings
 	after(tr)
 	if tr.bridge == nil {
 		tr.bridge = tr.Start(t)
@@ -83,9 +84,12 @@ func (tr *testRun) wait(d time.Duration) {
 	}
 }
 
-// waitOutage waits for an outage: the shortest one of this form, plus up to a second.
+// waitOutage waits for an outage: the shortest one of this form, plus up to a second. If that stops publishing, it lasts until every
+// instance says so.
 func (tr *testRun) waitOutage() {
+	tr.Helper()
 	tr.wait(tr.outage + time.Duration(tr.random.Int64N(int64(time.Second))))
+	tr.awaitAlarm()
 }
 
 // awaitRecovery waits for the first new message after the fault's end, which is now unless tr.faultEnd is set.
@@ -124,6 +128,7 @@ func (tr *testRun) finish(x fault) {
 	if tr.Mode.Polls() { // a row that is stored, and still unpublished in its table, could be stored again
 		tr.AwaitConfirmed(tr, patience)
 	}
+	tr.awaitAllClear()
 	if x.check != nil {
 		x.check(tr)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -76,3 +77,11 @@ func readInterest(ctx context.Context, items []inflight.Item) {
 		}
 	}
 }
+
+// Refusal describes health.ProblemPublish for streams that refuse messages. reason is one of publish.Classify.
+func Refusal(reason string, streams ...string) string {
+	return "the stream does not accept messages: " + reason + " in " + strings.Join(streams, ", ")
+}
+
+// IsFull reports whether the cause of a problem is that NATS has no room.
+func IsFull(p health.Problem) bool { return strings.Contains(p.Why, publish.ReasonStreamFull) }

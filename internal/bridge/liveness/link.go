@@ -1,6 +1,13 @@
 package liveness
 
-import "sync"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+)
 
 // Link is the state of the NATS connection. Callbacks of the client update it, and the loop reads it. Disconnections are counted,
 // so that the loop notices one even if the connection is back already.
@@ -10,7 +17,8 @@ type Link struct {
 	drops   uint64
 	why     string
 	fatal   error
-	Changed chan struct{} // holds a value after a change
+	asking  context.CancelCauseFunc // see Ask
+	Changed chan struct{}           // holds a value after a change
 }
 
 func NewLink() *Link { return &Link{Changed: make(chan struct{}, 1)} }
@@ -34,7 +42,34 @@ func (l *Link) Unreached(err error) {
 	}
 }
 
-func (l *Link) Refused(err error) { l.change(func() { l.fatal = err }) }
+// Refused records that the connection cannot be used any more.
+func (l *Link) Refused(err error) {
+	l.change(func() {
+		if l.asking != nil && errors.Is(err, nats.ErrPermissionViolation) {
+			l.asking(err)
+		} else {
+			l.fatal = err
+		}
+	})
+}
+
+// Closed records that a refused connection was closed, so that another can take its place.
+func (l *Link) Closed(why error) {
+	l.change(func() { l.up, l.why, l.drops, l.fatal = false, why.Error(), l.drops+1, nil })
+}
+
+// Ask makes a request that the user need not be allowed to make. The server does not answer a denied one, so a denial ends it, and is its
+// error. Only one goroutine may call Ask at a time.
+func (l *Link) Ask(ctx context.Context, request func(context.Context) error) error {
+	ctx, deny := context.WithCancelCause(ctx)
+	defer deny(nil)
+	l.change(func() { l.asking = deny })
+	defer l.change(func() { l.asking = nil })
+	if err := request(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
 
 func (l *Link) change(do func()) {
 	l.mu.Lock()

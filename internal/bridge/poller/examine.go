@@ -24,6 +24,7 @@ type Problem struct {
 	Or      string   // another fix, "" if there is none
 	OrderBy string   // as YAML, what outboxes[].order_by must be set to after the SQL; "": it stays
 	Mild    bool
+	denied  bool // a grant fixes it
 }
 
 func (p *Problem) hint() string {
@@ -41,7 +42,7 @@ func (p *Problem) hint() string {
 }
 
 func (p *Problem) refusal(table string) error {
-	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: p.hint()}
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: p.hint(), Denied: p.denied}
 }
 
 // Examine returns how to read an outbox, and its problems. It needs no privilege on the table. A missing table is an *exitcode.Error, and one with other columns than configured an *event.SchemaError.
@@ -79,10 +80,10 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		return nil, a, nil, err
 	}
 	if !a.Reads || !a.Writes {
-		found = append(found, &Problem{Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role)})
+		found = append(found, &Problem{Seen: "role " + a.Role + " may not read and " + finishes(t.Marks) + " its rows", SQL: t.Rights(a.Role), denied: true})
 	}
 	if a.RowSecurity {
-		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}})
+		found = append(found, &Problem{Seen: "row security may hide rows from role " + a.Role, SQL: []string{"ALTER ROLE " + pgquote.Ident(a.Role) + " BYPASSRLS"}, denied: true})
 	}
 	if a.Cached != "" {
 		found = append(found, &Problem{

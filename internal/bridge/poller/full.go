@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -40,6 +41,13 @@ func (f *fullStreams) waits(t *table) bool {
 	return time.Since(f.refused[outboxStream{t.Table.Name, t.StreamName}]) < retryFull
 }
 
+// any reports whether a stream is full.
+func (f *fullStreams) any() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.refused) > 0
+}
+
 // record records the result of a batch, and updates readiness.
 func (f *fullStreams) record(t *table, stored int, full bool) {
 	f.mu.Lock()
@@ -54,7 +62,7 @@ func (f *fullStreams) record(t *table, stored int, full bool) {
 	}
 	why := map[string]bool{}
 	for o := range f.refused {
-		why["the stream does not accept messages: "+publish.ReasonStreamFull+" in "+o.stream] = true
+		why[instance.Refusal(publish.ReasonStreamFull, o.stream)] = true
 	}
 	if len(why) == 0 {
 		f.health.Clear(health.ProblemPublish)

@@ -79,6 +79,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	defer r.Stall.During(leave, r.Conn.Drop)()
 	defer r.Metrics.Active.Set(0)
 	defer r.Health.Rest()
+	defer r.Health.Carry(health.ProblemPublish)
 	var (
 		running sync.WaitGroup
 		counts  sync.Mutex
@@ -129,7 +130,7 @@ func (p *Poller) loop(ctx context.Context) error {
 	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay
 	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age
 		if p.proven.Add(1) == pollers {
-			p.res.Health.Clear(health.ProblemSession)
+			p.res.Health.Prove()
 		}
 	})
 	for delay := least; ; {
@@ -166,7 +167,9 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 			published, more = published || n > 0, more || full
 		}
-		prove()
+		if !p.full.any() {
+			prove()
+		}
 		if p.first {
 			p.res.Health.Beat()
 			p.showParked()

@@ -114,11 +114,12 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 	if s.byName == nil {
 		s.byName = map[string]*watched{}
 		for _, o := range r.Source.Outboxes {
-			s.byName[o.StreamName] = &watched{conn: r.Conn, key: parking.StreamRecordKey(r.Config.Source.Name, o.StreamName)}
+			s.byName[o.StreamName] = &watched{key: parking.StreamRecordKey(r.Config.Source.Name, o.StreamName)}
 		}
 	}
 	cp := &publish.Checkpoint{Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{}}
 	for name, w := range s.byName {
+		w.conn = r.Conn
 		if err := w.read(ctx); err != nil {
 			return nil, errorpolicy.FromNATS(err)
 		}

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,13 +10,18 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"sync"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
 // askTimeout bounds the request to a bridge.
 const askTimeout = 2 * time.Second
 
-// Ask returns the status of the bridge that serves http.listen. If none answers, it returns an error.
+// Ask returns the status of the bridge that serves http.listen. If its name has several addresses, it asks each, and prefers a
+// bridge that publishes. If none answers, it returns an error.
 func Ask(ctx context.Context, listen string) (*Status, error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -27,10 +33,51 @@ func Ask(ctx context.Context, listen string) (*Status, error) {
 	at := net.JoinHostPort(host, port)
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at+"/status", nil)
+	addresses, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil || len(addresses) < 2 { // a proxy may know the name
+		addresses = []string{host}
+	}
+	for i, ip := range addresses {
+		addresses[i] = net.JoinHostPort(ip, port)
+	}
+	return askEach(ctx, at, addresses)
+}
+
+// askEach returns the answer of the instance that knows most.
+func askEach(ctx context.Context, name string, addresses []string) (*Status, error) {
+	answers, errs := make([]*Status, len(addresses)), make([]error, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		asking.Go(func() { answers[i], errs[i] = askOne(ctx, name, address) })
+	}
+	asking.Wait()
+	if best := slices.MaxFunc(answers, func(a, b *Status) int { return cmp.Compare(a.rank(), b.rank()) }); best != nil {
+		return best, nil
+	}
+	return nil, errs[0]
+}
+
+// rank orders answers. An instance that has lost its connection still calls itself active, while another may have taken over.
+func (s *Status) rank() int {
+	if s == nil {
+		return 0
+	}
+	rank := 1
+	if s.Bridge.Role == string(health.RoleActive) {
+		rank += 2
+	}
+	if s.Bridge.Ready && len(s.Bridge.Problems) == 0 {
+		rank++
+	}
+	return rank
+}
+
+func askOne(ctx context.Context, at, address string) (*Status, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/status", nil)
 	if err != nil {
 		return nil, fmt.Errorf("request status from bridge at %s: %w", at, err)
 	}
+	request.Host = at
 	answer, err := http.DefaultClient.Do(request)
 	if failed, is := errors.AsType[*url.Error](err); is {
 		err = failed.Err // without the method and the URL

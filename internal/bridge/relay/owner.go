@@ -107,7 +107,7 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 			return err
 		}
 		if b.readHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Resources.Source.Slot.Slot) {
-			return nil //nolint:nilerr // a standby needs no NATS
+			return nil //nolint:nilerr // the checks of a standby report it
 		}
 	}
 	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)

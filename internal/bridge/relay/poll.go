@@ -29,7 +29,9 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = b.Resources.ShowGap(ctx)
 	}
 	if err == nil {
+		stopChecks := b.checkPoller(ctx)
 		err = poller.Run(ctx, b.Resources, &b.polled)
+		stopChecks()
 	}
 	b.polled.Save(ctx, b.Resources, err)
 	if errors.Is(err, context.Canceled) && b.Resources.Link.State().Up {

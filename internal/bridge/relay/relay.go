@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
@@ -37,6 +38,8 @@ type Relay struct {
 
 	lastReport slotReport
 	unsent     unsentWatch
+	retireConn func() // see linkHooks
+	fitness    *fitness.Checker
 	polled     poller.Streams
 	began      atomic.Bool // a session has begun to publish, or to stand by, since the last error
 
@@ -62,9 +65,11 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 		return nil, err
 	}
 	b := &Relay{Resources: instance.NewResources(src), Drift: drift.New(src), TableWatcher: drift.NewTableWatcher(src)}
+	b.fitness = fitness.New(cfg, b.Resources.Link)
 	b.lastReport.rounds, b.unsent.rounds = newRounds(), newRounds()
 	b.Resources.Began = func() { // the slot may have been reported as free or missing
 		b.began.Store(true)
+		b.unsent.conn.Store(b.Resources.Conn)
 		b.lastReport.outdated()
 		b.unsent.outdated()
 	}
@@ -158,8 +163,9 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			delay = retryMin
 			continue
 		}
-		if refused := b.Resources.Link.State().Fatal; refused != nil { // the session may only have seen a timeout
-			err = errorpolicy.FromNATS(refused)
+		if refused := b.Resources.Link.State().Fatal; refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) { // the session may only have seen a timeout
+			err = errorpolicy.Closed(refused)
+			b.closeRefused()
 		}
 		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
 		retryable := b.awaitsPromotion(err) || source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
@@ -177,7 +183,7 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if link := b.Resources.Link.State(); b.Resources.Conn != nil && !link.Up {
 			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 		}
-		b.Resources.Health.Report(health.ProblemSession, err.Error())
+		b.Resources.Health.Report(health.ProblemSession, errorpolicy.Describe(err))
 		log := b.Resources.Log
 		if hint := errorpolicy.WaitingHint(err); hint != "" {
 			log = log.With("hint", hint)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,13 +21,16 @@ var errStartAgain = errors.New("start again")
 
 // standBy waits until the slot is free, and returns errStartAgain. There is no leader election: the slot is the lock, and only
 // the instance that holds it publishes.
-func (b *Relay) standBy(ctx context.Context) error {
+func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 	b.Resources.Metrics.Active.Set(0)
-	b.Resources.Health.Clear(health.ProblemSession)
 	b.began.Store(true)
 	last := 0
+	var checking sync.WaitGroup
+	checks, stopChecks := context.WithCancel(ctx)
+	startChecks := sync.OnceFunc(func() { checking.Go(func() { b.checkStandby(checks, srv) }) })
 	err := slot.WaitFree(ctx, b.Resources.Source.Slot, func(h slot.Holder) {
 		b.Resources.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+		startChecks()
 		if last != 0 { // the server may have been restarted
 			if sql, err := slot.ConnectSQL(ctx, b.Resources.Source.Slot, "setup"); err == nil {
 				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
@@ -38,6 +42,9 @@ func (b *Relay) standBy(ctx context.Context) error {
 			b.Resources.Log.Info("standing by: another instance holds the slot", "slot", b.Resources.Source.Slot.Slot, "pid", h.PID, "application", h.Application)
 		}
 	})
+	stopChecks()
+	checking.Wait()
+	b.closeRefused()
 	if errorpolicy.IsMissingSlot(err) { // dropped, or its creation was interrupted; the checkpoint shows which
 		return errStartAgain
 	}
@@ -53,7 +60,7 @@ const replayPoll = time.Second
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
 	b.Resources.Metrics.Active.Set(0)
-	b.Resources.Health.Clear(health.ProblemSession)
+	b.Resources.Health.Report(health.ProblemSession, why.Error()) // no process holds the slot, so nothing is published
 	b.Resources.Health.SetRole(health.RoleStandby, why.Error())
 	if b.replaySeenAt != why.since {
 		b.replaySeenAt = why.since

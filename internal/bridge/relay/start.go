@@ -53,7 +53,7 @@ func (b *Relay) start(ctx context.Context) error {
 		}
 		b.terminateOrphan(ctx, sql, srv.Slot)
 		source.CloseSQL(ctx, sql)
-		return b.standBy(ctx)
+		return b.standBy(ctx, srv)
 	}
 	cp, err := b.loadCheckpoint(ctx, srv)
 	if err != nil {
@@ -300,19 +300,6 @@ func (b *Relay) openCheckpoints(ctx context.Context, decided *publish.Checkpoint
 		return errorpolicy.ErrConcurrentStart
 	}
 	return errorpolicy.FromNATS(err)
-}
-
-// dialNATS connects, unless that is done. The client reconnects by itself.
-func (b *Relay) dialNATS(ctx context.Context) error {
-	if b.Resources.Conn == nil {
-		conn, err := b.Resources.Source.DialFencedNATS(ctx, publish.Hooks{Disconnected: b.Resources.Link.Lost, Reconnected: b.Resources.Link.Back, Refused: b.Resources.Link.Refused}, b.Resources.Stall.WriteFence)
-		if err != nil {
-			return errorpolicy.FromNATS(err)
-		}
-		b.Resources.Conn = conn
-		b.Resources.Link.Back()
-	}
-	return nil
 }
 
 // ensureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if

@@ -27,8 +27,9 @@ const (
 // unsentWatch is what the sessions and the count of unsent rows tell each other.
 type unsentWatch struct {
 	rounds
-	began      atomic.Uint64 // the LSN at which the walsender of the last session has begun
-	staleUntil atomic.Uint64 // see unsent.Counter
+	conn       atomic.Pointer[publish.Conn] // of the last session
+	began      atomic.Uint64                // the LSN at which the walsender of the last session has begun
+	staleUntil atomic.Uint64                // see unsent.Counter
 }
 
 // restartAfter returns the LSN after whose confirmation the session has to be restarted, or 0.
@@ -71,7 +72,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			found = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
-			if found, err = counter.Count(ctx, sql, b.Resources.Conn); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
+			if found, err = counter.Count(ctx, sql, b.unsent.conn.Load()); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
 				warned = time.Now()
 				b.Resources.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}

@@ -64,7 +64,7 @@ func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 // join stores the boundary of an outbox that the slot publishes from now on.
 func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
-	if s.Checkpoint == nil || s.Source.Config.Slot.Snapshot == "skip" {
+	if s.Checkpoint == nil { // slot.snapshot decides only at the first start: later, a bridge that does not know the outbox confirms past its rows
 		unsent = "false"
 	}
 	b, joined, err := s.read(ctx, t, unsent, false)

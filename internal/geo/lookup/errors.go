@@ -40,7 +40,7 @@ func classify(doing string, err error) error {
 		return fmt.Errorf("%s: %w", doing, err)
 	}
 	refuse := func(code int, hint string) error {
-		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint}
+		return &exitcode.Error{Code: code, Err: fmt.Errorf("%s: %s (SQLSTATE %s)", doing, pg.Message, pg.Code), Hint: hint, Denied: pg.Code == "42501" || strings.HasPrefix(pg.Code, "28")}
 	}
 	switch class := pg.Code[:min(2, len(pg.Code))]; {
 	case class == "08", class == "40", class == "53", class == "55", class == "57", class == "58", class == "72", class == "F0":

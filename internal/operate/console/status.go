@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -205,5 +206,12 @@ func bridgePart(f *status.Facts, address string) bridgeJSON {
 	if b.Holder != "" {
 		text += ", " + b.Holder
 	}
-	return bridgeJSON{partJSON{Up: true, Text: text}, &b.Role, &b.Rows, &b.Rate, &b.Parked, &b.Waiting}
+	part := bridgeJSON{partJSON: partJSON{Up: true, Text: text}, Role: &b.Role}
+	if b.Role == string(health.RoleActive) {
+		part.InFlight, part.Rate = &b.Rows, &b.Rate
+	}
+	if f.ParkedUnknown == "" {
+		part.Parked, part.Waiting = &b.Parked, &b.Waiting
+	}
+	return part
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -56,57 +57,35 @@ func (f *Facts) readAccount(ctx context.Context) {
 
 func byteSize(n int64) string { return slotmonitor.Size(slotmonitor.Number(n)) }
 
-// tierOf returns the name and the limits of the account's tier for a number of replicas. The name is "" if there is none.
-func (f *Facts) tierOf(replicas int) (string, jetstream.Tier) {
-	if f.account == nil {
-		return "", jetstream.Tier{}
-	}
-	name := fmt.Sprint("R", replicas)
-	if tier, has := f.account.Tiers[name]; has {
-		return name, tier
-	}
-	return "", f.account.Tier
-}
-
 // checkAccount checks that the account has room for what run would create, and that what exists has room left.
-func checkAccount(_ context.Context, f *Facts) (all []Finding) {
+func checkAccount(ctx context.Context, f *Facts) []Finding {
+	all := f.fullStorage(ctx)
 	if f.accountErr != nil {
-		return one(unseen("the account's limits", f.accountErr))
+		return append(all, unseen("the account's limits", f.accountErr))
 	}
-	streams, reserved := map[string]int{}, map[string]int64{} // to be created, by tier
+	account := &fitness.Account{Info: f.account}
 	for _, s := range f.stores {
 		if s.info != nil {
 			all = append(all, s.room().of(s.name))
-			continue
+		} else {
+			all = append(all, s.fits(account).of(s.name))
 		}
-		name, tier := f.tierOf(s.replicas)
-		streams[name]++
-		if reserved[name] += s.size; name == "" { // only a tier counts each stream once
-			reserved[name] += s.size * int64(s.replicas-1)
-		}
-		finding := s.fits(tier, streams[name], reserved[name])
-		if name == "" && len(f.account.Tiers) > 0 {
-			finding = found(Fail, "the account allows no streams with "+copies(s.replicas), step(Do, "set streams[].replicas to one of the tiers in: nats account info"))
-		}
-		all = append(all, finding.of(s.name))
 	}
 	return all
 }
 
-func (s store) fits(tier jetstream.Tier, streams int, reserved int64) Finding {
-	limits := tier.Limits
-	free := limits.MaxStore - int64(tier.ReservedStore)
-	switch {
-	case limits.MaxStreams > 0 && tier.Streams+streams > limits.MaxStreams:
-		return found(Fail, fmt.Sprintf("it cannot be created: the account's max_streams is %d, and buckets count too", limits.MaxStreams),
-			step(Do, "delete an unused stream, or raise the limit"))
-	case limits.StoreMaxStreamBytes > 0 && s.size > limits.StoreMaxStreamBytes:
-		return found(Fail, "it cannot be created: the account allows "+byteSize(limits.StoreMaxStreamBytes)+" for each stream",
-			step(Config, "%s: %dKiB", s.key, limits.StoreMaxStreamBytes>>10))
-	case limits.MaxStore > 0 && (reserved > free || reserved == free && s.size == 0):
-		return found(Fail, "it cannot be created: the account has "+byteSize(max(free, 0))+" left for all new streams and buckets",
-			step(Do, "lower %s or the max_bytes of other streams, or raise the account's storage", s.key))
-	case limits.MaxBytesRequired && s.size == 0:
+func (s store) fits(account *fitness.Account) Finding {
+	_, tier := account.Tier(s.replicas)
+	switch limit, why := account.Reserve(s.replicas, s.size); {
+	case limit == fitness.Replicas:
+		return found(Fail, why, step(Do, "set streams[].replicas to one of the tiers in: nats account info"))
+	case limit == fitness.Streams:
+		return found(Fail, why, step(Do, "delete an unused stream, or raise the limit"))
+	case limit == fitness.StreamSize:
+		return found(Fail, why, step(Config, "%s: %dKiB", s.key, tier.Limits.StoreMaxStreamBytes>>10))
+	case limit == fitness.Storage:
+		return found(Fail, why, step(Do, "lower %s or the max_bytes of other streams, or raise the account's storage", s.key))
+	case tier.Limits.MaxBytesRequired && s.size == 0:
 		return ok("the account requires max_bytes: tidegate run chooses a size, unless %s is set", s.key)
 	}
 	return ok("the account has room for it")
@@ -142,7 +121,7 @@ func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 
 func (f *Facts) reads(ctx context.Context, s store) Finding {
 	c := s.info.Config
-	_, tier := f.tierOf(c.Replicas)
+	_, tier := (&fitness.Account{Info: f.account}).Tier(c.Replicas)
 	reached := func(limit int) bool { return limit > 0 && s.info.State.Consumers >= limit }
 	crowded := reached(c.MaxConsumers) || reached(tier.Limits.MaxConsumers)
 	direct := f.directGetFix(s)

@@ -3,11 +3,9 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -34,7 +32,9 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 	if t == nil {
 		t = &tableFacts{}
 	}
-	away, err := f.lookUp(ctx, o.Features)
+	trial, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	away, err := source.TryLookup(trial, f.config, o.Features)
 	switch {
 	case err == nil && away != "":
 		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
@@ -73,20 +73,4 @@ func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 
 func (f *Facts) slow(t *tableFacts, key []string) bool {
 	return t.exists && !slices.ContainsFunc(key, func(column string) bool { return slices.Contains(t.leading, column) })
-}
-
-// lookUp tries a look-up. If the primary answered because the server of postgres.lookup_url is away, away is the reason.
-func (f *Facts) lookUp(ctx context.Context, t *lookup.Table) (away string, err error) {
-	l, err := lookup.NewWithLogin(f.config.Postgres.Lookup(), f.config.Postgres.LookupURL, f.config.Login, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return "", err
-	}
-	defer l.Close()
-	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
-	defer cancel()
-	err = l.Batch(ctx, []*lookup.Row{{Table: t, ID: []byte("0"), Commit: 1, Feature: &geometry.Feature{}}})
-	if cause, waits := l.Waiting(); err != nil && waits {
-		return "", fmt.Errorf("%s: %w", cause, err)
-	}
-	return l.Away(), err
 }

@@ -78,7 +78,9 @@ func checkReplicas(_ context.Context, f *Facts) []Finding {
 
 // monitored holds settings that the monitoring port shows and clients cannot read.
 type monitored struct {
-	Config struct {
+	Storage int64 `json:"storage"`
+	Config  struct {
+		MaxStorage   int64         `json:"max_storage"`
 		SyncAlways   bool          `json:"sync_always"`
 		SyncInterval time.Duration `json:"sync_interval"`
 	} `json:"config"`

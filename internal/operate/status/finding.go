@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -50,6 +51,7 @@ func ByUrgency(f *Facts) []Finding {
 	all = slices.DeleteFunc(all, func(found Finding) bool {
 		return found.Kind == NotStored && withoutNATS || found.Kind == NoBridge && notStarted
 	})
+	all = slices.CompactFunc(all, func(a, b Finding) bool { return a.Title == b.Title && a.Hint == errorpolicy.MakeRoom })
 	rank := func(found Finding) int {
 		rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
 		if found.Kind == GapOpen || found.Kind == NoBridge { // these explain others
@@ -121,6 +123,8 @@ type Summary struct {
 	Level   slotmonitor.Level    `json:"level"`
 	Reasons []string             `json:"reasons,omitempty"`
 	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`
+	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.
+	ParkedUnknown string `json:"parked_unknown,omitempty"`
 
 	// Facts is what the summary was judged from.
 	Facts Facts `json:"-"`
@@ -128,7 +132,7 @@ type Summary struct {
 
 // summarize judges the facts.
 func (s *Summary) summarize() {
-	s.Level, s.Unsent = slotmonitor.OK, s.Facts.Unsent
+	s.Level, s.Unsent, s.ParkedUnknown = slotmonitor.OK, s.Facts.Unsent, s.Facts.ParkedUnknown
 	for _, f := range Judge(&s.Facts) {
 		if all := slotmonitor.Levels(); slices.Index(all, f.Level) > slices.Index(all, s.Level) {
 			s.Level = f.Level

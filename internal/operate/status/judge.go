@@ -24,6 +24,7 @@ type Facts struct {
 
 	Bridge        *slotmonitor.Bridge // nil if none answers
 	BridgeUnknown string
+	ParkedUnknown string               // why the numbers of parked rows in Bridge mean nothing
 	Slot          *slotmonitor.Report  // nil with polling, and after PostgresErr
 	Backlog       *slotmonitor.Backlog // only with polling
 	PostgresErr   error
@@ -173,10 +174,14 @@ func (f *Facts) bridge() (all []Finding) {
 	}
 	switch {
 	case len(b.Problems) > 0:
-	case b.Role == string(health.RoleStarting):
+	case !b.Ready:
 		all = append(all, finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, ""))
 	case b.NATSDown != "":
 		all = append(all, finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, runDoctor))
+	case f.ParkedUnknown != "":
+		unknown := finding(Restriction, slotmonitor.Warn, "it is not known whether rows are parked or missing", f.ParkedUnknown, "")
+		unknown.Hint = askActive
+		all = append(all, unknown)
 	}
 	for _, p := range b.Degraded {
 		hasOwnFinding := p.What == health.ProblemTables || p.What == health.ProblemUnsent || p.What == health.ProblemParked && b.Parked > 0

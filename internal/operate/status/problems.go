@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -23,6 +25,7 @@ var titles = map[string]string{
 	health.ProblemDrift:      "The bridge cannot check the publication",
 	health.ProblemParking:    "The bridge cannot publish, because too many rows are parked",
 	health.ProblemConsumers:  "The bridge cannot publish, because the stream has no consumer for a subject",
+	health.ProblemSetup:      "This instance could not publish",
 
 	health.ProblemParked:     "Rows are parked",
 	health.ProblemContested:  "Another environment has tried to publish this source",
@@ -32,6 +35,8 @@ var titles = map[string]string{
 	health.ProblemCapture:    captureTitle,
 	health.ProblemTableCheck: "The bridge cannot check the published tables",
 	health.ProblemCopy:       "The copy of a table does not advance",
+	health.ProblemActive:     "The active bridge makes no progress",
+	health.ProblemShared:     "An outbox or a table is not published as configured",
 }
 
 const (
@@ -57,8 +62,13 @@ func problem(p health.Problem) Finding {
 	case health.ProblemParking:
 		found.Command = "tidegate parked"
 	}
+	if instance.IsFull(p) {
+		found.Title, found.Hint, found.Command = "The bridge cannot publish, because a stream or the storage of NATS is full", errorpolicy.MakeRoom, ""
+	}
 	return found
 }
+
+const askActive = "a standby has answered; to learn more, give the address of the active bridge with --bridge"
 
 const restartNATS = "check that NATS is running, and that the bridge can reach it. The bridge then goes on by itself, and loses nothing"
 
@@ -70,6 +80,9 @@ func restriction(p health.Problem) Finding {
 	case health.ProblemGap:
 		found.Kind, found.Title, found.Command = GapOpen, gapTitle, incident.Command
 		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+source.GapHint), time.Time{}
+	case health.ProblemActive:
+		found.Level, found.Since, found.Hint, found.Command = slotmonitor.Critical, time.Time{}, askActive, ""
+		found.Reasons = []string{"the active bridge makes no progress: " + p.Why}
 	case health.ProblemRollback:
 		found.Kind, found.Command = GapOpen, incident.Command
 	}

@@ -50,7 +50,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 		st.addGap(ctx, cfg)
 		st.countUnsent(ctx, cfg)
 	} else {
-		st.addUnsent(ctx, cfg, answer)
+		st.complete(ctx, cfg, answer)
 		st.Bridge, st.Tables = &answer.Bridge, answer.Tables
 		if r := answer.Slot; r != nil && answer.SlotUnknown == "" && time.Since(r.At).Abs() < 3*cfg.Monitor.Interval+time.Minute {
 			st.Slot = r
@@ -111,7 +111,7 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 		st.addGap(ctx, src.Config)
 		st.countUnsent(ctx, src.Config)
 	} else {
-		st.addUnsent(ctx, src.Config, answer)
+		st.complete(ctx, src.Config, answer)
 		st.Bridge = &answer.Bridge
 	}
 	backlog, err := poller.Unpublished(ctx, src)

@@ -3,11 +3,16 @@ package status
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -31,7 +36,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 	return read(ctx, src, conn)
 }
 
-// addGap reports an open gap while no bridge answers. If NATS cannot be read, it adds nothing.
+// addGap reports an open gap that no bridge reports. If NATS cannot be read, it adds nothing.
 func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
 	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
 		return src.Records(conn).ReadGap(ctx)
@@ -47,4 +52,35 @@ func (s *Summary) addCheckpoint(ctx context.Context, cfg *config.Config) {
 		return conn.ReadCheckpoint(ctx, cfg.Source.Name)
 	})
 	s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
+}
+
+// complete adds to the answer of a bridge what it knows only while it publishes.
+func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
+	b := &answer.Bridge
+	s.Facts.Unsent = answer.Unsent
+	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
+	if b.Role == string(health.RoleActive) && !failing {
+		return
+	}
+	rows, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) ([]*parking.Row, error) {
+		return parking.List(ctx, conn, cfg.Source.Name)
+	})
+	if err != nil {
+		s.Facts.ParkedUnknown = err.Error()
+		return
+	}
+	b.Parked, b.Waiting = 0, 0
+	for _, r := range rows {
+		if r.State.Unresolved() {
+			b.Parked++
+			b.ParkedAge = max(b.ParkedAge, slotmonitor.Number(time.Since(r.ParkedAt).Seconds()))
+		}
+		if r.State == parking.Waiting {
+			b.Waiting++
+		}
+	}
+	if b.Role == string(health.RoleStandby) {
+		s.addGap(ctx, cfg)
+		s.countUnsent(ctx, cfg)
+	}
 }

@@ -3,24 +3,15 @@ package status
 import (
 	"context"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// addUnsent adds the rows that nothing will publish. Only an active bridge counts them.
-func (s *Summary) addUnsent(ctx context.Context, cfg *config.Config, answer *relay.Status) {
-	if s.Facts.Unsent = answer.Unsent; answer.Bridge.Role == string(health.RoleStandby) {
-		s.countUnsent(ctx, cfg)
-	}
-}
-
-// countUnsent counts them in this process. It adds what it can read within storedTimeout.
+// countUnsent counts the rows that nothing will publish, in this process. It adds what it can read within storedTimeout.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 	s.Facts.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
 		sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent")

@@ -20,6 +20,8 @@ type Error struct {
 	Code int
 	Err  error
 	Hint string
+	// Denied is set if a permission is missing. A running bridge waits for it, and does not end.
+	Denied bool
 }
 
 // Error returns the cause only. The hint is printed on its own line.

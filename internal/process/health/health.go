@@ -14,7 +14,7 @@ type Role string
 // The roles of an instance.
 const (
 	RoleStarting Role = "starting"
-	RoleStandby  Role = "standby" // another instance holds the slot; ready to take over
+	RoleStandby  Role = "standby" // another instance holds the slot
 	RoleActive   Role = "active"
 	RoleStopped  Role = "stopped" // only inside an application: see Stopped
 )
@@ -29,6 +29,8 @@ type Health struct {
 	holder      string
 	problems    map[string]Problem
 	degraded    map[string]Problem
+	proven      bool // see Prove
+	wasReady    bool // it was proven and had no problem, so the grace applies
 	beat        time.Time
 	loopRunning bool // the pipeline's loop is running, and has to call Beat
 }
@@ -50,7 +52,7 @@ type Readiness struct {
 	Degraded []Problem `json:"degraded,omitempty"`
 }
 
-// NewHealth returns a Health. A problem makes the bridge unready once it is older than grace.
+// NewHealth returns a Health. It is ready after Prove, once it has no problem. A later problem makes it unready when it is older than grace.
 func NewHealth(grace time.Duration) *Health {
 	return &Health{grace: grace, now: time.Now, role: RoleStarting, problems: map[string]Problem{}, degraded: map[string]Problem{}}
 }
@@ -60,6 +62,37 @@ func (h *Health) SetRole(r Role, holder string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.role, h.holder = r, holder
+}
+
+// Prove records evidence that the instance works: it has made progress, has nothing left to publish, or could take over. Unlike a new
+// attempt, that ends ProblemSession.
+func (h *Health) Prove() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.proven = true
+	h.remove(ProblemSession)
+}
+
+// WasReady reports whether the instance has ever been ready.
+func (h *Health) WasReady() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.wasReady
+}
+
+// Carry turns problems that nothing watches any more into ProblemSession, with the age of the oldest. They then last until Prove.
+func (h *Health) Carry(names ...string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, what := range names {
+		p, known := h.problems[what]
+		session, failed := h.problems[ProblemSession]
+		if known && (!failed || p.Since.Before(session.Since)) {
+			p.What = ProblemSession
+			h.problems[ProblemSession] = p
+		}
+		delete(h.problems, what)
+	}
 }
 
 // Report records a problem. A known problem gets the new reason, and keeps its age.
@@ -102,7 +135,12 @@ func (h *Health) Reported(what string) bool {
 func (h *Health) Clear(what string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.remove(what)
+}
+
+func (h *Health) remove(what string) {
 	delete(h.problems, what)
+	h.wasReady = h.wasReady || h.proven && len(h.problems) == 0
 }
 
 // Beat records that the pipeline's loop is running. It has to be called regularly until Rest.
@@ -134,7 +172,7 @@ func (h *Health) Alive() bool {
 func (h *Health) Readiness() Readiness {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := Readiness{Ready: h.role != RoleStarting, Role: h.role, Holder: h.holder, Problems: []Problem{}}
+	r := Readiness{Ready: h.wasReady, Role: h.role, Holder: h.holder, Problems: []Problem{}}
 	for _, what := range slices.Sorted(maps.Keys(h.problems)) {
 		p := h.problems[what]
 		r.Problems = append(r.Problems, p)

@@ -19,6 +19,7 @@ func TestReadinessFailsOnlyAfterTheGracePeriod(t *testing.T) {
 		t.Fatal("ready while starting")
 	}
 	h.SetRole(RoleActive, "")
+	h.Prove()
 	h.Report("nats", "gone")
 	advance(29 * time.Second)
 	h.Report("nats", "still gone")
@@ -38,6 +39,7 @@ func TestReadinessFailsOnlyAfterTheGracePeriod(t *testing.T) {
 func TestStandbyIsReady(t *testing.T) {
 	h, _ := health(time.Second)
 	h.SetRole(RoleStandby, "pid 7")
+	h.Prove()
 	if r := h.Readiness(); !r.Ready || r.Holder != "pid 7" {
 		t.Fatalf("%+v", r)
 	}
@@ -51,6 +53,7 @@ func TestLivenessFailsOnlyIfTheLoopHangs(t *testing.T) {
 		t.Error("not alive before the first session")
 	}
 	h.SetRole(RoleActive, "")
+	h.Prove()
 	h.Beat()
 	advance(stuckAfter - time.Second)
 	if !h.Alive() {
@@ -66,5 +69,28 @@ func TestLivenessFailsOnlyIfTheLoopHangs(t *testing.T) {
 	advance(time.Hour)
 	if !h.Alive() {
 		t.Error("not alive because PostgreSQL is down")
+	}
+}
+
+func TestOnlyProgressEndsAProblem(t *testing.T) {
+	now := time.Now()
+	h := NewHealth(time.Minute)
+	h.now = func() time.Time { return now }
+	for i, step := range []struct {
+		do    func()
+		ready bool
+	}{
+		{func() { h.SetRole(RoleActive, "") }, false},
+		{func() { h.Report(ProblemSetup, "denied"); h.Prove() }, false}, // no grace yet
+		{func() { h.Clear(ProblemSetup) }, true},
+		{func() { h.Report(ProblemPublish, "full") }, true},
+		{func() { now = now.Add(time.Minute) }, false},
+		{func() { h.Carry(ProblemPublish); h.Report(ProblemSession, "lost") }, false},
+		{h.Prove, true},
+	} {
+		step.do()
+		if r := h.Readiness(); r.Ready != step.ready {
+			t.Fatalf("step %d: %+v", i, r)
+		}
 	}
 }

@@ -12,6 +12,7 @@ const (
 	ProblemDrift      = "drift"
 	ProblemParking    = "parking"
 	ProblemConsumers  = "consumers"
+	ProblemSetup      = "setup"
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock and
@@ -28,4 +29,6 @@ const (
 	ProblemTables     = "tables"
 	ProblemTableCheck = "table check"
 	ProblemCopy       = "copy"
+	ProblemActive     = "active" // a standby sees no progress of the active bridge
+	ProblemShared     = "shared" // a standby has a fault that the active bridge has too
 )

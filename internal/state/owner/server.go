@@ -25,6 +25,8 @@ type Server struct {
 	Database string `json:"database"`
 	Address  string `json:"address"` // as the bridge has reached it
 	Bridge   string `json:"bridge"`  // the host name of the bridge
+	// Mappings lists a digest of each outbox's mapping, so that a standby can tell its own mistake from a fault that the bridge shares.
+	Mappings string `json:"mappings,omitempty"`
 }
 
 // Read returns the server of a connection, without its timeline.

@@ -131,8 +131,10 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 			return err
 		}
 		s.notBefore = now.Add(checkpointRetry)
-		s.Resources.Health.Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+err.Error())
-		s.Log.Warn("checkpoint write failed; retrying", "error", err, "retry_in", checkpointRetry.String())
+		if !s.Resources.Health.Reported(health.ProblemCheckpoint) {
+			s.Log.Warn("checkpoint write failed; retrying", "error", err, "retry_in", checkpointRetry.String())
+		}
+		s.Resources.Health.Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+errorpolicy.Describe(err))
 		return nil
 	}
 	opens := s.saved.Phase != "" && c.checkpoint.Phase == ""

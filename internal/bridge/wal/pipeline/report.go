@@ -1,11 +1,13 @@
 package pipeline
 
 import (
-	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -33,7 +35,7 @@ func (s *Session) report(now time.Time) {
 	case uncertain:
 		h.Report(health.ProblemPublish, "unknown whether in-flight messages are stored ("+doubt+"); publishing resumes after the streams have been read")
 	case probing:
-		h.Report(health.ProblemPublish, "the stream does not accept messages: "+reason+" in "+strings.Join(s.Publisher.Refusing(), ", "))
+		h.Report(health.ProblemPublish, instance.Refusal(reason, s.Publisher.Refusing()...))
 	case now.Before(s.duplicateUntil):
 		h.Report(health.ProblemPublish, "republishing lost messages after the stream's duplicate window")
 	default:
@@ -48,6 +50,26 @@ func (s *Session) report(now time.Time) {
 			h.Clear(health.ProblemLookup)
 		}
 	}
+	if s.unproven != nil && s.hasProgressed(s.unproven) {
+		s.unproven = nil
+		h.Prove()
+	}
+}
+
+// startingPoint is how far earlier sessions have come.
+type startingPoint struct {
+	lsn      decoder.LSN
+	position event.Position
+}
+
+// hasProgressed reports whether the session has come further than earlier ones, or has nothing to do. Rows from the slot count only in
+// their order: one that fails in every session must not be hidden by others.
+func (s *Session) hasProgressed(from *startingPoint) bool {
+	if !s.copied() {
+		return s.Publisher.Stats().Stored > 0
+	}
+	caughtUp := max(s.tracker.confirmable, s.confirmed) >= s.WALEnd()
+	return caughtUp || s.tracker.confirmable > from.lsn || s.Publisher.Progress().Position.Compare(from.position) > 0
 }
 
 // stage returns where the rows in memory are. The busy stage that is furthest along is the one that those before it wait for.

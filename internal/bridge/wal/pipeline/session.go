@@ -65,6 +65,7 @@ type Session struct {
 	history         slot.History
 	// confirmed is the slot's confirmed_flush_lsn when this session acquired it. It is read anew for each session.
 	confirmed decoder.LSN
+	unproven  *startingPoint // nil once the session has made progress
 
 	tableProblems map[string]string // by table: the problem that was last logged
 
@@ -279,7 +280,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Began()
 	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
-	b.Health.Clear(health.ProblemSession)
+	s.unproven = &startingPoint{max(s.saved.Confirmable, s.confirmed), s.saved.Position}
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	if s.o.Unreadable != nil {
@@ -309,7 +310,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	return err
 }
 
-// clearStatus resets what was reported about the session. Nothing else does, and an instance that is now a standby must be ready.
+// clearStatus resets what was reported about the session. Its problems last until a later session makes progress.
 func (s *Session) clearStatus() {
 	m, h := s.Resources.Metrics, s.Resources.Health
 	s.Resources.Stats.Reset()
@@ -317,9 +318,7 @@ func (s *Session) clearStatus() {
 	m.Tables.Set(nil)
 	m.RowsInFlight.Set(0)
 	m.BytesInFlight.Set(0)
-	for _, what := range []string{health.ProblemNATS, health.ProblemPublish, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemDrift, health.ProblemParking, health.ProblemConsumers} {
-		h.Clear(what)
-	}
+	h.Carry(health.ProblemNATS, health.ProblemPublish, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemDrift, health.ProblemParking, health.ProblemConsumers)
 	h.Degrade(health.ProblemMapping, "")
 	h.Degrade(health.ProblemGap, "")
 	h.Degrade(health.ProblemTables, "")

@@ -1,0 +1,71 @@
+package fitness
+
+import (
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// Limit is a limit of a NATS account.
+type Limit int
+
+// The limits that a new stream can exceed.
+const (
+	NoLimit Limit = iota
+	Replicas
+	Streams
+	StreamSize
+	Storage
+)
+
+// Account adds up the streams that are to be created in a NATS account.
+type Account struct {
+	Info *jetstream.AccountInfo // nil if it is not known: then everything fits
+
+	streams  map[string]int // by tier
+	reserved map[string]int64
+}
+
+// Tier returns the name and the limits of the tier for a number of replicas. The name is "" if there is none.
+func (a *Account) Tier(replicas int) (string, jetstream.Tier) {
+	if a.Info == nil {
+		return "", jetstream.Tier{}
+	}
+	name := fmt.Sprint("R", replicas)
+	if tier, has := a.Info.Tiers[name]; has {
+		return name, tier
+	}
+	return "", a.Info.Tier
+}
+
+// Reserve adds a stream, and returns the limit that it exceeds. size is its max_bytes, or 0.
+func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string) {
+	if a.Info == nil {
+		return NoLimit, ""
+	}
+	if a.streams == nil {
+		a.streams, a.reserved = map[string]int{}, map[string]int64{}
+	}
+	name, tier := a.Tier(replicas)
+	a.streams[name]++
+	a.reserved[name] += size
+	if name == "" { // only a tier counts each stream once
+		a.reserved[name] += size * int64(replicas-1)
+	}
+	limits := tier.Limits
+	free := limits.MaxStore - int64(tier.ReservedStore)
+	tooLarge := a.reserved[name] > free || a.reserved[name] == free && size == 0
+	switch {
+	case name == "" && len(a.Info.Tiers) > 0:
+		return Replicas, fmt.Sprintf("the account allows no streams with replicas: %d", replicas)
+	case limits.MaxStreams > 0 && tier.Streams+a.streams[name] > limits.MaxStreams:
+		return Streams, fmt.Sprintf("it cannot be created: the account's max_streams is %d, and buckets count too", limits.MaxStreams)
+	case limits.StoreMaxStreamBytes > 0 && size > limits.StoreMaxStreamBytes:
+		return StreamSize, "it cannot be created: the account allows " + slotmonitor.Size(slotmonitor.Number(limits.StoreMaxStreamBytes)) + " for each stream"
+	case limits.MaxStore > 0 && tooLarge:
+		return Storage, "it cannot be created: the account has " + slotmonitor.Size(slotmonitor.Number(max(free, 0))) + " left for all new streams and buckets"
+	}
+	return NoLimit, ""
+}

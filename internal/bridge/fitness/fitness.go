@@ -1,0 +1,81 @@
+// Package fitness checks whether an instance could publish with its configuration, before a deployment relies on it. The checks only read.
+package fitness
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Checker checks one configuration, again and again. Only one goroutine may use it at a time.
+type Checker struct {
+	config *config.Config
+	link   *liveness.Link
+
+	denied     map[string]bool // optional requests that NATS has denied
+	replicates bool            // a replication connection has worked
+}
+
+// New returns a Checker. link belongs to the connections that are passed to its methods.
+func New(cfg *config.Config, link *liveness.Link) *Checker {
+	return &Checker{config: cfg, link: link, denied: map[string]bool{}}
+}
+
+// source returns a source that no session uses, and that logs nothing.
+func (c *Checker) source() (*source.Source, error) {
+	return source.New(c.config, slog.New(slog.DiscardHandler))
+}
+
+// Standby returns why this instance could not take over from the bridge that writes cp. shared lists the faults of single outboxes and
+// tables that this bridge has too. They are no error, because a takeover would make nothing worse.
+func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
+	src, err := c.source()
+	if err != nil {
+		return nil, err
+	}
+	if err := src.EnsurePublication(ctx, sql, src.Slot.Tables, false); err != nil {
+		return nil, err
+	}
+	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
+		return nil, err
+	}
+	outboxes, err := checkOutboxes(ctx, src, sql, conn, cp)
+	if err != nil {
+		return nil, err
+	}
+	tables, err := checkTables(ctx, src, sql, cp)
+	if err != nil {
+		return nil, err
+	}
+	shared = append(outboxes, tables...)
+	if err := c.checkStreams(ctx, src, conn, cp); err != nil {
+		return shared, errorpolicy.FromNATS(err)
+	}
+	return shared, cmp.Or(c.checkReplication(ctx, src), c.checkGrants(ctx, src, conn), checkLookups(ctx, src))
+}
+
+// FirstRow returns a fault that a session does not notice while there is nothing to publish.
+func (c *Checker) FirstRow(ctx context.Context, conn *publish.Conn) error {
+	src, err := c.source()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(c.checkGrants(ctx, src, conn), checkLookups(ctx, src))
+}
+
+// Hint returns what to do about the error of a check.
+func Hint(err error) string {
+	if errorpolicy.IsSchema(err) {
+		return "set outboxes[].columns to the table's columns"
+	}
+	return cmp.Or(exitcode.Hint(errorpolicy.ToExit(err)), "run tidegate doctor with this instance's configuration")
+}

@@ -1,0 +1,128 @@
+package fitness
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// checkOutboxes checks the columns of the outboxes.
+func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
+	for _, o := range src.Outboxes {
+		err := src.CheckColumnsOf(ctx, sql, o)
+		switch {
+		case err == nil:
+		case errorpolicy.IsSchema(err) && isUnfitForActive(ctx, conn, cp, o):
+			shared = append(shared, err.Error())
+		default:
+			return nil, err
+		}
+	}
+	return shared, nil
+}
+
+// isUnfitForActive reports whether the active bridge cannot read an outbox either: it has the same mapping, or it parks the rows.
+func isUnfitForActive(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, o *source.Outbox) bool {
+	var active owner.Server
+	if json.Unmarshal(cp.Server, &active) == nil && slices.Contains(strings.Fields(active.Mappings), o.Mapping) {
+		return true
+	}
+	parked, _ := parking.List(ctx, conn, cp.Source) // without an answer, nothing shows it
+	return slices.ContainsFunc(parked, func(r *parking.Row) bool { return r.State.Unresolved() && r.Aggregate == o.UnreadableKey })
+}
+
+// checkTables describes the published tables, and checks that each is in the publication, or may be added to it.
+func checkTables(ctx context.Context, src *source.Source, sql *pgx.Conn, cp *publish.Checkpoint) (shared []string, err error) {
+	if err := src.DescribeTablesOf(ctx, sql, cp); err != nil {
+		return nil, err
+	}
+	ledger, err := changes.DecodeLedger(cp.Tables)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range src.Tables {
+		err := o.Refused
+		if err == nil {
+			err = checkMembership(ctx, src, sql, o.Shape)
+		}
+		switch {
+		case err == nil:
+		case errors.As(err, new(*slot.RefusedError)) && ledger.Tables[o.Changes.Table].Problem != "":
+			shared = append(shared, err.Error())
+		default:
+			return nil, err
+		}
+	}
+	return shared, nil
+}
+
+func checkMembership(ctx context.Context, src *source.Source, sql *pgx.Conn, shape *changes.Shape) error {
+	c := src.Config.Slot
+	in, err := catalog.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, src.Slot.Features)
+	if err != nil || in.Seen == "" {
+		return err
+	}
+	if in.Absent && c.Create {
+		const query = `SELECT pg_has_role(relowner, 'USAGE') AND coalesce((SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = $2),
+			has_database_privilege(current_database(), 'CREATE')) FROM pg_class WHERE oid = $1`
+		var mayAdd bool
+		if err := sql.QueryRow(ctx, query, shape.OID, c.TablesPublication).Scan(&mayAdd); err != nil || mayAdd {
+			return err
+		}
+	}
+	return &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
+}
+
+// checkReplication opens a replication connection, until that has worked once.
+func (c *Checker) checkReplication(ctx context.Context, src *source.Source) error {
+	if c.replicates {
+		return nil
+	}
+	stream, err := slot.Connect(ctx, src.Slot)
+	if err == nil {
+		_ = stream.Close() // nothing was sent on it
+	} else if !isCrowded(err) {
+		return err
+	}
+	c.replicates = true
+	return nil
+}
+
+// isCrowded reports whether PostgreSQL has no connection left. The active bridge frees its own before a takeover.
+func isCrowded(err error) bool {
+	var refusal *pgconn.PgError
+	return errors.As(err, &refusal) && refusal.Code == "53300"
+}
+
+// lookupTimeout bounds the trial of a look-up, which waits while its table is locked.
+const lookupTimeout = 2 * time.Second
+
+// checkLookups returns an error if PostgreSQL refuses the look-up of an outbox's geometries.
+func checkLookups(ctx context.Context, src *source.Source) error {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, o := range src.Outboxes {
+		if o.Features == nil {
+			continue
+		}
+		if _, err := source.TryLookup(ctx, src.Config, o.Features); errorpolicy.IsCoded(err) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+package relay
+
+import (
+	"context"
+	"sync"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// closeRefused closes a connection on which the server has refused something. It may be closed for good, or have lost its subscriptions.
+func (b *Relay) closeRefused() {
+	r := b.Resources
+	refused := r.Link.State().Fatal
+	if refused == nil {
+		return
+	}
+	if r.Conn != nil {
+		b.retireConn()
+		r.Conn.Close()
+	}
+	r.Link.Closed(refused)
+	r.Conn, r.Checkpoints = nil, nil
+}
+
+// dialNATS connects, unless that is done. The client reconnects by itself.
+func (b *Relay) dialNATS(ctx context.Context) error {
+	r := b.Resources
+	if r.Conn != nil {
+		return nil
+	}
+	hooks, retire := linkHooks(r.Link)
+	conn, err := r.Source.DialFencedNATS(ctx, hooks, r.Stall.WriteFence)
+	if err != nil {
+		retire()
+		return errorpolicy.FromNATS(err)
+	}
+	r.Conn, b.retireConn = conn, retire
+	r.Link.Back()
+	return nil
+}
+
+// linkHooks returns hooks that update a link until retire is called. The client calls them also after a connection was closed.
+func linkHooks(link *liveness.Link) (hooks publish.Hooks, retire func()) {
+	var mu sync.Mutex
+	update := func(do func()) {
+		mu.Lock()
+		defer mu.Unlock()
+		if link != nil {
+			do()
+		}
+	}
+	hooks = publish.Hooks{
+		Disconnected: func(err error) { update(func() { link.Lost(err) }) },
+		Reconnected:  func() { update(func() { link.Back() }) },
+		Refused:      func(err error) { update(func() { link.Refused(err) }) },
+	}
+	return hooks, func() { update(func() { link = nil }) }
+}

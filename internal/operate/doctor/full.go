@@ -1,0 +1,45 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+)
+
+// fullStorage reports storage that is full, or nearly so. A client cannot read the server's own limit. Its monitoring port shows it, and
+// a running bridge knows when it is reached.
+func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
+	judge := func(whose string, used, limit int64, fix string) {
+		if limit <= 0 || used <= limit/4*3 {
+			return
+		}
+		level, state := Warn, "nearly full"
+		if used >= limit-limit/100 {
+			level, state = Fail, "full"
+		}
+		all = append(all, found(level, fmt.Sprintf("%s storage is %s: %s of %s are used", whose, state, byteSize(used), byteSize(limit)), step(Do, "%s", fix)))
+	}
+	judged := map[string]bool{}
+	for _, s := range f.stores {
+		if name, tier := (&fitness.Account{Info: f.account}).Tier(s.replicas); !judged[name] {
+			judged[name] = true
+			judge("the account's", int64(tier.Store), tier.Limits.MaxStore, "raise the account's storage, or lower the max_age of its streams")
+		}
+	}
+	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
+	judge("the server's", server.Storage, server.Config.MaxStorage, "raise max_file_store, or lower the max_age of the server's streams")
+
+	running, err := relay.Ask(ctx, f.config.HTTP.Listen)
+	if err != nil || running.Bridge.Source != f.config.Source.Name {
+		return all
+	}
+	if i := slices.IndexFunc(running.Bridge.Problems, instance.IsFull); i >= 0 {
+		all = append(all, found(Fail, "the bridge reports that a stream or the storage is full: "+running.Bridge.Problems[i].Why, step(Do, "%s", errorpolicy.MakeRoom)))
+	}
+	return all
+}
