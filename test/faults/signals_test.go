@@ -8,8 +8,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// signalSettings shorten the grace. They also turn off the age of the backlog, which would report any fault in the end.
-const signalSettings = "http: {ready_grace: 1s}\nmonitor: {warn: {age: 0s}, critical: {age: 0s}}\n"
+// signalSettings shorten the grace. They also disregard the age of the backlog, which would report any fault in the end.
+const signalSettings = "http: {ready_grace: 1s}\nmonitor: {warn: {age: 1h}, critical: {age: 2h}}\n"
 
 // instances returns the bridges that run.
 func (tr *testRun) instances() []*testkit.Process {

@@ -94,13 +94,15 @@ func TestFaultyConfigurationsDoNotRollOut(t *testing.T) {
 		writer := load.Write(t, d.URL, 30, 1)
 		for _, e := range mistakes {
 			next := d.Program.Start(t, testkit.Call{Args: []string{"run"}, Config: d.edited(t, e)})
-			complains := regexp.MustCompile(`"level":"(WARN|ERROR)".*` + regexp.QuoteMeta(e.names))
+			complains := regexp.MustCompile(`("msg":"(session failed|this instance could not publish)|tidegate: ).*` + regexp.QuoteMeta(e.names))
 			testkit.Eventually(t, timeout, func() bool { return !next.Running() || next.IsReady() || complains.MatchString(next.Log()) }, "%s is noticed", e.name)
 			d.AwaitStored(t, 5)
 			if next.IsReady() || !complains.MatchString(next.Log()) {
 				t.Errorf("%s: the instance is ready, or does not name %q:\n%s", e.name, e.names, next.Log())
 			}
-			next.Kill(t)
+			if !strings.Contains(next.Log(), "tidegate: ") { // otherwise it ends by itself
+				next.Kill(t)
+			}
 		}
 		writer.End()
 		awaitRows(t, d.System, d.bridge, "the mistakes")
