@@ -61,8 +61,14 @@ var release030 = release{
 	subjects: []string{partitioned},
 }
 
+// release040 adds more records to format 3: see release040_test.go.
+var release040 = release{
+	commit: "2b9f8d18", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030}
+var ofFormat3 = []release{format3, release030, release040}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {
