@@ -14,7 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
 
-// state is what the programs of format 3 have left in PostgreSQL and NATS. record3_test.go and record030_test.go write it. The SQL and the
+// state is what the programs of format 3 have left in PostgreSQL and NATS. The tests with the build tag record write it. The SQL and the
 // configurations in this file belong to these fixtures, and must not change without them.
 type state struct {
 	Rows    map[string]json.RawMessage // by table
@@ -24,12 +24,18 @@ type state struct {
 
 func statePath(name string) string { return "testdata/format3-" + name + ".json" }
 
-// restoreStreams reads a fixture, and creates its streams.
-func (s *system) restoreStreams(name string) (f state) {
+func (s *system) readState(name string) (f state) {
 	s.Helper()
 	text, err := os.ReadFile(statePath(name))
 	must(s, err)
 	must(s, json.Unmarshal(text, &f))
+	return f
+}
+
+// restoreStreams reads a fixture, and creates its streams.
+func (s *system) restoreStreams(name string) state {
+	s.Helper()
+	f := s.readState(name)
 	for _, saved := range f.Streams {
 		s.restore(saved)
 	}

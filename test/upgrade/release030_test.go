@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/mirror"
 )
 
@@ -354,32 +355,49 @@ func TestColumnNamesOfRelease030Continue(t *testing.T) {
 			s.checkShown(today, f)
 
 			s.exec("UPDATE piers SET owner_name = 'Dana' WHERE id = 1")
-			s.start(today, "run").WaitLog(t, timeout, `"msg":"streaming"`)
+			bridge := s.start(today, "run")
+			bridge.WaitLog(t, timeout, `"msg":"streaming"`)
 			s.command(today, "parked", "retry", s.listed(today, "parked")[0].ref(), "--timeout=1m")
 			changes := mirror.NewStream(s.js, stream)
 			read := func() []*mirror.Message { return changes.Of(t, "public.piers") }
 			rows := "SELECT ARRAY[tenant_id, id::text]::text AS key, tenant_id AS tenant, owner_name AS " + c.owner + " FROM piers"
 			mirror.Await(t, timeout, "piers", mirror.Select(t, s.url, rows), read, nil)
-			testkit.Eventually(t, timeout, func() bool { return len(mirror.Copies(read())) >= c.copies }, "%d copies are complete", c.copies)
-
-			// A copy that the start has asked for is in the checkpoint until it is complete, and in the stream afterwards.
-			var checkpoint struct {
-				Tables struct {
-					Tables map[string]struct{ Wanted string }
-				}
-			}
-			s.read(checkpointRecord, &checkpoint)
-			begun := 0
+			s.checkCopies(bridge, "public.piers", read, c.copies)
 			for _, m := range read() {
-				if m.Action == "snapshot_begin" {
-					begun++
-				} else if m.Action != "snapshot_end" && !strings.HasPrefix(m.Subject, fmt.Sprint("table.piers.", m.Properties["tenant"], ".")) {
+				isRow := m.Action != "snapshot_begin" && m.Action != "snapshot_end"
+				if isRow && !strings.HasPrefix(m.Subject, fmt.Sprint("table.piers.", m.Properties["tenant"], ".")) {
 					t.Errorf("the subject %s lacks the tenant of %s", m.Subject, m.Body)
 				}
 			}
-			if wanted := checkpoint.Tables.Tables["public.piers"].Wanted; begun != c.copies || c.copies == 1 && wanted != "" {
-				t.Errorf("%d copies have begun, want %d; the checkpoint asks for another: %q", begun, c.copies, wanted)
-			}
 		})
+	}
+}
+
+// checkCopies waits for a number of copies of a table, including that of its fixture, and stops the bridge. The test fails if there is another.
+func (s *system) checkCopies(bridge *testkit.Process, table string, read func() []*mirror.Message, copies int) {
+	s.Helper()
+	testkit.Eventually(s, timeout, func() bool { return len(mirror.Copies(read())) >= copies }, "%d copies are complete", copies)
+
+	// A copy that the start has asked for is in the last checkpoint, as wanted or as running, or in the stream.
+	env.Stop(s, bridge)
+	var checkpoint struct {
+		Tables struct {
+			Tables map[string]struct {
+				Wanted string
+				Copy   struct{ Run map[string]any }
+			}
+		}
+	}
+	s.read(checkpointRecord, &checkpoint)
+	begun := 0
+	for _, m := range read() {
+		if m.Action == "snapshot_begin" {
+			begun++
+		}
+	}
+	saved := checkpoint.Tables.Tables[table]
+	another := saved.Wanted != "" || saved.Copy.Run != nil
+	if begun != copies || copies == 1 && another {
+		s.Errorf("%d copies have begun, want %d; the checkpoint has %+v", begun, copies, saved)
 	}
 }
