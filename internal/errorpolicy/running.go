@@ -20,11 +20,15 @@ import (
 // on, an error of a server or of the network ends the process only if waiting cannot help. docs/operations.md lists those errors.
 type Policy struct {
 	running  bool
+	wasReady bool
 	doubtful bool // the last error may have been accidental
 }
 
 // Running records that the bridge has begun to publish, or to stand by.
 func (p *Policy) Running() { p.running = true }
+
+// Ready records that the bridge has been ready. A permission that it lacks was then taken away, and may come back.
+func (p *Policy) Ready() { p.wasReady = true }
 
 // Fatal returns nil if the next session may succeed, otherwise the *exitcode.Error that ends the process. It allows one retry after errors that
 // may be accidental: malformed bytes may have been damaged in transit, and a walsender that does not hold the slot may have ended while it
@@ -36,7 +40,8 @@ func (p *Policy) Fatal(err error) error {
 		return nil
 	}
 	fatal := Fatal(err)
-	if fatal == nil || p.running && mayPass(err, exitcode.Code(fatal)) {
+	waits := p.running && (p.wasReady || !isDenied(err))
+	if fatal == nil || waits && mayPass(err, exitcode.Code(fatal)) {
 		return nil
 	}
 	return fatal
@@ -45,12 +50,13 @@ func (p *Policy) Fatal(err error) error {
 // mayPass reports whether an error for which Fatal has an exit code may pass by itself. A session can end with several errors, so each
 // reason to end is looked for first.
 func mayPass(err error, code int) bool {
-	var coded *exitcode.Error
 	switch {
 	case IsLost(err), IsDrift(err):
 		return false
-	case errors.As(err, &coded):
-		return coded.Denied
+	case isDenied(err):
+		return true
+	case IsCoded(err):
+		return false
 	case code == exitcode.Postgres:
 		return mayPassInPostgres(err)
 	case code == exitcode.NATS:
@@ -59,6 +65,15 @@ func mayPass(err error, code int) bool {
 		return IsNotCovered(err) && !IsSchema(err)
 	}
 	return code == exitcode.Unexpected && isAnswerOfNATS(err)
+}
+
+// isDenied reports whether PostgreSQL or NATS has denied a permission.
+func isDenied(err error) bool {
+	if coded, is := errors.AsType[*exitcode.Error](err); is {
+		return coded.Denied
+	}
+	refusal, is := errors.AsType[*pgconn.PgError](err)
+	return is && refusal.Code == "42501" || errors.Is(err, nats.ErrPermissionViolation)
 }
 
 // lastingStates returns the SQLSTATEs that end a running bridge.
@@ -90,7 +105,7 @@ func mayPassInNATS(err error) bool {
 	var stream *publish.StreamError
 	class, reason := publish.Classify(err)
 	switch {
-	case errors.Is(err, nats.ErrPermissionViolation), class == publish.Poison: // the second: a record of the bridge exceeds a limit
+	case class == publish.Poison: // a record of the bridge exceeds a limit
 		return true
 	case is[closedError](err):
 		return reason != publish.ReasonPermission // a restart may renew refused credentials

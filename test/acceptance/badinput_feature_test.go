@@ -138,8 +138,11 @@ func TestRowsHiddenByRowSecurityAreNotTreatedAsDeleted(t *testing.T) {
 		s.wantRefusal(t, c, refusal{exitcode.Postgres, []string{"feature_outbox", "row-level security"}, "BYPASSRLS"})
 	}
 	p := s.startWith(t, skipOlder)
+	p.WaitReady(t, 20*time.Second)
 	s.createFeature(t, "hidden, too", "'SRID=4326;POINT(13.405 52.525)'::geometry")
-	refusal{exitcode.Postgres, []string{"features", "row-level security"}, "BYPASSRLS"}.check(t, p.Wait(t, 20*time.Second), p.Log())
+	p.WaitLog(t, 20*time.Second, "BYPASSRLS") // a running bridge waits for the privilege
+	stop(t, p)
+	s.wantRefusal(t, skipOlder, refusal{exitcode.Postgres, []string{"features", "row-level security"}, "BYPASSRLS"})
 	if stored := s.readStream(t, "GEO"); len(stored) != 0 {
 		t.Fatalf("%d events are stored, the first of them as %s", len(stored), stored[0].Data)
 	}

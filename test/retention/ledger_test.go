@@ -74,6 +74,6 @@ func (h *history) checkDeleted() {
 func (h *history) join(o *outbox) {
 	for _, n := range h.numbers(func(e *entry) bool { return e.table == o }) {
 		e := h.ledger[n]
-		e.doneBefore, e.leftOut = e.status == o.done && !e.pending(), e.pending() && h.skip
+		e.doneBefore, e.leftOut = e.status == o.done && !e.pending(), e.pending() && h.skip && len(h.joined) == 1
 	}
 }

@@ -164,6 +164,7 @@ func TestALoweredMaxPayloadParksOnlyTheLargeRow(t *testing.T) {
 		s := env.New(t, env.Options{Mode: mode})
 		s.Role.Expect("Payload")
 		bridge := s.Start(t)
+		bridge.WaitReady(t, timeout)
 		s.NATS.Reload(t, testkit.NATSMaxPayload(64<<10))
 		testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '2', 'e', to_jsonb(repeat('x', 200000)));"+insert)
 		testkit.Eventually(t, timeout, func() bool {

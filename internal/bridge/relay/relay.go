@@ -153,6 +153,9 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 		if b.began.Swap(false) && !b.oneShot && b.replay == nil { // a command reports its errors at once
 			judge.Running()
 		}
+		if b.Resources.Health.WasReady() {
+			judge.Ready()
+		}
 		if errors.Is(err, pipeline.ErrReplayed) {
 			if b.replay.Missing == 0 {
 				return nil

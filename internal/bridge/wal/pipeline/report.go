@@ -50,7 +50,7 @@ func (s *Session) report(now time.Time) {
 			h.Clear(health.ProblemLookup)
 		}
 	}
-	if s.unproven != nil && s.hasProgressed(s.unproven) {
+	if s.unproven != nil && s.hasProgressed(s.unproven, now) {
 		s.unproven = nil
 		h.Prove()
 	}
@@ -60,16 +60,24 @@ func (s *Session) report(now time.Time) {
 type startingPoint struct {
 	lsn      decoder.LSN
 	position event.Position
+	at       time.Time
 }
+
+// firstRowWithin is how long WAL without rows proves nothing, because the first row may still fail.
+const firstRowWithin = 5 * time.Second
 
 // hasProgressed reports whether the session has come further than earlier ones, or has nothing to do. Rows from the slot count only in
 // their order: one that fails in every session must not be hidden by others.
-func (s *Session) hasProgressed(from *startingPoint) bool {
+func (s *Session) hasProgressed(from *startingPoint, now time.Time) bool {
+	if s.savedAt.IsZero() { // it may be unable to save a checkpoint
+		return false
+	}
 	if !s.copied() {
 		return s.Publisher.Stats().Stored > 0
 	}
 	caughtUp := max(s.tracker.confirmable, s.confirmed) >= s.WALEnd()
-	return caughtUp || s.tracker.confirmable > from.lsn || s.Publisher.Progress().Position.Compare(from.position) > 0
+	passesWAL := s.tracker.confirmable > from.lsn && now.Sub(from.at) >= firstRowWithin
+	return caughtUp || passesWAL || s.Publisher.Progress().Position.Compare(from.position) > 0
 }
 
 // stage returns where the rows in memory are. The busy stage that is furthest along is the one that those before it wait for.

@@ -280,7 +280,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Began()
 	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
-	s.unproven = &startingPoint{max(s.saved.Confirmable, s.confirmed), s.saved.Position}
+	s.unproven = &startingPoint{max(s.saved.Confirmable, s.confirmed), s.saved.Position, time.Now()}
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	if s.o.Unreadable != nil {
