@@ -79,6 +79,12 @@ func ExampleConsumer_Stats() {
 	}
 	gauge("inbox_lag_messages", "Messages in the stream that are not applied.", func(s inbox.Stats) float64 { return float64(s.Lag) })
 	gauge("inbox_parked_events", "Events that failed.", func(s inbox.Stats) float64 { return float64(s.Parked) })
+	gauge("inbox_problem", "1 while this instance can neither apply events nor take over.", func(s inbox.Stats) float64 {
+		if s.Problem != "" {
+			return 1
+		}
+		return 0
+	})
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "inbox_handled_total", Help: "Events that were applied."},
 		func() float64 { return float64(billing.Stats().Handled) }))
 
@@ -93,6 +99,7 @@ func ExampleConsumer_Stats() {
 	// inbox_handled_total
 	// inbox_lag_messages
 	// inbox_parked_events
+	// inbox_problem
 }
 
 // Many invoices are written in one transaction. docs/consumers.md shows the same code.

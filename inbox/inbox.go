@@ -166,8 +166,35 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 // Run applies events until ctx ends. It then completes the handlers that are running, saves the position, lets a standby take
 // over, and returns nil. Run returns an error only for what an operator has to change, such as missing tables,
 // overlapping subjects, or running instances of this Name that read another stream.
-// While PostgreSQL or NATS cannot be reached, or the stream does not exist, it tries again. A Consumer can run once at a time.
+// While PostgreSQL or NATS cannot be reached, or the stream does not exist, it tries again, and Stats.Problem says why.
+//
+// If the NATS connection is closed for good, Run stops in the same way, and returns an error that wraps nats.ErrConnectionClosed.
+// By default nats.go closes it after about two minutes without a server: connect with nats.MaxReconnects(-1).
+//
+// A Consumer can run once at a time.
 func (c *Consumer) Run(ctx context.Context) error {
+	c.setProblem("starting")
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	watched := make(chan error, 1)
+	go func() {
+		watched <- c.watchConnection(running)
+		stop()
+	}()
+	err := c.runSessions(running)
+	stop()
+	err = cmp.Or(err, <-watched)
+	if err == nil || ended(ctx) {
+		c.setProblem(notRunning)
+		return nil
+	}
+	err = fmt.Errorf("inbox %s: %w", c.cfg.Name, err)
+	c.setProblem(err.Error())
+	return err
+}
+
+// runSessions runs one session after the other, until ctx ends or trying again cannot help.
+func (c *Consumer) runSessions(ctx context.Context) error {
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		began := time.Now()
 		err := c.session(ctx)
@@ -178,8 +205,9 @@ func (c *Consumer) Run(ctx context.Context) error {
 			return nil
 		}
 		if permanent := explain(err); permanent != nil {
-			return fmt.Errorf("inbox %s: %w", c.cfg.Name, permanent)
+			return permanent
 		}
+		c.setProblem(fmt.Sprint(err))
 		if errors.Is(err, errTakenOver) || time.Since(began) > maxPause {
 			pause = minPause
 		}

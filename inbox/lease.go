@@ -63,6 +63,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 			l.saved = l.done.seq
 			return l, err
 		}
+		c.clearProblem()
 		if !warned && c.shared(ctx, conn) {
 			warned = true
 			c.log.Warn("standing by until the active instances stop: they have other partitions; give all the same Config.Partitions")

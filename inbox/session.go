@@ -152,6 +152,11 @@ func (s *session) keep(ctx context.Context, conn Store) error {
 	}
 	s.queue.release(slices.DeleteFunc(due, s.share.foreign)...)
 	full := all >= int64(s.cfg.MaxParked)
+	if full {
+		s.setProblem("too many parked events")
+	} else if s.reader.Load() != nil {
+		s.clearProblem()
+	}
 	if s.queue.pause(full) {
 		if full {
 			s.log.Error("too many parked events: reading stops until some are retried or discarded", "parked", failed, "waiting", all-failed)

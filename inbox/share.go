@@ -52,6 +52,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 			continue
 		}
 		c.stats.partitions.Store(0)
+		c.clearProblem()
 		wait(ctx, c.standby)
 	}
 	return nil

@@ -63,14 +63,16 @@ func run(ctx context.Context, bbox, cache string) error {
 			return // it comes again
 		}
 		_ = m.Ack() // if it gets lost, the message comes again
-	})
+	}, jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { fmt.Fprintln(os.Stderr, "tiles:", err) }))
 	if err != nil {
 		return err
 	}
 	fmt.Printf("following %s with %d subject filters\n", bbox, len(filters))
-	<-ctx.Done()
-	reading.Drain()
+	defer context.AfterFunc(ctx, reading.Drain)()
 	<-reading.Closed()
+	if ctx.Err() == nil { // the connection is closed for good, or the consumer was deleted
+		return errors.Join(errors.New("NATS delivers no more messages"), conn.LastError())
+	}
 	return nil
 }
 

@@ -26,6 +26,7 @@ if (partitions > 0) {
 const consumers = await Promise.all(subjects.map(subscribe));
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => Promise.all(consumers.map((messages) => messages.close())));
 await Promise.all(consumers.map(work));
+if (nats.isClosed()) throw new Error(`the connection to NATS is closed for good: ${await nats.closed()}`);
 await nats.drain();
 await pool.end();
 
