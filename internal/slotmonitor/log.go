@@ -24,7 +24,7 @@ func (w *watcher) logLevels(reports []Report) {
 			log = w.Log.Error
 		case OK:
 		}
-		log("slot level changed", "level", string(r.Level), "slot", r.Slot, "why", strings.Join(r.Reasons, "; "), "cause", r.causes(),
+		log("slot level changed", "slot_level", string(r.Level), "slot", r.Slot, "why", strings.Join(r.Reasons, "; "), "cause", r.causes(),
 			"retained", Size(r.Retained), "safe", Size(r.Safe), "eta", r.ETA.Span(""))
 	}
 	w.levels = now

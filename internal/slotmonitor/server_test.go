@@ -159,7 +159,7 @@ func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
 	if len(warned.Causes) == 0 || warned.Causes[0].Kind != slotmonitor.CauseBridgeDown || !strings.HasPrefix(warned.Causes[0].Text, "bridge down") {
 		t.Errorf("the cause is %+v", warned.Causes)
 	}
-	for _, level := range []string{"level=warn", "level=critical", "level=lost"} {
+	for _, level := range []string{"slot_level=warn", "slot_level=critical", "slot_level=lost"} {
 		if n := strings.Count(w.log.String(), level); n != 1 {
 			t.Errorf("%q was logged %d times:\n%s", level, n, w.log)
 		}
