@@ -115,7 +115,8 @@ func slotChecks() []check {
 			checkRole,
 		},
 		{
-			"role-monitor", "whether the role can see what other sessions do", "without it, alerts name a process but not what it is waiting for; nothing else needs it",
+			"role-monitor", "whether the role can see what other sessions do; a server with synchronous standbys needs that",
+			"without it, alerts do not say what a process is waiting for; and if `synchronous_standby_names` becomes `*`, the bridge can let a waiting commit return that no standby has",
 			"`GRANT pg_monitor`",
 			[]need{withSlot(), sql},
 			checkMonitor,

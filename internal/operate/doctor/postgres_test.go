@@ -377,6 +377,12 @@ func settingCases() []fixCase {
 			name: "every standby is synchronous", do: func(s *setup) { s.alterSystem("synchronous_standby_names", "*") },
 			want: expected{check: "postgres-synchronous", level: doctor.Fail, seen: "commits would wait for NATS"},
 		},
+		{name: "waiting commits hidden", do: func(s *setup) {
+			role := s.useRole("REPLICATION")
+			s.createPublication(true)
+			s.exec("GRANT SELECT ON outbox TO " + role)
+			s.alterSystem("synchronous_standby_names", "far")
+		}, want: expected{check: "role-monitor", level: doctor.Warn, seen: "without pg_monitor"}},
 		{name: "every role may write logical messages", do: func(s *setup) {}, want: expected{check: "postgres-messages", level: doctor.Warn, seen: "every role"}},
 		{name: "no heartbeat", do: func(s *setup) {
 			role := s.useRole("REPLICATION")

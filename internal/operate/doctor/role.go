@@ -25,6 +25,10 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 	if f.database.super || f.database.monitor {
 		return one(ok("%s sees other sessions", f.database.role))
 	}
-	return one(unseen("what other sessions do: alerts name a process, but not what it is waiting for", nil,
-		step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))))
+	grant := step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role))
+	if f.server != nil && f.server.SynchronousNames != "" {
+		const seen = "synchronous_standby_names is set, and without pg_monitor the bridge cannot see commits that wait for a standby"
+		return one(found(Warn, seen, grant).of(f.database.role))
+	}
+	return one(unseen("what other sessions do: alerts name a process, but not what it is waiting for", nil, grant))
 }

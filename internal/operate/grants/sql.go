@@ -231,8 +231,8 @@ END`, pgquote.Literal(name), create(name, tables), each(tables, func(table strin
 }
 
 func (s *script) monitoring() {
-	s.section("4. Optional. With pg_monitor, the bridge can also report how long other sessions' transactions have been open and what they are",
-		"waiting for. Without it, it reports only their process and user. Slot, retained WAL, lag and alerts do not need it.")
+	s.section("4. With a slot and synchronous standbys, grant pg_monitor: without it, the bridge can let a commit return that no standby has.",
+		"Otherwise it is optional. It lets the bridge report how long other sessions' transactions have been open, and what they wait for.")
 	s.comment(pgquote.Printable("GRANT pg_monitor TO " + pgquote.Ident(s.role) + ";"))
 }
 
