@@ -13,6 +13,7 @@ replicas: 2
 secret: tidegate
 
 # tidegate.yaml: docs/configuration.md. A change starts new pods. null: an existing ConfigMap, named like the release.
+# Keep passwords and tokens in the secret: only then do old pods keep their own configuration during an upgrade.
 # Helm adds the keys below to yours. Set one to null to remove it. Without outboxes and tables, the outbox is public.outbox.
 config:
   source:

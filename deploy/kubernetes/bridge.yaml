@@ -5,6 +5,10 @@ metadata:
   name: tidegate
 spec:
   replicas: 2
+  minReadySeconds: 10
+  strategy: # an old pod ends only after a new one has stayed ready
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
   selector:
     matchLabels: {app.kubernetes.io/name: tidegate}
   template:
@@ -76,7 +80,7 @@ metadata:
   labels: {app.kubernetes.io/name: tidegate} # bridge, monitor and maintenance are scraped as one job
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # instances that are not ready are scraped too
+  publishNotReadyAddresses: true # instances that are not ready are scraped too, and asked by tidegate status
   selector: {app.kubernetes.io/name: tidegate}
   ports:
     - {name: metrics, port: 9464, targetPort: metrics}

@@ -22,3 +22,16 @@ other keys is added or removed here.
 {{- end }}
 {{- toYaml $config }}
 {{- end }}
+
+{{- /*
+tidegate.credentials is not empty if .Values.config holds a password or a token. Log collectors copy the annotations of pods, so such a
+configuration stays in the ConfigMap.
+*/ -}}
+{{- define "tidegate.credentials" -}}
+{{- range $server := list .postgres .nats }}
+{{- range $key, $value := $server }}
+{{- $inURL := and (hasSuffix "url" $key) (regexMatch "@|password" (toString $value)) }}
+{{- if and $value (or $inURL (has $key (list "password" "token"))) }}true{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -2,21 +2,35 @@
 tidegate.deployment renders the Deployment of one command, and the headless service through which its pods are scraped.
 It takes a dict: root, name, replicas, args, port, listen (http.listen), secret, resources.
 Without a port it renders a pod for kubectl exec: no probes, no service, and commands find the configuration without a flag.
+
+Each pod carries its configuration in an annotation. An upgrade would change or delete a ConfigMap that the old pods still need.
 */ -}}
 {{- define "tidegate.deployment" -}}
+{{- $inPod := and .root.Values.config (not (include "tidegate.credentials" .root.Values.config)) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ .name }}
 spec:
   replicas: {{ .replicas }}
+  {{- if .port }}
+  minReadySeconds: 10
+  strategy: # an old pod ends only after a new one has stayed ready
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
+  {{- end }}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ .name }}}
   template:
     metadata:
       labels: {app.kubernetes.io/name: {{ .name }}}
       {{- with .root.Values.config }}
-      annotations: {checksum/config: {{ include "tidegate.config" . | sha256sum | quote }}}
+      annotations:
+        checksum/config: {{ include "tidegate.config" . | sha256sum | quote }}
+        {{- if $inPod }}
+        tidegate/config: |
+          {{- include "tidegate.config" . | nindent 10 }}
+        {{- end }}
       {{- end }}
     spec:
       automountServiceAccountToken: false
@@ -77,7 +91,13 @@ spec:
             - {name: tmp, mountPath: /tmp} # tidegate verify and replay compare there
       volumes:
         - name: config
+          {{- if $inPod }}
+          downwardAPI:
+            items:
+              - {path: tidegate.yaml, fieldRef: {fieldPath: "metadata.annotations['tidegate/config']"}}
+          {{- else }}
           configMap: {name: {{ .root.Release.Name }}}
+          {{- end }}
         - name: secrets
           secret: {secretName: {{ .secret }}, defaultMode: 0440}
         - name: tmp
@@ -91,7 +111,7 @@ metadata:
   labels: {app.kubernetes.io/name: {{ .root.Release.Name }}} # bridge, monitor and maintenance are scraped as one job
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # instances that are not ready are scraped too
+  publishNotReadyAddresses: true # instances that are not ready are scraped too, and asked by tidegate status
   selector: {app.kubernetes.io/name: {{ .name }}}
   ports:
     - {name: metrics, port: {{ .port }}, targetPort: metrics}

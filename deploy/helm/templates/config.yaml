@@ -1,4 +1,5 @@
 {{- with .Values.config }}
+# Pods with the annotation tidegate/config do not read this copy.
 apiVersion: v1
 kind: ConfigMap
 metadata:
