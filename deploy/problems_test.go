@@ -27,7 +27,6 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 		"parked": {`tidegate_parked_rows{job="tidegate"}`, `alertname="TidegateRowsParked",severity="warning"`},
 		"tables": {`tidegate_table_state{job="tidegate",table="t",state="suspended"}`, `alertname="TidegateTableStalled",severity="warning"`},
 	}
-	type object = map[string]any
 	var tests []object
 	_, runbook, _ := strings.Cut(read(t, "docs/deploy.md"), "\n### TidegateProblem\n")
 	for _, s := range healthStates(t) {
@@ -50,6 +49,14 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 			t.Errorf("docs/deploy.md does not explain %s with the name %s", metric, name)
 		}
 	}
+	testRules(t, tests)
+}
+
+type object = map[string]any
+
+// testRules runs test cases in the format of promtool.
+func testRules(t *testing.T, tests []object) {
+	t.Helper()
 	rules, err := filepath.Abs(rulesFile)
 	if err != nil {
 		t.Fatal(err)

@@ -413,10 +413,17 @@ tests:
       - series: 'tidegate_active{instance="a",job="tidegate"}'
         values: '1x5 stale'
     alert_rule_test:
-      - eval_time: 10m
+      - eval_time: 12m
+        alertname: TidegateBridgeDown
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'No instance of tidegate answers. If it was removed on purpose, this alert ends after 6 hours'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
+      - eval_time: 12m
         alertname: TidegateNoData
         exp_alerts: []
-      - eval_time: 12m
+      - eval_time: 6h15m
         alertname: TidegateNoData
         exp_alerts:
           - exp_labels: {severity: critical}
@@ -450,7 +457,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: one, severity: critical}
             exp_annotations:
-              summary: 'No instance of one answers'
+              summary: 'No instance of one answers. If it was removed on purpose, this alert ends after 6 hours'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
 
   - name: the monitor has never reached PostgreSQL
@@ -791,3 +798,120 @@ tests:
             exp_annotations:
               summary: 'An instance of tidegate publishes with a restriction: gap'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestricted
+
+  - name: beside a healthy bridge, one vanishes and one stays down
+    interval: 1m
+    input_series:
+      - series: 'up{instance="old",job="tidegate",namespace="healthy"}'
+        values: '1x5 stale'
+      - series: 'tidegate_active{instance="old",job="tidegate",namespace="healthy"}'
+        values: '1x5 stale'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="old",job="tidegate",namespace="healthy"}'
+        values: '0+60x5 stale'
+      - series: 'up{instance="new",job="tidegate",namespace="healthy"}'
+        values: '_x7 1x500'
+      - series: 'tidegate_active{instance="new",job="tidegate",namespace="healthy"}'
+        values: '_x7 1x500'
+      - series: 'up{instance="a",job="tidegate",namespace="gone"}'
+        values: '1x5 stale'
+      - series: 'tidegate_active{instance="a",job="tidegate",namespace="gone"}'
+        values: '1x5 stale'
+      - series: 'up{instance="a",job="tidegate",namespace="down"}'
+        values: '1x5 0x500'
+      - series: 'tidegate_active{instance="a",job="tidegate",namespace="down"}'
+        values: '1x5 stale'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateBridgeDown",namespace="gone"}', value: 1}
+          - {labels: '{alertname="TidegateBridgeDown",namespace="down"}', value: 1}
+      - eval_time: 8h
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateBridgeDown",namespace="down"}', value: 1}
+
+  - name: monitor and maintenance vanish in one environment, and are replaced in another
+    interval: 1m
+    input_series:
+      - series: 'up{instance="bridge",job="tidegate",namespace="gone"}'
+        values: '1x400'
+      - series: 'tidegate_active{instance="bridge",job="tidegate",namespace="gone"}'
+        values: '1x400'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="bridge",job="tidegate",namespace="gone"}'
+        values: '0+60x400'
+      - series: 'up{instance="monitor",job="tidegate",namespace="gone"}'
+        values: '1x5 stale'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="monitor",job="tidegate",namespace="gone"}'
+        values: '0+60x5 stale'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="old-monitor",job="tidegate",namespace="healthy"}'
+        values: '0+60x5 stale'
+      - series: 'up{instance="monitor",job="tidegate",namespace="healthy"}'
+        values: '_x7 1x400'
+      - series: 'tidegate_guard_last_look_timestamp_seconds{instance="monitor",job="tidegate",namespace="healthy"}'
+        values: '_x7 420+60x400'
+      - series: 'up{instance="maintain",job="tidegate",namespace="gone"}'
+        values: '1x5 stale'
+      - series: 'tidegate_maintain_last_success_timestamp_seconds{instance="maintain",job="tidegate",namespace="gone"}'
+        values: '0+60x5 stale'
+      - series: 'tidegate_maintain_last_success_timestamp_seconds{instance="old-maintain",job="tidegate",namespace="healthy"}'
+        values: '0+60x5 stale'
+      - series: 'up{instance="maintain",job="tidegate",namespace="healthy"}'
+        values: '_x7 1x400'
+      - series: 'tidegate_maintain_last_success_timestamp_seconds{instance="maintain",job="tidegate",namespace="healthy"}'
+        values: '_x7 420+60x400'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: TidegateMonitorGone
+        exp_alerts: []
+      - eval_time: 6h15m
+        alertname: TidegateMonitorGone
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: TidegateMonitorGone
+        exp_alerts:
+          - exp_labels: {job: tidegate, namespace: gone, severity: warning}
+            exp_annotations:
+              summary: 'The monitor of tidegate is gone. If it was removed on purpose, this alert ends after 6 hours'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+      - eval_time: 10m
+        alertname: TidegateMaintainGone
+        exp_alerts: []
+      - eval_time: 6h15m
+        alertname: TidegateMaintainGone
+        exp_alerts: []
+      - eval_time: 12m
+        alertname: TidegateMaintainGone
+        exp_alerts:
+          - exp_labels: {job: tidegate, namespace: gone, severity: warning}
+            exp_annotations:
+              summary: 'The maintenance of tidegate is gone. If it was removed on purpose, this alert ends after 6 hours'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+
+  - name: only the active instance knows how many rows are parked
+    interval: 1m
+    input_series:
+      - series: 'tidegate_active{instance="a",job="tidegate",namespace="parked"}'
+        values: '1x10'
+      - series: 'tidegate_parked_rows{instance="a",job="tidegate",namespace="parked"}'
+        values: '3x10'
+      - series: 'tidegate_active{instance="b",job="tidegate",namespace="parked"}'
+        values: '0x10'
+      - series: 'tidegate_parked_rows{instance="b",job="tidegate",namespace="parked"}'
+        values: '0x10'
+      - series: 'tidegate_active{instance="a",job="tidegate",namespace="released"}'
+        values: '1x10'
+      - series: 'tidegate_parked_rows{instance="a",job="tidegate",namespace="released"}'
+        values: '0x10'
+      - series: 'tidegate_active{instance="b",job="tidegate",namespace="released"}'
+        values: '0x10'
+      - series: 'tidegate_parked_rows{instance="b",job="tidegate",namespace="released"}'
+        values: '9000x10'
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidegateRowsParked",namespace="parked"}', value: 1}

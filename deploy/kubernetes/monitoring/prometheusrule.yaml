@@ -146,8 +146,14 @@ spec:
             summary: 'Table {{ $labels.table }} of {{ $labels.job }} is not published, or its copy does not finish'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatetablestalled
   
+        # A standby's number may be from when it was active. It counts only while no instance is.
+        - record: tidegate:parked_rows:max
+          expr: |
+            max by (namespace, job) (tidegate_parked_rows and on (namespace, job, instance) tidegate_active == 1)
+              or max by (namespace, job) (tidegate_parked_rows)
+  
         - alert: TidegateRowsParked
-          expr: max by (namespace, job) (tidegate_parked_rows) > 0
+          expr: tidegate:parked_rows:max > 0
           for: 5m
           labels: {severity: warning}
           annotations:
@@ -155,7 +161,7 @@ spec:
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterowsparked-tidegateparkingnearlyfull
   
         - alert: TidegateParkingNearlyFull
-          expr: max by (namespace, job) (tidegate_parked_rows) > 8000
+          expr: tidegate:parked_rows:max > 8000
           labels: {severity: critical}
           annotations:
             summary: '{{ $value }} rows of {{ $labels.job }} are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
@@ -213,9 +219,16 @@ spec:
   
     - name: tidegate-process
       rules:
-        # 0 if no instance answers. The monitor does not count: it does not export tidegate_active.
+        # Targets that were a bridge, and do not answer. The rule reads its own result, so that it remembers them for as long as they are down.
+        - record: tidegate:silent_bridge:up
+          expr: |
+            up == 0 and on (namespace, job, instance) (last_over_time(tidegate_active[6h]) or last_over_time(tidegate:silent_bridge:up[6h]))
+  
+        # 0 if no instance answers, or all targets have vanished. The monitor does not count: it does not export tidegate_active.
         - record: tidegate:bridge_up:max
-          expr: max by (namespace, job) (up and on (namespace, job, instance) last_over_time(tidegate_active[6h]))
+          expr: |
+            group by (namespace, job) (tidegate_active)
+              or 0 * group by (namespace, job) (last_over_time(tidegate_active[6h]) or tidegate:silent_bridge:up)
   
         # If the monitor sees that the bridge is down, TidegateSlotInactive is raised instead of the next two.
         - alert: TidegateNoData
@@ -231,7 +244,7 @@ spec:
           for: 5m
           labels: {severity: critical}
           annotations:
-            summary: 'No instance of {{ $labels.job }} answers'
+            summary: 'No instance of {{ $labels.job }} answers. If it was removed on purpose, this alert ends after 6 hours'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatebridgedown
   
         - alert: TidegateNoActiveInstance
@@ -251,6 +264,35 @@ spec:
           annotations:
             summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} does not answer'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinstancedown
+  
+        # A pod that has vanished is no target any more, so TidegateInstanceDown cannot see it.
+        - record: tidegate:monitor_seen:group
+          expr: |
+            group by (namespace, job, instance) (last_over_time(tidegate_guard_last_look_timestamp_seconds[6h]))
+              unless on (namespace, job, instance) last_over_time(tidegate_active[6h])
+  
+        - alert: TidegateMonitorGone
+          expr: |
+            group by (namespace, job) (tidegate:monitor_seen:group)
+              unless on (namespace, job) (up and on (namespace, job, instance) tidegate:monitor_seen:group)
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The monitor of {{ $labels.job }} is gone. If it was removed on purpose, this alert ends after 6 hours'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
+  
+        - record: tidegate:maintain_seen:group
+          expr: group by (namespace, job, instance) (last_over_time(tidegate_maintain_last_success_timestamp_seconds[6h]))
+  
+        - alert: TidegateMaintainGone
+          expr: |
+            group by (namespace, job) (tidegate:maintain_seen:group)
+              unless on (namespace, job) (up and on (namespace, job, instance) tidegate:maintain_seen:group)
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: 'The maintenance of {{ $labels.job }} is gone. If it was removed on purpose, this alert ends after 6 hours'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegatemonitorgone-tidegatemaintaingone
   
         - alert: TidegateRestarting
           expr: changes(process_start_time_seconds[15m]) > 2 and on (namespace, job, instance) last_over_time(tidegate_build_info[15m])

@@ -1,0 +1,123 @@
+package deploy_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+type panel struct {
+	Type, Title string
+	Targets     []struct {
+		Expr           string
+		Legend         string `yaml:"legendFormat"`
+		Instant, Range bool
+	}
+	FieldConfig struct {
+		Defaults struct {
+			Thresholds struct{ Steps []struct{ Color string } }
+		}
+	} `yaml:"fieldConfig"`
+}
+
+func panels(t *testing.T) []panel {
+	t.Helper()
+	return document[struct{ Panels []panel }](t, "deploy/grafana/tidegate.json").Panels
+}
+
+func TestNoQueryMixesEnvironments(t *testing.T) {
+	grouping := regexp.MustCompile(`\b(?:(?:sum|min|max|avg|count|group)(?: by)?|on) ?\([^)]*`)
+	check := func(name, expr string) {
+		for _, found := range grouping.FindAllString(expr, -1) {
+			if !strings.Contains(found, "(namespace, job") {
+				t.Errorf("%s: %s) drops namespace or job", name, found)
+			}
+		}
+	}
+	for _, group := range document[ruleFile](t, "deploy/"+rulesFile).Groups {
+		for _, rule := range group.Rules {
+			if rule.Alert != "TidegateNoData" { // it is about Prometheus as a whole
+				check(rule.Record+rule.Alert, rule.Expr)
+			}
+		}
+	}
+	for _, p := range panels(t) {
+		for _, target := range p.Targets {
+			check(p.Title, target.Expr)
+			if strings.Count(target.Expr, `{namespace=~"$namespace", job=~"$job"`) != len(metricName.FindAllString(target.Expr, -1)) {
+				t.Errorf("%s: a metric ignores the chosen environment", p.Title)
+			}
+			if !strings.HasPrefix(target.Legend, "{{namespace}} {{job}}") {
+				t.Errorf("%s: the legend does not name the environment", p.Title)
+			}
+		}
+	}
+}
+
+// Without data, Grafana gives a tile the colour of its first threshold, which is green by default.
+func TestTilesAreNotGreenWithoutPresentData(t *testing.T) {
+	for _, p := range panels(t) {
+		if p.Type != "stat" {
+			continue
+		}
+		if steps := p.FieldConfig.Defaults.Thresholds.Steps; len(steps) == 0 || strings.Contains(steps[0].Color, "green") {
+			t.Errorf("%s is green without data", p.Title)
+		}
+		for _, target := range p.Targets {
+			if !target.Instant || target.Range {
+				t.Errorf("%s keeps the value of a series that has ended", p.Title)
+			}
+		}
+	}
+}
+
+// TestTilesShowEachEnvironment also has Prometheus run every other query of the dashboard.
+func TestTilesShowEachEnvironment(t *testing.T) {
+	var input, queries []object
+	for series, values := range map[string]string{
+		`tidegate_active{instance="a"}`: "1x10", `tidegate_parked_rows{instance="a"}`: "0x10", // healthy, and outside of Kubernetes
+		`tidegate_active{instance="b"}`: "0x10", `tidegate_parked_rows{instance="b"}`: "9x10", // from when it was active
+
+		`tidegate_active{namespace="gone"}`: "1x5 stale", `tidegate_parked_rows{namespace="gone"}`: "0x5 stale",
+		`tidegate_active{namespace="standby"}`: "0x10", `tidegate_parked_rows{namespace="standby"}`: "0x10",
+
+		`tidegate_active{namespace="ill",instance="a"}`: "1x10", `tidegate_parked_rows{namespace="ill",instance="a"}`: "3x10",
+		`tidegate_active{namespace="ill",instance="b"}`: "0x10", `tidegate_parked_rows{namespace="ill",instance="b"}`: "0x10",
+		`tidegate_problem{namespace="ill",instance="b",name="nats"}`:                     "1x10",
+		`tidegate_restriction{namespace="ill",instance="a",name="gap"}`:                  "1x10",
+		`tidegate_table_state{namespace="ill",instance="a",table="t",state="suspended"}`: "1x10",
+		`tidegate_table_state{namespace="ill",instance="a",table="u",state="streaming"}`: "1x10",
+		`tidegate_unsent_rows{namespace="ill",instance="a",table="o",reason="r"}`:        "7x10",
+		`tidegate_slot_wal_status{namespace="ill",instance="a",slot="s",status="lost"}`:  "1x10",
+	} {
+		input = append(input, object{"series": series, "values": values})
+	}
+	want := map[string]map[string]int{
+		"Active instances":            {``: 1, `namespace="ill"`: 1, `namespace="gone"`: 0, `namespace="standby"`: 0},
+		"Parked rows":                 {``: 0, `namespace="ill"`: 3},
+		"Problems":                    {``: 0, `namespace="ill",name="nats"`: 1},
+		"Gaps and other restrictions": {``: 0, `namespace="ill",name="gap"`: 1},
+		"Suspended or stalled tables": {``: 0, `namespace="ill",table="t",state="suspended"`: 1},
+		"Rows that nothing publishes": {``: 0, `namespace="ill",table="o",reason="r"`: 7},
+		"WAL status of the slot":      {`namespace="ill",slot="s"`: 3},
+	}
+	all := strings.NewReplacer("$namespace", ".*", "$job", ".*", "$slot", ".*", "$__range", "6h")
+	for _, p := range panels(t) {
+		for _, target := range p.Targets {
+			expr, samples := all.Replace(target.Expr), []object{}
+			for labels, value := range want[p.Title] {
+				samples = append(samples, object{"labels": "{" + labels + "}", "value": value})
+			}
+			if p.Type != "stat" {
+				expr = fmt.Sprintf("(%s) < 0", expr)
+			}
+			queries = append(queries, object{"expr": expr, "eval_time": "10m", "exp_samples": samples})
+		}
+		delete(want, p.Title)
+	}
+	if len(want) > 0 {
+		t.Errorf("tiles are missing: %v", want)
+	}
+	testRules(t, []object{{"interval": "1m", "input_series": input, "promql_expr_test": queries}})
+}
