@@ -22,6 +22,7 @@ import (
 // TestEveryProblemAndRestrictionFiresAnAlert finds the names in the source. Each must fire one alert if it lasts an hour, and the
 // runbook must explain it.
 func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
+	t.Parallel()
 	// These restrictions come with another metric, which has an alert of its own.
 	own := map[string]struct{ series, alert string }{
 		"parked": {`tidegate_parked_rows{job="tidegate"}`, `alertname="TidegateRowsParked",severity="warning"`},

@@ -26,8 +26,12 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-func TestRulesAreValid(t *testing.T)          { promtool(t, "check", "rules", "--lint-fatal", rulesFile) }
-func TestAlertsFireWhenExpected(t *testing.T) { promtool(t, "test", "rules", testsFile) }
+func TestRulesAreValid(t *testing.T) { promtool(t, "check", "rules", "--lint-fatal", rulesFile) }
+
+func TestAlertsFireWhenExpected(t *testing.T) {
+	t.Parallel()
+	promtool(t, "test", "rules", testsFile)
+}
 
 func TestScrapeConfigurationIsValid(t *testing.T) {
 	promtool(t, "check", "config", "--syntax-only", "compose/prometheus.yml")
