@@ -36,6 +36,7 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 		delete(missing, name) // one series for each published table, and this set-up has none
 	}
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
+	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows
 	testkit.Eventually(t, time.Minute, func() bool { return in.removeExported(t, missing) }, "every metric is exported; missing: %v", missing)
 	in.nats.Start(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "outbox_rows_relayed_total") == 4 }, "four rows are stored")
