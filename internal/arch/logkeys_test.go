@@ -31,7 +31,7 @@ func TestNoLogRecordHasAKeyTwice(t *testing.T) {
 		if c.with && c.variable == "" && storedLoggers[c.file.path] == nil {
 			t.Errorf("%s: assign the result of With to a variable, or add the file to storedLoggers", c.file.at(c.node))
 		}
-		taken := []string{slog.TimeKey, slog.LevelKey, slog.MessageKey, slog.SourceKey} // an application's logger may have AddSource
+		taken := []string{slog.TimeKey, slog.LevelKey, slog.MessageKey}
 		for _, other := range calls {
 			if c.inherits(other) {
 				taken = append(taken, other.keys...)

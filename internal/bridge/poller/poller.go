@@ -124,7 +124,7 @@ func (p *Poller) loop(ctx context.Context) error {
 		p.res.Metrics.Active.Set(1)
 		p.res.Began()
 		p.res.Health.SetRole(health.RoleActive, "")
-		p.res.Log.Info("polling", "outboxes", len(p.tables), "source_name", p.res.Config.Source.Name,
+		p.res.Log.Info("polling", "outboxes", len(p.tables), "source", p.res.Config.Source.Name,
 			"hint", "to see an event: tidegate explain ID, or tidegate console")
 	}
 	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay

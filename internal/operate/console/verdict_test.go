@@ -11,8 +11,8 @@ import (
 )
 
 func TestConsoleShowsWhatStatusFinds(t *testing.T) {
-	active := &slotmonitor.Bridge{Role: "active"}
-	stuck := &slotmonitor.Bridge{Role: "active", Problems: []health.Problem{{What: health.ProblemNATS}}}
+	active := &slotmonitor.Bridge{Role: "active", Ready: true}
+	stuck := &slotmonitor.Bridge{Role: "active", Ready: true, Problems: []health.Problem{{What: health.ProblemNATS}}}
 	for want, facts := range map[string]status.Facts{
 		"ok": {Bridge: active},
 		"bad; The slot does not exist any more, so events may be missing; No bridge is running": {Slot: &slotmonitor.Report{Level: slotmonitor.Critical}, HasCheckpoint: true},
@@ -36,11 +36,11 @@ func TestConsoleShowsWhatStatusFinds(t *testing.T) {
 
 func TestPartsHaveTheLevelOfTheirWorstFinding(t *testing.T) {
 	const address = "127.0.0.1:9464"
-	active := &slotmonitor.Bridge{Role: "active"}
+	active := &slotmonitor.Bridge{Role: "active", Ready: true}
 	stuck := func(what string) *slotmonitor.Bridge {
-		return &slotmonitor.Bridge{Role: "active", Problems: []health.Problem{{What: what}}}
+		return &slotmonitor.Bridge{Role: "active", Ready: true, Problems: []health.Problem{{What: what}}}
 	}
-	gap := &slotmonitor.Bridge{Role: "active", Parked: 1, Degraded: []health.Problem{{What: health.ProblemGap}}}
+	gap := &slotmonitor.Bridge{Role: "active", Ready: true, Parked: 1, Degraded: []health.Problem{{What: health.ProblemGap}}}
 	lost := &slotmonitor.Report{Exists: true, Level: slotmonitor.Lost}
 	retains := &slotmonitor.Report{Exists: true, Active: true, Level: slotmonitor.Warn, Reasons: []string{"the slot retains 2 GiB"}}
 	drift := &slotmonitor.Report{Exists: true, Active: true, Level: slotmonitor.OK, Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseDrift}}}

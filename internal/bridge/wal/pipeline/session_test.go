@@ -19,6 +19,7 @@ func TestEndedSessionClearsItsProblems(t *testing.T) {
 	}
 	(&Session{Resources: b}).clearStatus()
 	b.Health.SetRole(health.RoleStandby, "pid 7")
+	b.Health.Prove()
 	if r := b.Health.Readiness(); !r.Ready {
 		t.Fatalf("%+v", r)
 	}
