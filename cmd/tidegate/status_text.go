@@ -49,6 +49,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 		addSlot(&facts, f.Slot, findings)
 	}
 	addBridge(&facts, f, listen)
+	for _, u := range st.Skipped {
+		facts.Add("skipped", "%s, %s. If they are needed: %s", u.What, u.Why, u.Command)
+	}
 	if tablesSaved {
 		facts.Add("tables", "as the bridge last saved them")
 	}

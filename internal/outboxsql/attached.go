@@ -16,11 +16,12 @@ type Attachment struct {
 	Name string // quoted for SQL
 	// Mark is the comment by which an operator releases the partition. It names the attaching transactions, so it does not cover a later
 	// ATTACH PARTITION. Released means that the partition has that comment.
-	Mark     string
-	Released bool
-	Fresh    bool   // it was created by the transaction that attached it
-	Updated  bool   // the server has counted updates of its rows
-	Older    string // the condition for rows that were last written before it was attached
+	Mark      string
+	Released  bool
+	Fresh     bool   // it was created by the transaction that attached it
+	Updated   bool   // the server has counted updates of its rows
+	Rewritten bool   // it may have been rewritten since it was attached
+	Older     string // the condition for rows that were last written before it was attached
 }
 
 // Attached is what the bridge has found in an Attachment.
@@ -47,7 +48,7 @@ var attachments = `WITH part AS (` + pgcatalog.Parts("("+oidOfName+")") + `), at
 	   AND NOT EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = i.inhrelid AND a.attnum > 0 AND a.xmin = made.xmin AND a.cmin = made.cmin)
 ), leaf AS (
 	SELECT c.oid, format('%I.%I', n.nspname, c.relname) AS name, 'tidegate: published (' || string_agg(xid::text, ' ' ORDER BY xid) || ')' AS mark,
-	       bool_and(i.xmin = made.xmin) AS fresh,
+	       bool_and(i.xmin = made.xmin) AS fresh, bool_or(c.relfilenode <> c.oid AND c.xmin <> i.xmin) AS rewritten,
 	       string_agg(format('CASE WHEN t.xmin::text::bigint = %s THEN t.cmin::text::bigint < %s ELSE %s END', xid, command, CASE
 	           WHEN i.xmin = made.xmin THEN 'false' ELSE format('((%1$s - t.xmin::text::bigint) & 4294967295) > ((%1$s - %2$s) & 4294967295)', $2::text, xid) END), ' OR ') AS older
 	  FROM part JOIN pg_class c ON c.oid = part.id AND c.relkind = 'r' AND c.relispartition JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -55,7 +56,7 @@ var attachments = `WITH part AS (` + pgcatalog.Parts("("+oidOfName+")") + `), at
 	  JOIN attached a ON a.id IN (SELECT pg_partition_ancestors(c.oid)) JOIN pg_inherits i ON i.inhrelid = a.id
 	 GROUP BY 1, 2
 )
-SELECT oid, name, mark, coalesce(strpos(obj_description(oid, 'pg_class'), mark) > 0, false), fresh, pg_stat_get_tuples_updated(oid) > 0, older
+SELECT oid, name, mark, coalesce(strpos(obj_description(oid, 'pg_class'), mark) > 0, false), fresh, pg_stat_get_tuples_updated(oid) > 0, rewritten, older
   FROM leaf ORDER BY name`
 
 // Attachments returns the partitions of the table that were attached.
@@ -79,7 +80,7 @@ func InPartition(ctx context.Context, q Querier, oid uint32) (string, error) {
 // Examine finds out whether a partition has rows that the slot may not have sent. stale says that the walsender may have ignored the ATTACH.
 func (t *Table) Examine(ctx context.Context, q Querier, a Attachment, stale bool) (unsent bool, err error) {
 	where, err := InPartition(ctx, q, a.OID)
-	if !stale && !a.Updated { // an update would hide how old a row is
+	if !stale && !a.Updated && !a.Rewritten { // either would hide how old a row is
 		where = And(where, "("+a.Older+")")
 	}
 	if err == nil {

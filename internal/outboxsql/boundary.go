@@ -3,10 +3,8 @@ package outboxsql
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
-
-	"github.com/jackc/pgx/v5"
+	"time"
 )
 
 // Boundary describes the rows of an outbox that a slot has not sent, and that nothing else accounts for. Every other pending row was sent by
@@ -21,7 +19,18 @@ type Boundary struct {
 	// Unknown holds rows that no record covers, as after an upgrade. Most of them are published.
 	Unknown RowSet `json:"unknown,omitzero"`
 	// Parts holds the attached partitions that were examined, by OID.
-	Parts map[uint32]Attached `json:"parts,omitempty"`
+	Parts   map[uint32]Attached `json:"parts,omitempty"`
+	Skipped Skipped             `json:"skipped,omitzero"`
+
+	// RewrittenBefore is set by Applicable if the table was rewritten since Withheld was read. A lower xmin then shows no UPDATE.
+	RewrittenBefore uint64 `json:"-"`
+}
+
+// Skipped counts the pending rows that a first start has left out. That start may have followed the loss of both the slot and NATS.
+type Skipped struct {
+	Rows int       `json:"rows"`
+	More bool      `json:"more,omitempty"`
+	At   time.Time `json:"at"`
 }
 
 // Identity distinguishes a table from one that has replaced it, and from its copy in a database that was restored from a dump.
@@ -77,7 +86,7 @@ const oidOfName = "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c
 func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Boundary, error) {
 	b, err := t.NewBoundary(ctx, q)
 	if err == nil && stored.Of == b.Of && b.Selection.Within(stored.Selection) {
-		return stored, nil
+		return t.withRewrite(ctx, q, stored)
 	}
 	b.Unknown.All = true
 	return b, err
@@ -89,25 +98,30 @@ func (t *Table) Withholds() bool { return t.Unpublished() != "true" }
 // NotPending returns the condition for rows that are not to be published. It is never NULL.
 func (t *Table) NotPending() string { return "(" + t.Unpublished() + ") IS NOT TRUE" }
 
-// Requeued returns the condition for withheld rows that are pending now.
-func (t *Table) Requeued(b Boundary) string {
-	return t.pendingIf(Or(t.listed(b.Withheld.IDs), t.changed(b.Withheld)))
-}
-
-// RequeuedByIndex returns Requeued as separate conditions, so that each can use an index.
-func (t *Table) RequeuedByIndex(b Boundary) (conditions []string) {
+// Requeued returns the condition for withheld rows that are pending now, and the same in parts that can each use an index.
+func (t *Table) Requeued(b Boundary) (whole string, indexed []string) {
+	changed := t.changedSince(b.Withheld, max(b.Withheld.XID, b.RewrittenBefore))
 	if ids := b.Withheld.IDs; len(ids) > 0 {
-		conditions = append(conditions, t.pendingIf(t.ID()+" IN ("+List(ids, Literal)+")"))
+		indexed = append(indexed, t.pendingIf(t.ID()+" IN ("+List(ids, Literal)+")"))
 	}
-	return append(conditions, t.pendingIf(t.changed(b.Withheld)))
+	return t.pendingIf(Or(t.listed(b.Withheld.IDs), changed)), append(indexed, t.pendingIf(changed))
 }
 
-// changed returns the condition for the rows up to a set's bound that were written since it was read.
-func (t *Table) changed(s RowSet) string {
+// changedSince returns the condition for the rows up to a set's bound that a transaction, or a later one, has written.
+func (t *Table) changedSince(s RowSet, xid uint64) string {
 	if t.bounded(s) == "false" {
 		return "false"
 	}
-	return fmt.Sprint(t.bounded(s), " AND ", RowXID, " >= ", s.XID)
+	return fmt.Sprint(t.bounded(s), " AND ", RowXID, " >= ", xid)
+}
+
+// Unproven returns the condition for pending rows that no record covers, or whose requeue a rewrite may hide.
+func (t *Table) Unproven(b Boundary) string {
+	rewritten := "false"
+	if b.RewrittenBefore > 0 {
+		rewritten = fmt.Sprint(t.changedSince(b.Withheld, b.Withheld.XID), " AND ", RowXID, " < ", b.RewrittenBefore)
+	}
+	return t.pendingIf(Or(t.In(b.Unknown), rewritten))
 }
 
 // PendingIn returns the condition for the pending rows of a set.
@@ -120,73 +134,10 @@ func (t *Table) pendingIf(condition string) string {
 	return And(t.Unpublished(), condition)
 }
 
-// Unsent returns the condition for rows that are to be published although the slot has not sent them, or may not have.
-func (t *Table) Unsent(b Boundary) string {
-	terms := []string{t.Requeued(b), t.PendingIn(b.Joined)}
-	for oid, part := range b.Parts {
-		if part.Unsent {
-			terms = append(terms, And(fmt.Sprint("t.tableoid = ", oid), t.Unfinished()))
-		}
-	}
-	return Or(terms...)
-}
-
 // Unfinished returns the condition for our rows that are not known to be done.
 func (t *Table) Unfinished() string { return And(t.Ours(), "("+t.KnownDone()+") IS NOT TRUE") }
 
 // Undecided returns the condition for rows from before the boundary whose status is neither pending nor known to mean done.
 func (t *Table) Undecided(b Boundary) string {
 	return And(t.Neither(), Or(t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)))
-}
-
-// Settlement says which rows of a boundary are accounted for, because they are stored or dismissed.
-type Settlement struct {
-	Examined Boundary
-	Unsent   bool // those of Table.Unsent
-	Unknown  bool
-
-	withheld RowSet // the rows from before the boundary that were not pending when they were examined
-	horizon  uint64 // every transaction below this id had ended then
-}
-
-// Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
-func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
-	b := s.Examined
-	old := []string{t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)}
-	for oid, part := range b.Parts {
-		if part.Unsent {
-			old = append(old, fmt.Sprint("t.tableoid = ", oid))
-		}
-	}
-	now, err := OldRows(ctx, tx)
-	if s.horizon = now.XID; err == nil && t.Withholds() && Or(old...) != "false" {
-		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
-	}
-	return err
-}
-
-// Apply returns b without the rows that are accounted for. What was recorded after they were examined stays.
-func (s Settlement) Apply(b Boundary) Boundary {
-	was := s.Examined
-	if was.Unknown.All && b.Of != was.Of { // there was no boundary
-		b = was
-	}
-	if b.Of != was.Of || !reflect.DeepEqual(b.Withheld, was.Withheld) || !reflect.DeepEqual(b.Joined, was.Joined) || !s.Unsent {
-		return b
-	}
-	if b.Withheld = s.withheld; s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
-		b.Joined = RowSet{}
-	}
-	if s.Unknown && reflect.DeepEqual(b.Unknown, was.Unknown) {
-		b.Unknown = RowSet{}
-	}
-	parts := map[uint32]Attached{}
-	for oid, part := range b.Parts {
-		if part == was.Parts[oid] && part.StaleUntil == 0 {
-			part.Unsent, part.PassedOver = false, false
-		}
-		parts[oid] = part
-	}
-	b.Parts = parts
-	return b
 }

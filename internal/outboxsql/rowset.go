@@ -18,6 +18,8 @@ type RowSet struct {
 	IDs []string `json:"ids,omitempty"`
 	// XID is set if IDs is incomplete. Rows with a lower xmin have not changed since the set was read.
 	XID uint64 `json:"xid,omitempty"`
+	// Files changes when the table is rewritten, which may change every xmin.
+	Files string `json:"files,omitempty"`
 	// The bound is the highest value UpTo of Column. If the rows could not be read, it is the time Until, and applies to created_at.
 	Column string    `json:"column,omitempty"`
 	UpTo   string    `json:"up_to,omitempty"`
@@ -54,6 +56,11 @@ func (t *Table) listed(ids []string) string {
 		return "false"
 	}
 	return t.ID() + "::text IN (SELECT unnest(ARRAY[" + List(ids, Literal) + "]::text[]))"
+}
+
+// HasID returns the condition for rows with one of some ids, as they are in a message. A cast to text would write some types differently.
+func (t *Table) HasID(ids []string) string {
+	return "format('%s', " + t.ID() + ") IN (SELECT unnest(ARRAY[" + List(ids, Literal) + "]::text[]))"
 }
 
 // bounded returns the condition for the rows up to a set's bound. It can use an index.
@@ -99,6 +106,13 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if err != nil {
 		return s, err
 	}
+	now, err := t.readFiles(ctx, tx)
+	if err != nil {
+		return s, err
+	}
+	if now.before <= s.XID { // otherwise an older transaction is open, and the rewritten rows still look changed
+		s.Files = now.digest
+	}
 	// One row that is dated far ahead would put all new rows below the bound. A day allows for a column in another time zone.
 	column, ordinary := t.CreatedName(), t.Created("<=", s.Until.Add(24*time.Hour))
 	if t.sequenced() {
@@ -120,6 +134,22 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	}
 	s.IDs, err = t.ids(ctx, tx, And(where, exceptions), most)
 	return s, err
+}
+
+// ReadNarrowSet is ReadRowSet, but leaves out the rows beyond the bound where that loses none.
+func (t *Table) ReadNarrowSet(ctx context.Context, tx pgx.Tx, where string, most int) (RowSet, error) {
+	s, err := t.ReadRowSet(ctx, tx, where, most)
+	if err != nil || s.XID == 0 {
+		slices.Sort(s.IDs)
+		return s, err
+	}
+	narrow := RowSet{IDs: s.IDs, XID: 1, Column: s.Column, UpTo: s.UpTo} // no row has a lower xmin
+	var loses bool
+	err = tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+And(where, t.In(narrow)+" IS NOT TRUE")+")", pgx.QueryExecModeExec).Scan(&loses)
+	if loses {
+		return s, err
+	}
+	return narrow, err
 }
 
 // sequenced reports whether the rows are ordered by one integer column that a sequence fills.

@@ -122,11 +122,17 @@ func (t *Table) PendingSince(k Takeover) string {
 	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
 }
 
-// MadeByMigrate reports whether tidegate migrate has created the table. It is recognized by its storage parameters, because a migration leaves
-// an existing table of the same name as it is.
+// MadeByMigrate reports whether tidegate migrate has created the table. A migration leaves an existing table of the same name as it is, so
+// name and columns do not suffice. The table must also have kept one of the settings that the migration gives to autovacuum.
 func MadeByMigrate(ctx context.Context, q Querier, table string) (own bool, err error) {
-	query := "SELECT EXISTS (SELECT FROM pg_class WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") +
-		") AND reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}')"
+	const (
+		named   = "substr($1, strpos($1, '.') + 1) IN ('outbox', 'feature_outbox')"
+		columns = "ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid) @> '{id,seq,event_type,created_at,published_at}'"
+		tuned   = "reloptions && '{autovacuum_vacuum_threshold=5000,autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000," +
+			"autovacuum_vacuum_scale_factor=0,autovacuum_vacuum_insert_scale_factor=0,autovacuum_analyze_scale_factor=0}'"
+		untouched = "reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}'" // also under another name
+	)
+	query := "SELECT EXISTS (SELECT FROM pg_class c WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ") AND " + Or(untouched, And(named, columns, tuned)) + ")"
 	if err := q.QueryRow(ctx, query, table).Scan(&own); err != nil {
 		return false, fmt.Errorf("read storage parameters of %s: %w", table, err)
 	}

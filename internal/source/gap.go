@@ -128,3 +128,20 @@ func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) missing.Gap
 	// A checkpoint that accept has begun anew has no time of a commit until the next row.
 	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
 }
+
+// HistoryLost is why a gap begins at LastPublished.
+const HistoryLost = "the slot and the checkpoint were lost"
+
+// LastPublished returns when the newest event in the streams was committed, or zero if they hold none.
+func (r Records) LastPublished(ctx context.Context) (at time.Time, err error) {
+	for _, sc := range r.source.Config.Streams {
+		last, err := r.conn.LastEvent(ctx, sc.Name, r.source.Subjects(sc.Name), r.source.Config.Source.Name)
+		if err != nil {
+			return at, err
+		}
+		if last != nil && last.CommittedAt().After(at) {
+			at = last.CommittedAt()
+		}
+	}
+	return at, nil
+}

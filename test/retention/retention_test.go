@@ -62,8 +62,9 @@ var shapes = []outbox{
 type history struct {
 	*testing.T
 	*env.System
-	random *rand.Rand
-	skip   bool // slot.snapshot
+	random  *rand.Rand
+	skip    bool // slot.snapshot
+	expires bool // the stream removes messages
 
 	tables   []*outbox // also one that is not configured yet
 	joined   []*outbox
@@ -117,15 +118,16 @@ func (h *history) sql(format string, args ...any) {
 }
 
 // tidegate runs a command. Exit code 3 only says that something is left to do.
-func (h *history) tidegate(args ...string) {
+func (h *history) tidegate(args ...string) (code int, out string) {
 	call := testkit.Call{Args: args, Config: h.Config}
 	if args[0] == "maintain" {
 		call.Env = map[string]string{"TIDEGATE_POSTGRES_URL": h.URL}
 	}
-	code, out := h.Program.Run(h, timeout, call)
+	code, out = h.Program.Run(h, timeout, call)
 	if h.Logf("tidegate %s: %d\n%s", strings.Join(args, " "), code, out); code != 0 && code != 3 {
 		h.FailNow()
 	}
+	return code, out
 }
 
 func (h *history) run() {
@@ -143,6 +145,10 @@ func (h *history) run() {
 		}
 		h.Log("step:", step.name)
 		step.do(h)
+		isOld := n < length/2 && os.Getenv("UPGRADE_FROM") != ""
+		if !isOld && (!testing.Short() || n%4 == 0) {
+			h.checkAgreement()
+		}
 	}
 	h.maintain()
 	h.tidegate("recover", "--yes")

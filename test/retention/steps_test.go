@@ -21,6 +21,9 @@ var steps = []struct {
 	{"requeue", false, (*history).requeue},
 	{"add an outbox", false, (*history).addOutbox},
 	{"attach", false, (*history).attach},
+	{"rewrite", false, func(h *history) {
+		h.sql("ALTER TABLE %s ALTER event_type TYPE text USING event_type || ''", pick(h, h.joined).name)
+	}},
 	{"expire", false, (*history).expire},
 	{"incident", false, (*history).incident},
 	{"repair", false, func(h *history) { h.tidegate("verify", "--repair", "--unordered") }},
@@ -152,6 +155,7 @@ func (h *history) expire() {
 		h.Fatal(err)
 	}
 	config := stream.CachedInfo().Config
+	h.expires = true
 	config.MaxMsgs, config.Discard = 12, jetstream.DiscardOld
 	if _, err := h.JS.UpdateStream(h.Context(), config); err != nil {
 		h.Fatal(err)

@@ -154,6 +154,10 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err != nil {
 		return err
 	}
+	lostHistory, err := b.recordLostHistory(ctx, sql, &o, cp)
+	if err != nil {
+		return err
+	}
 	if next.MakesSlot() {
 		if err := pipeline.SavePhase(ctx, b.Resources, cp, next, streams); err != nil {
 			return err
@@ -182,7 +186,12 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err := b.recordBoundaries(ctx, sql, &o, cp); err != nil {
 		return err
 	}
-	if err := b.planTables(ctx, sql, &o, cp, reading); err != nil {
+	if lostHistory {
+		if err := b.endLostHistory(ctx, sql, next); err != nil {
+			return err
+		}
+	}
+	if err := b.planTables(ctx, sql, &o, cp, reading, lostHistory); err != nil {
 		return err
 	}
 	s := pipeline.NewSession(b.Resources, o)

@@ -23,8 +23,9 @@ type Status struct {
 	SlotUnknown string              `json:"slot_unknown,omitempty"`
 	// Backlog is set by a polling source, which has no slot.
 	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
-	Tables  []changes.Status     `json:"tables,omitempty"` // only while the bridge is active
-	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"` // likewise
+	Tables  []changes.Status     `json:"tables,omitempty"`  // only while the bridge is active
+	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`  // likewise
+	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // see unsent.Counter
 }
 
 // slotReport is the last report of the slot monitor.
@@ -50,6 +51,9 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
 	s := Status{Bridge: b.own(), Backlog: b.Resources.Metrics.Slot.Polled(), Tables: b.Resources.Metrics.Tables.Get(), Unsent: b.Resources.Metrics.Unsent.Get()}
+	if skipped := b.unsent.skipped.Load(); skipped != nil {
+		s.Skipped = *skipped
+	}
 	if last := b.lastReport.last.Load(); last != nil {
 		if s.Slot = last.report; last.err != nil {
 			s.SlotUnknown = last.err.Error()

@@ -72,7 +72,7 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 }
 
 // planTables sets o.Tables once the slot exists. The reading must be older than a slot that this start has created.
-func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, reading changes.Reading) (err error) {
+func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, reading changes.Reading, lostHistory bool) (err error) {
 	p := &o.Tables
 	if p.Reading = reading; o.Created == nil {
 		p.Confirmed, p.Dropped, p.Skip = o.Found.Confirmed, b.tablesAbsent, b.allAbsent
@@ -97,6 +97,9 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 			return err
 		}
 		p.Ledger = changes.NewLedger(reading, func(table string) string {
+			if lostHistory {
+				return source.HistoryLost
+			}
 			if b.Resources.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"
 			}

@@ -28,8 +28,9 @@ const (
 type unsentWatch struct {
 	rounds
 	conn       atomic.Pointer[publish.Conn] // of the last session
-	began      atomic.Uint64                // the LSN at which the walsender of the last session has begun
-	staleUntil atomic.Uint64                // see unsent.Counter
+	skipped    atomic.Pointer[[]slotmonitor.Unsent]
+	began      atomic.Uint64 // the LSN at which the walsender of the last session has begun
+	staleUntil atomic.Uint64 // see unsent.Counter
 }
 
 // restartAfter returns the LSN after whose confirmation the session has to be restarted, or 0.
@@ -77,6 +78,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 				b.Resources.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}
 			source.CloseSQL(ctx, sql)
+			b.unsent.skipped.Store(new(counter.Skipped))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
 		b.showUnsent(before, found)

@@ -26,6 +26,8 @@ type Counter struct {
 	Began   decoder.LSN
 	// StaleUntil is set by Count: the bridge needs a new walsender once it has confirmed this LSN. It is 0 if none is needed.
 	StaleUntil decoder.LSN
+	// Skipped is set by Count: the rows that a recent first start has left out on request.
+	Skipped []slotmonitor.Unsent
 
 	last map[string]*counted // by table
 }
@@ -38,7 +40,7 @@ type counted struct {
 	boundary outboxsql.Boundary
 	updates  int64
 	seen     []string // the ctids of the rows that polling passes over
-	compared bool     // the rows of Boundary.Unknown were compared with the stream
+	searched string   // the condition for the unproven rows that were last looked for in the stream
 }
 
 const (
@@ -61,7 +63,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	if c.last == nil {
 		c.last = map[string]*counted{}
 	}
-	c.StaleUntil = 0
+	c.StaleUntil, c.Skipped = 0, nil
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
 		if last == nil {

@@ -31,6 +31,8 @@ type Recorder struct {
 	Snapshot string
 	// Replay is set if the start replaces a lost slot.
 	Replay bool
+	// Replaced is set if the database was upgraded, or restored from a dump. Both attach every partition anew.
+	Replaced bool
 }
 
 // IsNew reports whether a checkpoint shows that the slot has not published an outbox before.
@@ -71,10 +73,32 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if b.Joined = joined; err == nil && unsent != "false" {
 		err = s.addOpenTransactions(ctx, &b)
 	}
+	if err == nil && s.Checkpoint == nil && s.Source.Config.Slot.Snapshot == "skip" {
+		b.Skipped, err = s.countSkipped(ctx, t)
+	}
 	if err != nil {
 		return err
 	}
 	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+}
+
+// countSkipped counts the pending rows of a table, if the role may read it.
+func (s *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none outboxsql.Skipped, err error) {
+	if may, err := t.MayRead(ctx, s.SQL); err != nil || !may {
+		return none, err
+	}
+	const most = 100_000
+	var rows int
+	err = (&Counter{Timeout: describeFor}).read(ctx, s.SQL, func(tx pgx.Tx) error {
+		return tx.QueryRow(ctx, fmt.Sprint("SELECT count(*) FROM (SELECT", t.From(), " WHERE ", t.Unpublished(), " LIMIT ", most+1, ") AS pending")).Scan(&rows)
+	})
+	switch {
+	case outboxsql.TimedOut(err):
+		return outboxsql.Skipped{More: true, At: time.Now().UTC()}, nil
+	case err != nil || rows == 0:
+		return none, err
+	}
+	return outboxsql.Skipped{Rows: min(rows, most), More: rows > most, At: time.Now().UTC()}, nil
 }
 
 // addOpenTransactions widens b.Joined if a transaction is still open that may have inserted a row before the table was in the publication.
@@ -124,7 +148,8 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 			return b, err
 		}
 	}
-	b, unknown, err := s.read(ctx, t, unproven, true)
+	// With a stored boundary, every pending row becomes unproven, also those of attached partitions.
+	b, unknown, err := s.read(ctx, t, unproven, stored.Of == outboxsql.Identity{})
 	b.Unknown = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
 	if stored.Of == b.Of { // only the settings select more rows now
@@ -210,6 +235,9 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			sets[i], may, err = all, false, nil
 		}
 	}
+	if may && err == nil {
+		err = t.RequireCurrent(ctx, tx)
+	}
 	return sets, err
 }
 
@@ -229,28 +257,4 @@ func beginRead(ctx context.Context, sql *pgx.Conn, snapshot string, limit time.D
 		return nil, err
 	}
 	return tx, nil
-}
-
-// Doubt records that the rows that an outbox has now may not all be published. It is for incidents after which no transaction id shows
-// which rows the slot has sent.
-func (s *Recorder) Doubt(ctx context.Context, o *source.Outbox) error {
-	t, err := o.Fitting(ctx, s.SQL)
-	if t == nil {
-		return err
-	}
-	now, err := outboxsql.OldRows(ctx, s.SQL)
-	if err != nil {
-		return err
-	}
-	sets, err := s.describe(ctx, t, t.Unfinished())
-	if err != nil {
-		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
-	}
-	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
-		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
-			b.Unknown = sets[0]
-			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again
-		}
-		return b
-	})
 }

@@ -2,46 +2,15 @@ package unsent
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
-
-// The reasons why nothing publishes a row. They are values in JSON, and labels of a metric.
-const (
-	Requeued      = "requeued"       // it was made pending by an UPDATE
-	Added         = "added_outbox"   // it was pending when its outbox was added
-	Attached      = "attached"       // it came with an attached partition
-	PassedOver    = "passed_over"    // it is in an attached partition that the walsender has ignored
-	UnknownStatus = "unknown_status" // it is neither pending nor done
-	Unproven      = "unproven"       // no record shows that it was published; such rows are only kept, and not counted as unsent
-)
-
-// The commands that deal with such rows.
-const (
-	Publish = incident.Command + " --yes"
-	Dismiss = Publish + " --dismiss"
-)
-
-// Why returns what is wrong with the rows that the slot has not sent for a reason.
-func Why(reason string) string {
-	return map[string]string{
-		Requeued:   "set to pending again, and a slot sees only inserts",
-		Added:      "written before the table was added to the configuration",
-		Attached:   "in a partition that was attached with rows, which a slot does not send",
-		PassedOver: "in an attached partition, whose rows PostgreSQL 13 and 14 do not send until the bridge has reconnected",
-	}[reason]
-}
-
-func reasonOf(part outboxsql.Attached) string {
-	if part.PassedOver {
-		return PassedOver
-	}
-	return Attached
-}
 
 // notPublished returns the beginning of a sentence about some rows.
 func notPublished(t *outboxsql.Table, rows int, more bool) string {
@@ -59,28 +28,57 @@ func notPublished(t *outboxsql.Table, rows int, more bool) string {
 }
 
 // bypassed describes the rows that the slot has not sent. The label of each is its reason.
-func bypassed(t *outboxsql.Table, rows *missing.Keys) (all []slotmonitor.Unsent) {
-	for _, reason := range []string{PassedOver, Attached, Added, Requeued} {
-		if n, more := rows.Count(reason), rows.Incomplete[reason]; n > 0 || more {
-			all = append(all, slotmonitor.Unsent{Table: t.Name, Reason: reason, Rows: n, More: more, What: notPublished(t, n, more), Why: Why(reason), Command: Publish})
+func bypassed(t *outboxsql.Table, b outboxsql.Boundary, rows *missing.Keys) (all []slotmonitor.Unsent) {
+	for _, r := range notSent(t, b) {
+		n, more := rows.Count(r.Reason), rows.Incomplete[r.Reason]
+		named := slices.ContainsFunc(all, func(u slotmonitor.Unsent) bool { return u.Reason == r.Reason })
+		if !named && (n > 0 || more) {
+			all = append(all, slotmonitor.Unsent{Table: t.Name, Reason: r.Reason, Rows: n, More: more, What: notPublished(t, n, more), Why: r.Why, Command: rowstate.Publish})
 		}
 	}
 	return all
 }
 
+func notSent(t *outboxsql.Table, b outboxsql.Boundary) rowstate.Rules {
+	return rowstate.Of(t, rowstate.Records{Boundary: b}).Only(rowstate.NotSent)
+}
+
+// skippedFor is how long skipped rows are mentioned.
+const skippedFor = 30 * 24 * time.Hour
+
+// skipped describes the rows that a recent first start has left out.
+func skipped(t *outboxsql.Table, s outboxsql.Skipped) []slotmonitor.Unsent {
+	if time.Since(s.At) > skippedFor {
+		return nil
+	}
+	what := fmt.Sprintf("%d rows of %s", s.Rows, t.Name)
+	switch {
+	case s.Rows == 0:
+		what = "the older rows of " + t.Name
+	case s.Rows == 1:
+		what = "1 row of " + t.Name
+	case s.More:
+		what = "more than " + what
+	}
+	return []slotmonitor.Unsent{{
+		Table: t.Name, Reason: "skipped", Rows: s.Rows, More: s.More, What: what, Command: rowstate.PublishAll,
+		Why: "left out by slot.snapshot: skip at the first start, on " + s.At.UTC().Format(time.DateOnly),
+	}}
+}
+
 // uncounted describes the partitions of a table that the role may not read.
 func uncounted(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	more := map[string]bool{}
-	for _, part := range b.Parts {
-		more[reasonOf(part)] = more[reasonOf(part)] || part.Unsent
+	for _, r := range notSent(t, b) {
+		more[r.Reason] = r.Partition != 0
 	}
-	return bypassed(t, &missing.Keys{Incomplete: more})
+	return bypassed(t, b, &missing.Keys{Incomplete: more})
 }
 
 // unknownStatus describes the rows that polling passes over. values are some of those that their status has.
 func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slotmonitor.Unsent {
 	return slotmonitor.Unsent{
-		Table: t.Name, Reason: UnknownStatus, Rows: rows, More: more, What: notPublished(t, rows, more),
+		Table: t.Name, Reason: rowstate.UnknownStatus, Rows: rows, More: more, What: notPublished(t, rows, more),
 		Why: t.Published.Column + " is " + strings.Join(values, " or ") + ", which means neither pending nor done. To publish such rows, add the value to " +
 			"outboxes[].published.pending and restart the bridge, or update them to a pending value. To leave them out, exclude them with outboxes[].only",
 	}

@@ -2,9 +2,12 @@ package missing
 
 import (
 	"context"
+	"errors"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -24,7 +27,8 @@ func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error
 	if s.Boundary, err = s.t.Applicable(ctx, tx, s.Boundary); err != nil {
 		return err
 	}
-	s.unsent, s.unproven = s.t.Unsent(s.Boundary), s.t.PendingIn(s.Boundary.Unknown)
+	rules := rowstate.Of(s.t, rowstate.Records{Boundary: s.Boundary})
+	s.unsent, s.unproven = rules.Only(rowstate.NotSent).Any(), rules.Only(rowstate.Unknown).Any()
 	if w.Recovery || !s.Replay && !w.Bounded() && w.IsOpenEnded() {
 		s.doubt(s.unsent, w.Doubtful)
 	}
@@ -64,6 +68,52 @@ func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []out
 		if err := all[i].Prepare(ctx, tx, s.t, most); err != nil {
 			return nil, err
 		}
+		if f.recent || f.Tables[i].Unproven == 0 {
+			continue
+		}
+		lacking, err := s.lackingRows(ctx, tx)
+		if err == nil {
+			err = all[i].Narrow(ctx, tx, s.t, lacking, most)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	return all, nil
+}
+
+// lacking describes the unproven rows that have no message.
+type lacking struct {
+	ids    []string // up to mostLacking + 1
+	last   string   // the key of the last one in the table's order
+	lastAt int64    // its row number
+}
+
+const mostLacking = 10_000
+
+func (l *lacking) add(key string, rowNumber int64) {
+	if len(l.ids) <= mostLacking {
+		l.ids = append(l.ids, event.KeyID(key))
+	}
+	if rowNumber > l.lastAt {
+		l.last, l.lastAt = key, rowNumber
+	}
+}
+
+// lackingRows returns a condition that holds for every unproven row without a message, and for few others.
+func (s *side) lackingRows(ctx context.Context, tx pgx.Tx) (string, error) {
+	if len(s.lacking.ids) <= mostLacking {
+		return s.t.HasID(s.lacking.ids), nil
+	}
+	if !s.ordered {
+		return s.unproven, nil
+	}
+	last, err := s.readOrderValues(ctx, tx, event.KeyID(s.lacking.last), func(key, _ []byte) bool { return string(key) == s.lacking.last })
+	if errors.Is(err, pgx.ErrNoRows) {
+		return s.unproven, nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return outboxsql.And(s.unproven, "("+s.order.Compare(">", last)+") IS NOT TRUE"), nil
 }

@@ -147,6 +147,7 @@ type Found struct {
 
 	sides   []*side
 	missing *spool
+	recent  bool // see Comparison.Recent
 }
 
 // Close removes the temporary files of the result.
@@ -260,6 +261,7 @@ func (r *run) open(ctx context.Context) (err error) {
 		return err
 	}
 	r.Recent = r.Recent && r.Memory.floor > 0
+	r.found.recent = r.Recent
 	if r.rows, err = newSpool(r.Dir, r.Memory.seed); err == nil {
 		r.found.missing, err = newSpool(r.Dir, r.Memory.seed)
 	}

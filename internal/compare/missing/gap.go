@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // LookBack is how much older than its commit a row's created_at is assumed to be at most: it is when the transaction began.
@@ -79,6 +82,13 @@ func (g *Gap) End(ctx context.Context, sql *pgx.Conn) error {
 	return nil
 }
 
+// Rows returns the condition for the rows of a table that the gap may concern, and for those that it certainly does.
+func (g *Gap) Rows(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, stream string) (doubtful, certain string, err error) {
+	s := side{t: t, TableAndStream: TableAndStream{Stream: &publish.Stream{Name: stream}}}
+	err = s.openGap(ctx, tx, g, false)
+	return s.candidate, s.certain, err
+}
+
 // openGap sets the conditions for the rows of a gap. With doubtful, all of them count as certain.
 func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) error {
 	var next uint64
@@ -98,6 +108,9 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 	}
 	if s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31; s.exact {
 		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))
+		if dated { // after a restore that has left no trace, transaction ids are used again
+			from += " OR " + s.t.Ready(">", g.Since)
+		}
 	} else if !g.Since.IsZero() {
 		add(g.Since, "")
 	}

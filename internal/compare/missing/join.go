@@ -156,6 +156,7 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 			counts.Unsent++
 		case p.origin == unproven:
 			counts.Unproven++
+			s.lacking.add(b.keys[i], p.rowNumber)
 		}
 		switch {
 		case p.ordinal == 0 && p.doubt == noDoubt:

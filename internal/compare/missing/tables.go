@@ -14,7 +14,11 @@ import (
 // readTables reads the ids of all rows. Rows that are not selected are needed too: their messages are not extra.
 func (r *run) readTables(ctx context.Context) error {
 	for i, s := range r.found.sides {
-		if err := r.readTable(ctx, i, s); err != nil {
+		err := r.readTable(ctx, i, s)
+		if err == nil {
+			err = s.t.RequireCurrent(ctx, r.Tx)
+		}
+		if err != nil {
 			return fmt.Errorf("compare table %s: %w", s.Table.Name, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -72,4 +73,14 @@ func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, table
 		}
 	}
 	return nil
+}
+
+// IDs returns the ids of the rows that have a label.
+func (k *Keys) IDs(label string) (ids []string) {
+	for key, has := range k.Labels {
+		if has == label {
+			ids = append(ids, event.KeyID(key))
+		}
+	}
+	return ids
 }

@@ -59,6 +59,7 @@ type side struct {
 	// unsent is the condition for the rows that the slot has not sent, and unproven for those about which nothing is known.
 	unsent, unproven string
 	listed           [3]bool // whether the table has a row of each origin
+	lacking          lacking
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.

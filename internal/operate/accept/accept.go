@@ -46,6 +46,7 @@ type Acceptance struct {
 	gap         *missing.Gap        // the rows that the slot has not delivered; nil if there are none
 	whole       *missing.Gap        // the same with the rows that the streams have lost, and those after a lost slot
 	doubted     []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
+	replaced    bool                // see unsent.Recorder
 	lostRecords *poller.LostRecords // of a polling source; otherwise nil
 }
 
@@ -184,7 +185,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	} else {
 		a.gap = gapAfter(cp, srv, drifted != nil)
 	}
-	a.doubted = a.findDoubted(cp, srv)
+	a.doubted, a.replaced = a.findDoubted(cp, srv), history.Relate(cp, srv) == history.OtherDatabase
 	a.setDivergences(cp, srv, found, drifted)
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }

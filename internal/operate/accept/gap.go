@@ -79,12 +79,12 @@ func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, s
 	}
 	unknown := false // nothing shows which rows were published
 	if cp == nil && a.NoSlot != nil {
-		since, err := a.lastPublished(ctx)
+		since, err := a.source.Records(a.conn).LastPublished(ctx)
 		if err != nil {
 			return err
 		}
 		if unknown = since.IsZero(); !unknown {
-			a.whole = &missing.Gap{Why: "the slot and the checkpoint were lost", Since: since}
+			a.whole = &missing.Gap{Why: source.HistoryLost, Since: since}
 		}
 	}
 	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
@@ -100,20 +100,6 @@ func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, s
 		}
 	}
 	return nil
-}
-
-// lastPublished returns when the newest event in the streams was committed, or zero if they hold none.
-func (a *Acceptance) lastPublished(ctx context.Context) (at time.Time, err error) {
-	for _, sc := range a.source.Config.Streams {
-		last, err := a.conn.LastEvent(ctx, sc.Name, a.source.Subjects(sc.Name), a.Source)
-		if err != nil {
-			return at, err
-		}
-		if last != nil && last.CommittedAt().After(at) {
-			at = last.CommittedAt()
-		}
-	}
-	return at, nil
 }
 
 // expectsEveryRow reports whether every row of a stream's outboxes was to be published, also those from before the first start.
@@ -139,7 +125,11 @@ func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
 
 // findDoubted returns the outboxes whose unpublished rows a gap may miss, because it can only estimate them. cp may be nil.
 func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []*source.Outbox {
-	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return cp != nil && srv.Horizon(cp).XID != 0 && !unsent.IsNew(cp, o) })
+	if cp == nil || srv.Horizon(cp).XID == 0 {
+		return a.source.Kept()
+	}
+	mayBeRestored := srv.NoSlot && a.server.Differs(cp)
+	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !mayBeRestored && !unsent.IsNew(cp, o) })
 }
 
 // recordDoubts keeps tidegate maintain from deleting the present rows of these outboxes without further proof.
@@ -152,12 +142,7 @@ func (a *Acceptance) recordDoubts(ctx context.Context) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	for _, o := range a.doubted {
-		if err := (&unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql}).Doubt(ctx, o); err != nil {
-			return err
-		}
-	}
-	return nil
+	return (&unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql, Replaced: a.replaced}).Doubt(ctx, a.doubted)
 }
 
 // forgetDismissal lets verify expect every row again after a stream has lost messages. An earlier dismissal did not concern those.

@@ -44,7 +44,7 @@ func (x *explaining) locate(ctx context.Context) error {
 		confirmed := srv.Slot != nil && srv.Slot.Confirmed >= behind
 		if !x.out.InTable || confirmed || srv.Slot == nil || srv.Slot.ActivePID == 0 || time.Since(began) >= confirmPatience {
 			x.conclude(srv, confirmed)
-			return nil
+			return x.judge(ctx)
 		}
 		if err := retry.Sleep(ctx, confirmStep); err != nil {
 			return err
@@ -63,6 +63,7 @@ func (x *explaining) locatePolled(ctx context.Context) error {
 	case x.marked:
 		x.out.State = StateGone
 		x.out.Detail = "it is marked as published, but stream " + x.out.Stream + " does not have it: it was removed since (max_age, a limit, a purge), or marked by hand or by another relay"
+		return x.judge(ctx)
 	case !x.pending:
 		x.out.State, x.out.Detail = StateExcluded, "its mark is neither pending nor done (outboxes[].published), so polling leaves it out"
 	default:
@@ -200,7 +201,7 @@ func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 	case confirmed:
 		x.out.State = StateGone
 		x.out.Detail = "the slot is confirmed past it, but stream " + x.out.Stream + " does not have it: it was published and removed since (max_age, a limit, a purge), " +
-			"or it was skipped: at the first start (slot.snapshot: skip, or it was not pending then), or by tidegate accept" + begins
+			"or it was skipped: at the first start (slot.snapshot: skip, or it was not pending then), or with --dismiss" + begins
 	case begins != "" && !x.event.CreatedAt.IsZero() && x.event.CreatedAt.Before(x.state.FirstAt):
 		x.out.State = StateUnknown
 		x.out.Detail = "it is older than the stream's first message: it was removed from the stream, or is not published yet: " + notConfirmed(srv) + begins
@@ -213,7 +214,9 @@ func (x *explaining) conclude(srv *slot.Server, confirmed bool) {
 func notConfirmed(srv *slot.Server) string {
 	switch {
 	case srv.Slot == nil:
-		return "the slot does not exist: no bridge has started yet, or the slot was dropped"
+		return "the slot does not exist: no bridge has started yet, or the slot was dropped and tidegate recover has to restore it"
+	case srv.Slot.Lost():
+		return "the slot is lost; tidegate recover shows how to restore it"
 	case srv.Slot.ActivePID == 0:
 		return "no bridge is running"
 	default:

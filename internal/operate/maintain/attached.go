@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -17,7 +18,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	if i < 0 {
 		return nil
 	}
-	a, publish := t.attached[i], unsent.Publish
+	a, publish := t.attached[i], rowstate.Publish
 	part, listed := t.boundary.Parts[a.OID]
 	var err error
 	if early := part.Early && part.Mark == a.Mark || !listed && t.boundary.Unknown.All; early && !a.Released {
@@ -31,7 +32,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	}
 	comment := fmt.Sprintf("COMMENT ON TABLE %s IS %s", name, pgquote.Literal(a.Mark))
 	hint := publish + " publishes them. If they are not wanted, run: " + comment
-	if publish != unsent.Publish {
+	if publish != rowstate.Publish {
 		hint = "publish them with " + publish + ", if they are wanted; then run: " + comment
 	}
 	return &exitcode.Error{

@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -24,45 +23,20 @@ type KeptRows struct {
 	Hint   string `json:"hint,omitempty"` // how to release them
 }
 
-// reason is why rows stay, with the condition for them.
-type reason struct {
-	KeptRows
-	where string
-}
-
 // isParked is the condition for the rows whose ids are in the parameter $1.
 func isParked(t *outboxsql.Table) string { return "format('%s', " + t.ID() + ") = ANY ($1::text[])" }
 
 // parkedIn returns the parameter for isParked.
 func (p *proof) parkedIn(t *outbox) []string { return append([]string{}, p.parked[t.Table]...) }
 
-// commonReasons returns the reasons that need no boundary.
-func commonReasons(t *outboxsql.Table) []reason {
-	all := []reason{
-		{KeptRows{Reason: "without_id", Why: "the id is NULL, so they cannot be published"}, t.ID() + " IS NULL"},
-		{KeptRows{Reason: "excluded", Why: "outside outboxes[].only"}, "(" + t.Ours() + ") IS NOT TRUE"},
-		{KeptRows{Reason: "parked", Why: "parked, or waiting behind a parked row", Hint: "tidegate parked list"}, isParked(t)},
-	}
-	if t.Marks {
-		all = append(all, reason{KeptRows{Reason: "pending", Why: "not published yet", Hint: "tidegate status"}, t.Unpublished()})
-	}
-	return append(all, reason{KeptRows{
-		Reason: unsent.UnknownStatus, Why: t.MarkColumn() + " shows them as neither pending nor done",
-		Hint: "make them pending to publish them, or done to let them be deleted",
-	}, t.Stays()})
-}
-
 // reasonOf returns the expression for the index of the reason why a row stays. It is NULL if the row may be deleted, and -1 if it only has to
 // wait for a later run. proven is the condition that the bridge has passed the row.
 func (m *Maintainer) reasonOf(t *outbox, proven string) string {
-	sql := "CASE"
-	for i, r := range t.reasons {
-		sql += fmt.Sprintf(" WHEN %s THEN %d", r.where, i)
-	}
+	waits := "(" + proven + ") IS NOT TRUE"
 	if t.sql.Due != "" { // a row that had to wait for its time is kept as long after that as others are after they were created
-		sql += " WHEN " + t.sql.Ready(">=", m.cutoff()) + " THEN -1"
+		waits = outboxsql.Or(waits, t.sql.Ready(">=", m.cutoff()))
 	}
-	return sql + " WHEN (" + proven + ") IS NOT TRUE THEN -1 END"
+	return t.reasons.First("CASE WHEN " + waits + " THEN -1 END")
 }
 
 // keep adds the numbers of rows that stay, by the index of their reason.
@@ -71,7 +45,8 @@ func (t *outbox) keep(reasons []int, rows []int64) {
 		if index < 0 {
 			continue
 		}
-		kept := t.reasons[index].KeptRows
+		rule := &t.reasons[index]
+		kept := KeptRows{Reason: rule.Reason, Why: rule.OfRows(), Hint: rule.Next}
 		i := slices.IndexFunc(t.KeptRows, func(k KeptRows) bool { return k.Why == kept.Why })
 		if i < 0 {
 			i, t.KeptRows = len(t.KeptRows), append(t.KeptRows, kept)
@@ -88,27 +63,18 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	if t.attached, err = t.sql.Attachments(ctx, m.read); err != nil {
 		return err
 	}
-	b, publishes := t.boundary, unsent.Publish+" publishes them"
-	bypassed := []reason{
-		{KeptRows{Reason: unsent.Requeued, Why: "not published: " + unsent.Why(unsent.Requeued), Hint: publishes}, t.sql.Requeued(b)},
-		{KeptRows{Reason: unsent.Added, Why: "not published: " + unsent.Why(unsent.Added), Hint: publishes + ", and with --dismiss leaves them out"}, t.sql.PendingIn(b.Joined)},
-		{KeptRows{
-			Reason: unsent.Unproven, Why: "no record shows that they were published; they are from before an upgrade, a restore or a change of settings",
-			Hint: "if they were published or are not wanted, " + unsent.Dismiss + " releases them; " + unsent.Publish + " --all publishes them again",
-		}, t.sql.PendingIn(b.Unknown)},
-	}
-	notStored, err := m.notStored(ctx, conn, t, outboxsql.Or(bypassed[0].where, bypassed[1].where, bypassed[2].where))
+	records := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
+	records.Boundary.Parts = nil // see requireSent
+	rules := rowstate.Of(t.sql, records)
+	bypassed := rules.Only(rowstate.NotSent, rowstate.Unknown)
+	notStored, err := m.notStored(ctx, conn, t, bypassed.Any())
 	if err != nil {
 		return err
 	}
-	t.reasons = append(commonReasons(t.sql), reason{KeptRows{
-		Reason: unsent.UnknownStatus, Why: "from before the takeover, and no value of " + t.sql.MarkColumn() + " is known to mean that a row was published",
-		Hint: "set outboxes[].published.done to that value",
-	}, t.sql.Undecided(b)})
-	for _, r := range bypassed {
-		r.where = outboxsql.And(r.where, notStored)
-		t.reasons = append(t.reasons, r)
+	for i := range bypassed {
+		bypassed[i].Where = outboxsql.And(bypassed[i].Where, notStored)
 	}
+	t.reasons = append(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), bypassed...)
 	return nil
 }
 
@@ -136,7 +102,7 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 		if before, err = outboxsql.OldRows(ctx, tx); err != nil {
 			return err
 		}
-		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Created("<", m.cutoff())), unsent.Unproven)
+		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Created("<", m.cutoff())), rowstate.Unproven)
 	})
 	if err != nil || len(keys.Incomplete) > 0 {
 		return "true", err
@@ -148,12 +114,7 @@ func (m *Maintainer) notStored(ctx context.Context, conn *publish.Conn, t *outbo
 	if len(keys.Labels) > mostLacking {
 		return "true", nil
 	}
-	lacking := []string{"NULL"}
-	for key := range keys.Labels {
-		lacking = append(lacking, outboxsql.Literal(event.KeyID(key)))
-	}
-	listed := "format('%s', " + t.sql.ID() + ") IN (SELECT unnest(ARRAY[" + strings.Join(lacking, ", ") + "]::text[]))"
-	return outboxsql.Or(listed, fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
+	return outboxsql.Or(t.sql.HasID(keys.IDs(rowstate.Unproven)), fmt.Sprint(outboxsql.RowXID, " >= ", before.XID)), nil
 }
 
 // mostLacking limits the rows without a message, because every statement lists their ids. If there are more, the rows with a message stay too.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -155,7 +156,7 @@ type outbox struct {
 
 	boundary outboxsql.Boundary
 	attached []outboxsql.Attachment
-	reasons  []reason // why a row may have to stay
+	reasons  rowstate.Rules // why a row may have to stay
 }
 
 // partition is a table with rows: a partition of an outbox, or the outbox itself.

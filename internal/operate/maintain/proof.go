@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -41,7 +42,7 @@ type proof struct {
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Source.Polls() {
 		for _, t := range tables {
-			t.reasons = commonReasons(t.sql)
+			t.reasons = rowstate.Of(t.sql, rowstate.Records{Parked: isParked(t.sql)})
 		}
 		return &proof{published: "true", missing: "false"}, nil // each row shows it: see outboxsql.Table.Stays
 	}

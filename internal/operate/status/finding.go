@@ -123,6 +123,7 @@ type Summary struct {
 	Level   slotmonitor.Level    `json:"level"`
 	Reasons []string             `json:"reasons,omitempty"`
 	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`
+	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // by a recent first start; they are no finding
 	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.
 	ParkedUnknown string `json:"parked_unknown,omitempty"`
 

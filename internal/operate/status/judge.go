@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
@@ -203,7 +203,7 @@ func (f *Facts) bridge() (all []Finding) {
 func (f *Facts) unsent() (all []Finding) {
 	for _, u := range f.Unsent {
 		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: sentence(u.What), Why: sentence(u.Why), Command: u.Command}
-		if u.Reason == unsent.PassedOver {
+		if u.Reason == rowstate.PassedOver {
 			found.Level = slotmonitor.Critical
 		}
 		all = append(all, found)

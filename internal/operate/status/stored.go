@@ -57,7 +57,7 @@ func (s *Summary) addCheckpoint(ctx context.Context, cfg *config.Config) {
 // complete adds to the answer of a bridge what it knows only while it publishes.
 func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
 	b := &answer.Bridge
-	s.Facts.Unsent = answer.Unsent
+	s.Facts.Unsent, s.Skipped = answer.Unsent, answer.Skipped
 	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
 	if b.Role == string(health.RoleActive) && !failing {
 		return

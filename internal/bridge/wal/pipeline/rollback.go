@@ -6,6 +6,7 @@ import (
 
 	"github.com/nats-io/nuid"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -44,6 +45,10 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 		return err
 	}
 	if err := s.Resources.Source.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+		return err
+	}
+	rows := unsent.Recorder{Source: s.Resources.Source, NATS: s.Resources.Conn, SQL: sql}
+	if err := rows.Doubt(ctx, s.Resources.Source.Kept()); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)

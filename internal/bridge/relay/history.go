@@ -1,0 +1,79 @@
+package relay
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// recordLostHistory records that rows may have been passed over, before a new slot and its checkpoint hide the signs of that. It reports
+// whether it has found any.
+func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) (bool, error) {
+	r := b.Resources
+	records := r.Source.Records(r.Conn)
+	copiesAll := o.Mode == pipeline.ModeCopy && len(r.Source.LeftOut()) == 0
+	switch {
+	case o.Mode == pipeline.ModeReplay && o.Found == nil && r.Server.Differs(cp): // a restore may have left no other trace
+		return true, b.doubtRows(ctx, sql)
+	case !isFirst(o.Mode) || copiesAll:
+		return false, nil
+	case cp != nil: // an interrupted first start
+		gap, err := records.ReadGap(ctx)
+		return gap != nil && gap.Why == source.HistoryLost, err
+	case o.Found != nil:
+		return false, nil
+	}
+	gap, err := b.gapOfEarlierSlot(ctx)
+	if gap == nil {
+		return false, err
+	}
+	return true, records.RecordGap(ctx, gap)
+}
+
+// gapOfEarlierSlot returns a gap if NATS shows that a slot has published the source, by an event or a boundary.
+func (b *Relay) gapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
+	r := b.Resources
+	records := r.Source.Records(r.Conn)
+	since, err := records.LastPublished(ctx)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	if !since.IsZero() {
+		return &missing.Gap{Why: source.HistoryLost, Since: since}, nil
+	}
+	var gap *missing.Gap
+	for _, o := range r.Source.Kept() {
+		stored, err := records.ReadBoundary(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		if stored.Of != (outboxsql.Identity{}) {
+			gap = missing.Gap{Why: source.HistoryLost, Losses: map[string]missing.Loss{o.StreamName: {Whole: true}}}.With(gap)
+		}
+	}
+	return gap, nil
+}
+
+// endLostHistory completes the records of recordLostHistory, once the slot and the boundaries exist.
+func (b *Relay) endLostHistory(ctx context.Context, sql *pgx.Conn, mode pipeline.StartMode) error {
+	if err := b.doubtRows(ctx, sql); err != nil || !isFirst(mode) {
+		return err
+	}
+	end := &missing.Gap{Why: source.HistoryLost}
+	if err := end.End(ctx, sql); err != nil {
+		return err
+	}
+	return b.Resources.Source.Records(b.Resources.Conn).RecordGap(ctx, end)
+}
+
+func (b *Relay) doubtRows(ctx context.Context, sql *pgx.Conn) error {
+	return (&unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql}).Doubt(ctx, b.Resources.Source.Kept())
+}

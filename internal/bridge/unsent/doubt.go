@@ -1,0 +1,58 @@
+package unsent
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
+// which rows the slot has sent.
+func (s *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
+	for _, o := range outboxes {
+		if err := s.doubt(ctx, o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
+	t, err := o.Fitting(ctx, s.SQL)
+	if t == nil {
+		return err
+	}
+	now, err := outboxsql.OldRows(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	attached, err := t.Attachments(ctx, s.SQL)
+	if err != nil {
+		return err
+	}
+	sets, err := s.describe(ctx, t, t.Unfinished())
+	if err != nil {
+		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
+	}
+	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
+			b.Unknown, b.Skipped = sets[0], outboxsql.Skipped{}
+			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again
+			if s.Replaced {
+				b.Parts = reattached(b.Parts, attached)
+			}
+		}
+		return b
+	})
+}
+
+// reattached returns what was known of each partition, under the mark that it has now.
+func reattached(known map[uint32]outboxsql.Attached, attached []outboxsql.Attachment) map[uint32]outboxsql.Attached {
+	parts := map[uint32]outboxsql.Attached{}
+	for _, a := range attached {
+		parts[a.OID] = outboxsql.Attached{Mark: a.Mark, Unsent: known[a.OID].Unsent}
+	}
+	return parts
+}

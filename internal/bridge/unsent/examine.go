@@ -1,0 +1,132 @@
+package unsent
+
+import (
+	"context"
+	"maps"
+	"reflect"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// examination compares the rows of a boundary with their stream.
+type examination struct {
+	*Counter
+	sql      *pgx.Conn
+	conn     *publish.Conn
+	outbox   *source.Outbox
+	table    *outboxsql.Table
+	boundary outboxsql.Boundary
+}
+
+// compare reads the rows that the slot has not sent, and returns how many there are, and those that the stream lacks. If the stream cannot be
+// read, it returns all of them with the error. also, which may be nil, reads more in the same snapshot.
+func (x *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Keys) error) (int, *missing.Keys, error) {
+	keys := &missing.Keys{}
+	err := x.read(ctx, x.sql, func(tx pgx.Tx) (err error) {
+		if x.boundary, err = x.table.Applicable(ctx, tx, x.boundary); err != nil { // with the rewrites that this snapshot sees
+			return err
+		}
+		for _, rule := range notSent(x.table, x.boundary) {
+			if err := x.readKeys(ctx, tx, rule, keys); err != nil {
+				return err
+			}
+		}
+		if also != nil {
+			return also(tx, keys)
+		}
+		return x.table.RequireCurrent(ctx, tx)
+	})
+	if err != nil {
+		return 0, nil, err
+	}
+	read := len(keys.Labels)
+	ctx, cancel := context.WithTimeout(ctx, x.Timeout)
+	defer cancel()
+	return read, keys, DropStored(ctx, x.Source, x.conn, x.outbox, keys)
+}
+
+// readKeys reads the rows of a rule, and labels them with its reason.
+func (x *examination) readKeys(ctx context.Context, tx pgx.Tx, rule rowstate.Rule, keys *missing.Keys) error {
+	parts := rule.Indexed
+	if parts == nil {
+		parts = []string{rule.Where}
+	}
+	if rule.Partition != 0 {
+		within, err := outboxsql.InPartition(ctx, tx, rule.Partition)
+		if err != nil {
+			return err
+		}
+		parts = []string{outboxsql.And(within, rule.Where)}
+	}
+	for _, where := range parts {
+		if err := keys.Read(ctx, tx, x.table, where, rule.Reason); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordRequeued lists the requeued rows in the boundary, unless another process has settled it since.
+func (x *examination) recordRequeued(ctx context.Context, lacking *missing.Keys) error {
+	return x.Source.Records(x.conn).ChangeBoundary(ctx, x.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
+		if !reflect.DeepEqual(b.Withheld, x.boundary.Withheld) {
+			return b
+		}
+		return b.WithRequeued(lacking.IDs(rowstate.Requeued), source.MostIDs(x.conn))
+	})
+}
+
+// settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With proves, it also removes each
+// unproven row that the stream has.
+func (x *examination) settle(ctx context.Context, proves bool) error {
+	s, t, most := outboxsql.Settlement{Unsent: true}, x.table, source.MostIDs(x.conn)
+	_, lacking, err := x.compare(ctx, func(tx pgx.Tx, keys *missing.Keys) error {
+		s.Examined = x.boundary
+		if proves {
+			if err := keys.Read(ctx, tx, t, t.Unproven(x.boundary), rowstate.Unproven); err != nil {
+				return err
+			}
+		}
+		return s.Prepare(ctx, tx, t, most)
+	})
+	if err != nil || len(bypassed(t, x.boundary, lacking)) > 0 {
+		return err
+	}
+	switch ids := lacking.IDs(rowstate.Unproven); {
+	case !proves || lacking.Incomplete[rowstate.Unproven]:
+	case len(ids) == 0:
+		s.Unknown = true
+	default:
+		if err := x.read(ctx, x.sql, func(tx pgx.Tx) error { return s.Narrow(ctx, tx, t, t.HasID(ids), most) }); err != nil {
+			return err
+		}
+	}
+	if err := x.Source.Records(x.conn).ChangeBoundary(ctx, x.outbox, s.Apply); err != nil || !proves {
+		return err
+	}
+	x.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])
+	return nil
+}
+
+// DropStored removes from keys the rows of an outbox that have a message, or that are parked or discarded.
+func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *source.Outbox, keys *missing.Keys) error {
+	if len(keys.Labels) == 0 {
+		return nil
+	}
+	parked, err := src.Records(conn).ParkedRows(ctx)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(keys.Labels, func(key, _ string) bool { return parked(o.Table.Name, key) })
+	st, err := conn.OpenStream(ctx, o.StreamName, src.Subjects(o.StreamName))
+	if err != nil {
+		return err
+	}
+	return keys.DropStored(ctx, st, src.Config.Source.Name, o.Table.Name)
+}

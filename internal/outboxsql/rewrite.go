@@ -1,0 +1,52 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+)
+
+// files describes the files of a table and its partitions that a rewrite has replaced. ALTER TABLE … TYPE and pg_repack give every row a
+// new xmin, as an UPDATE would.
+type files struct {
+	digest string
+	before uint64 // every rewrite had a lower transaction id
+	stale  bool   // a rewrite is newer than the snapshot
+}
+
+func (t *Table) readFiles(ctx context.Context, q Querier) (f files, err error) {
+	const rewritten = " FILTER (WHERE relfilenode <> t.oid)"
+	query := "SELECT coalesce(left(encode(sha256((string_agg(relfilenode::text, ' ' ORDER BY t.oid)" + rewritten + ")::bytea), 'hex'), 16), ''), " +
+		"coalesce(max(" + RowXID + ")" + rewritten + " + 1, 0), coalesce(bool_or(relfilenode <> pg_relation_filenode(t.oid)), false) " +
+		"FROM pg_class t WHERE relkind = 'r' AND t.oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ")"
+	if err := q.QueryRow(ctx, query, t.Name).Scan(&f.digest, &f.before, &f.stale); err != nil {
+		return f, fmt.Errorf("read the files of %s: %w", t.Name, err)
+	}
+	return f, nil
+}
+
+// RequireCurrent returns an error if the table was rewritten after the snapshot of tx was taken. It then looks empty, or changed. tx must
+// have read the table, so that it holds a lock.
+func (t *Table) RequireCurrent(ctx context.Context, tx pgx.Tx) error {
+	f, err := t.readFiles(ctx, tx)
+	if err == nil && f.stale { // as a serialization failure, which is retried
+		return &pgconn.PgError{Severity: "ERROR", Code: "40001", Message: "table " + t.Name + " was rewritten while it was read"}
+	}
+	return err
+}
+
+// withRewrite sets b.RewrittenBefore.
+func (t *Table) withRewrite(ctx context.Context, q Querier, b Boundary) (Boundary, error) {
+	if b.Withheld.XID == 0 {
+		return b, nil
+	}
+	now, err := t.readFiles(ctx, q)
+	if now.digest != b.Withheld.Files && now.before > b.Withheld.XID {
+		b.RewrittenBefore = now.before
+	}
+	return b, err
+}

@@ -1,0 +1,104 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Settlement says which rows of a boundary are accounted for, because they are stored or dismissed.
+type Settlement struct {
+	Examined Boundary
+	Unsent   bool // those that the slot has not sent
+	Unknown  bool // those of Table.Unproven
+	Skipped  bool
+
+	unknown  RowSet // the rows that stay unproven, unless Unknown is set
+	withheld RowSet // the rows from before the boundary that were not pending when they were examined
+	horizon  uint64 // every transaction below this id had ended then
+}
+
+// Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
+func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
+	b := s.Examined
+	old := []string{t.In(b.Withheld), t.In(b.Joined), t.In(b.Unknown)}
+	for oid, part := range b.Parts {
+		if part.Unsent {
+			old = append(old, fmt.Sprint("t.tableoid = ", oid))
+		}
+	}
+	now, err := OldRows(ctx, tx)
+	if s.horizon = now.XID; err == nil && t.Withholds() && Or(old...) != "false" {
+		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
+	}
+	s.unknown = b.Unknown
+	if err == nil && b.RewrittenBefore > 0 { // the new withheld rows no longer show them
+		err = s.Narrow(ctx, tx, t, t.Unproven(b), most)
+	}
+	if err != nil {
+		return err
+	}
+	return t.RequireCurrent(ctx, tx)
+}
+
+// Narrow lets only the rows that meet a condition stay unproven, because the others were found in the stream. It is called after Prepare.
+func (s *Settlement) Narrow(ctx context.Context, tx pgx.Tx, t *Table, lacking string, most int) (err error) {
+	if s.Examined.Unknown.All {
+		return nil
+	}
+	if s.unknown, err = t.ReadNarrowSet(ctx, tx, lacking, most); err != nil {
+		return err
+	}
+	return t.RequireCurrent(ctx, tx)
+}
+
+// WithRequeued returns b with the ids of rows that were seen to be requeued, so that no later rewrite hides them.
+func (b Boundary) WithRequeued(ids []string, most int) Boundary {
+	ids = slices.DeleteFunc(slices.Concat(b.Withheld.IDs, ids), func(id string) bool { return len(id) > longestID })
+	slices.Sort(ids)
+	if all := slices.Compact(ids); b.Withheld.XID != 0 && len(all) <= most {
+		b.Withheld.IDs = all
+	}
+	return b
+}
+
+// Apply returns b without the rows that are accounted for. What was recorded after they were examined stays.
+func (s Settlement) Apply(b Boundary) Boundary {
+	was := s.Examined
+	if was.Unknown.All && b.Of != was.Of { // there was no boundary
+		b = was
+	}
+	if was.Withheld.XID != 0 { // WithRequeued adds only rows within the bound
+		was.Withheld.IDs = b.Withheld.IDs
+	}
+	unchanged := b.Of == was.Of && reflect.DeepEqual(b.Withheld, was.Withheld) && reflect.DeepEqual(b.Joined, was.Joined)
+	if !unchanged || !s.Unsent {
+		return b
+	}
+	switch sameUnknown := reflect.DeepEqual(b.Unknown, was.Unknown); {
+	case sameUnknown && s.Unknown:
+		b.Unknown = RowSet{}
+	case sameUnknown:
+		b.Unknown = s.unknown
+	case was.RewrittenBefore > 0:
+		return b
+	}
+	if s.Skipped {
+		b.Skipped = Skipped{}
+	}
+	if b.Withheld = s.withheld; s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
+		b.Joined = RowSet{}
+	}
+	parts := map[uint32]Attached{}
+	for oid, part := range b.Parts {
+		if part == was.Parts[oid] && part.StaleUntil == 0 {
+			part.Unsent, part.PassedOver = false, false
+		}
+		parts[oid] = part
+	}
+	b.Parts = parts
+	return b
+}
