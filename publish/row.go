@@ -27,6 +27,8 @@ type Row struct {
 	Missing bool
 	// Varies is set if subject and body depend on data that was looked up, and may differ when the row is sent again.
 	Varies bool
+	// DerivedSubject is set if the subject is made only of values that the headers have too, so it tells no two events apart.
+	DerivedSubject bool
 	// VaryingHeaders are left out when the row is compared with a stored message. They come from columns that the application may
 	// update, such as a count of retries.
 	VaryingHeaders []event.HeaderField

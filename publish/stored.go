@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
@@ -116,33 +115,6 @@ func (s *Stream) get(ctx context.Context, seq uint64) (*Message, error) {
 	return s.conn.Message(ctx, s.Name, seq)
 }
 
-// LastEvent returns the newest event of the source in a stream, nil if there is none or the stream does not exist. It looks only at
-// the last message under each of the subjects.
-func (c *Conn) LastEvent(ctx context.Context, stream string, subjects []string, source string) (last *Message, err error) {
-	info, err := c.streamInfo(ctx, stream)
-	switch {
-	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	case info.config.SubjectTransform != nil:
-		subjects = []string{">"}
-	}
-	for _, subject := range subjects {
-		m, err := c.getMsg(ctx, stream, msgGet{LastFor: subject})
-		if err != nil {
-			return nil, err
-		}
-		if m == nil || last != nil && last.Seq > m.Seq {
-			continue
-		}
-		if _, ok := m.ID(source); ok && !m.Position().IsZero() {
-			last = m
-		}
-	}
-	return last, nil
-}
-
 // ErrForgotten means that a stream reports a row as a duplicate of a message that it has lost. The row is not stored, and the
 // stream refuses it until its duplicate window has passed.
 var ErrForgotten = errors.New("the stream rejects the row as a duplicate of a message that it has lost")
@@ -162,10 +134,22 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 		return true, nil
 	case !r.isIn(stored):
 		return false, nil
-	case r.Varies || stored.Subject == r.Outgoing().Subject:
+	case r.Varies || stored.Subject == r.Outgoing().Subject || s.isRerouted(r, stored):
 		return true, nil
 	}
 	return s.transforms(ctx)
+}
+
+// isRerouted reports whether an edited template or a subject mapping explains why a message with r's content has another subject.
+// Otherwise two rows with one id may have chosen different subjects.
+func (s *Stream) isRerouted(r *Row, stored *Message) bool {
+	if r.DerivedSubject {
+		return true
+	}
+	if at := stored.Position(); !at.IsZero() && !r.Position.IsZero() {
+		return at == r.Position
+	}
+	return len(s.own) > 0 && !coveredByAny(s.own, stored.Subject)
 }
 
 // isIn reports whether a stored message has the headers and the body of the message that r is about to send. It ignores

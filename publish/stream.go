@@ -12,7 +12,7 @@ import (
 )
 
 // Stream is a JetStream stream, with the configuration that it had when EnsureStream or OpenStream read it. Any number of
-// goroutines may use it after ReadOnly, IgnoreOrderUpTo and SetLostUpTo were called, if they are needed.
+// goroutines may use it after ReadOnly, SetWritten, IgnoreOrderUpTo and SetLostUpTo were called, if they are needed.
 type Stream struct {
 	Name              string
 	Subjects          []string
@@ -39,6 +39,9 @@ type Stream struct {
 	transformed bool
 	behindLeaf  bool
 	bucket      bool // the bucket of parked rows: each message id is used once, and identifies its message alone
+
+	written      []string // see SetWritten
+	acknowledged uint64
 }
 
 // State describes what a stream holds. First and Last are stream sequences. Removing messages never lowers Last.
@@ -65,7 +68,8 @@ func (s *Stream) removes() bool {
 }
 
 // ReadOnly restricts reading to the bridge's own subjects and to written, the subjects that the checkpoint names. If written is
-// empty, all subjects are read, which is the default. All are also read while the stream transforms subjects.
+// empty, all subjects are read, which is the default. All are also read while the stream transforms subjects. Messages that a
+// subject mapping of the server has stored under other subjects are missed.
 func (s *Stream) ReadOnly(written []string) {
 	if s.filter = nil; len(written) > 0 {
 		s.filter = widen(widen(nil, s.own...), written...)

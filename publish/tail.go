@@ -23,6 +23,7 @@ type Tail struct {
 
 	source  string
 	stored  map[place]uint64          // the stream sequence of each message
+	inserts map[insert]uint64         // the same, of rows from the WAL
 	highest map[string]event.Position // of each aggregate, by its key
 	left    map[string]event.Position // the same, of messages that remain where others were lost: see Stream.SetLostUpTo
 	markers map[string]event.Position // of the last marker of each published table
@@ -38,6 +39,13 @@ type place struct {
 	aggregate string // event.AggregateKey
 }
 
+// insert identifies a row from the WAL without the time in its message id. A restore can repeat its position, but not its commit time.
+type insert struct {
+	id        string
+	position  event.Position
+	committed int64 // microseconds
+}
+
 // ReadTail reads the headers of the source's messages that s holds after a stream sequence. It reads up to the last sequence that
 // the leader reported at the start, and changes nothing in the stream.
 func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Tail, error) {
@@ -45,8 +53,12 @@ func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Ta
 	if err != nil {
 		return nil, err
 	}
+	from, err := s.forTail(ctx, min(state.Messages, state.Last-min(after, state.Last)), source)
+	if err != nil {
+		return nil, err
+	}
 	t := NewTail(s, source, after, state)
-	for m, err := range s.Read(ctx, after, state.Last) {
+	for m, err := range from.Read(ctx, after, state.Last) {
 		if err != nil {
 			return nil, err
 		}
@@ -57,7 +69,7 @@ func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Ta
 
 func NewTail(s *Stream, source string, after uint64, state State) *Tail {
 	return &Tail{
-		Stream: s, Last: state.Last, source: source,
+		Stream: s, Last: state.Last, source: source, inserts: make(map[insert]uint64),
 		stored: make(map[place]uint64), highest: make(map[string]event.Position), left: make(map[string]event.Position),
 		markers: make(map[string]event.Position), removed: s.removes() || state.First > after+1 || state.Deleted > 0,
 	}
@@ -91,6 +103,16 @@ func (t *Tail) Has(msgID, aggregate []byte, p event.Position) (seq uint64, ok bo
 	if id, ok = undatedID(id); ok {
 		seq, ok = t.stored[t.placeOf(id, aggregate, p)]
 	}
+	return seq, ok
+}
+
+// HasInsert returns the stream sequence of the message of an outbox row from the WAL. Unlike Has, it finds
+// the message after created_at was added, unmapped, or mapped to another column.
+func (t *Tail) HasInsert(ev *event.Event) (seq uint64, ok bool) {
+	if ev.Table.Changes || ev.Position.Compare(t.Highest) > 0 {
+		return 0, false
+	}
+	seq, ok = t.inserts[insert{string(ev.ID), ev.Position, ev.CommittedAt.UnixMicro()}]
 	return seq, ok
 }
 
@@ -152,6 +174,9 @@ func (t *Tail) Add(m *Message) {
 	t.stored[t.placeOf(m.encodedID(), aggregate, p)] = m.Seq
 	if p.IsZero() {
 		return
+	}
+	if !id.Left {
+		t.inserts[insert{event.KeyID(id.Key), p, m.CommittedAt().UnixMicro()}] = m.Seq
 	}
 	t.Highest = later(t.Highest, p)
 	reached := t.highest

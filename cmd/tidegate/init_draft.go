@@ -92,6 +92,7 @@ func (f *initFlags) draft(ctx context.Context, ask *prompter, r *initReport) (co
 		d.Values["slot.name"] = name
 		d.Notes = append(d.Notes, "The server has a slot "+defaultSlot+" of another database or program, so this source uses the slot "+name+".")
 	}
+	d.Values["source.name"] = seen.database // so that renaming the database changes no message id
 	if !sourceName.MatchString(seen.database) {
 		d.Values["source.name"] = suggestSource(seen.database)
 	}

@@ -89,7 +89,7 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	}
 	twice := func(kind string, rows int64, why string) {
 		if rows > 0 {
-			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, under the same message id: %s", plural(rows, "row"), o.Table, why)})
+			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", plural(rows, "row"), o.Table, o.underID(), why)})
 		}
 	}
 	switch {
@@ -113,6 +113,17 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	if s.Slot == Polled && (o.Pending > 0 || !o.Kept) && (st.Consumed || st.Trimmed || st.Emptied || st.Missing || s.diverges(BucketLost)) {
 		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
 	}
+}
+
+// underID says whether consumers can recognize a repeated row.
+func (o *Outbox) underID() string {
+	switch {
+	case o.OtherIDs:
+		return "perhaps under a new message id, because the table's name, id or created_at has changed"
+	case o.UnknownIDs:
+		return "under the same message id, unless created_at was added or changed since"
+	}
+	return "under the same message id"
 }
 
 // sentAgain adds the rows that the slot or a replay sends a second time, and that the stream cannot show to be stored. counted means that those of a

@@ -97,6 +97,8 @@ type Outbox struct {
 	Kept          bool // published rows stay in the table
 	Unordered     bool // no column defines the order of its rows
 	ReusesIDs     bool // after a restore, a new row can get the message id of an undone one
+	OtherIDs      bool // rows may have been published under other message ids than they have now
+	UnknownIDs    bool // created_at can change its message ids, and no record shows whether it has
 
 	Missing  int64 // rows that the stream lacks and should have
 	Doubtful int64 // rows that it lacks, and that may have been published before

@@ -72,9 +72,6 @@ func (r Records) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, a
 			if st, err = r.conn.OpenStream(ctx, o.StreamName, r.source.Subjects(o.StreamName)); err != nil {
 				return nil, err
 			}
-			if cp != nil {
-				st.ReadOnly(cp.Subjects[st.Name])
-			}
 			streams[st.Name] = st
 		}
 		side, err := r.TableAndStream(ctx, o, st, cp)
@@ -96,6 +93,9 @@ func (r Records) TableAndStream(ctx context.Context, o *Outbox, st *publish.Stre
 	if side.Boundary, err = r.ReadBoundary(ctx, o); err != nil {
 		return side, err
 	}
+	if side.As, err = r.StoredIDs(ctx, o); err != nil {
+		return side, err
+	}
 	side.Takeover, err = r.Takeover(ctx, o)
 	return side, errorpolicy.FromNATS(err)
 }
@@ -113,16 +113,21 @@ func (r Records) DiscardedRows(ctx context.Context) (func(table, key string) boo
 
 func (r Records) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
 	rows, err := parking.List(ctx, r.conn, r.source.Config.Source.Name)
-	parked := map[string]bool{}
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	keys := map[[2]string][]string{} // by table and id
 	for _, row := range rows {
 		if row.Run == "" && slices.Contains(states, row.State) {
-			parked[row.Table+"\x00"+row.Key] = true
+			id, _, _ := strings.Cut(row.Key, "@")
+			keys[[2]string{row.Table, id}] = append(keys[[2]string{row.Table, id}], row.Key)
 		}
 	}
+	ids, err := r.readIDs(ctx)
 	return func(table, key string) bool {
-		undated, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
-		return parked[table+"\x00"+key] || parked[table+"\x00"+undated]
-	}, errorpolicy.FromNATS(err)
+		id, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
+		return slices.ContainsFunc(keys[[2]string{table, id}], func(parked string) bool { return parked == id || ids.of(table).MayHaveHad(key, parked) })
+	}, err
 }
 
 // DeletedBefore returns when the youngest row may have been committed that tidegate maintain has deleted, or zero if it deletes none.

@@ -48,6 +48,9 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
 		return nil, err
 	}
+	if err := src.Records(conn).CheckIDs(ctx, sql); err != nil {
+		return nil, err
+	}
 	outboxes, err := checkOutboxes(ctx, src, sql, conn, cp)
 	if err != nil {
 		return nil, err

@@ -97,6 +97,7 @@ func (r *Row) route() error {
 		route, feature = o.Plain, nil
 	}
 	r.Pub.VaryingHeaders = r.Outbox.Table.Headers
+	r.Pub.DerivedSubject = r.Outbox.Table.Kind == event.KindEvent && !route.Open()
 	hasPrevious := feature != nil && feature.Previous != nil
 	err := r.fill(route, feature)
 	if err == nil && (r.Event.PreviousKey != nil || hasPrevious || feature != nil && r.isChange()) {

@@ -142,6 +142,9 @@ func (p *Preparer) SkipStored(r *inflight.Row) bool {
 	}
 	p.key = event.AppendMsgID(p.key[:0], p.source, r.Event.Table.Name, r.Event.Key, r.Event.Run)
 	seq, stored := tail.Has(p.key, r.Pub.Aggregate, r.Pub.Position)
+	if !stored {
+		seq, stored = tail.HasInsert(&r.Event)
+	}
 	if !stored && p.Renumbered != nil {
 		seq, stored = p.Renumbered[CommitRow{r.Pub.Position.Commit, string(p.key)}]
 	}

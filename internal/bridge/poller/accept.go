@@ -52,6 +52,9 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 			if err := json.Unmarshal(m.Data, &n); err != nil {
 				return nil, fmt.Errorf("read key %s of bucket %s: %w", m.Key(), publish.ParkedBucket, err)
 			}
+			if n.Stream != o.StreamName { // the outbox was moved, and its former stream may be deleted
+				continue
+			}
 			end, known := ends[n.Stream]
 			if !known || n.After > end { // a running bridge may have written the record after the end was read
 				if end, err = endOf(ctx, conn, n.Stream, src.Subjects(n.Stream)); err != nil {

@@ -63,7 +63,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 	source, ids := p.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // not freed yet
-			ids[p.msgID(r)], b.newest[r.aggregateName()] = true, nil
+			ids[string(r.Event.ID)], b.newest[r.aggregateName()] = true, nil
 		}
 	}
 	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found
@@ -73,11 +73,12 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
 			}
-			if id, own := m.ID(source); !own || id.Table != b.Table.Name {
+			claimed, own := m.ID(source)
+			if !own || claimed.Table != b.Table.Name {
 				continue
 			}
 			m.Data = nil
-			if id := claimedID(m); ids[id] {
+			if id := event.KeyID(claimed.Key); ids[id] && claimed.Run == "" {
 				found[id] = append(found[id], m)
 			}
 			typ, id, _ := m.Aggregate()
@@ -85,7 +86,7 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 				b.newest[aggregateName{typ, id}] = m
 			}
 		}
-		if err := p.prove(ctx, b.rows, found); err != nil {
+		if err := p.prove(ctx, b.table, b.rows, found); err != nil {
 			return nil, err
 		}
 		for _, r := range b.rows {

@@ -212,6 +212,13 @@ func (p *Poller) checkMappings(ctx context.Context) error {
 		if err := p.agree(ctx, t); err != nil {
 			return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
 		}
+		if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
+			as, err := p.res.Source.Records(p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
+			if err != nil {
+				return err
+			}
+			t.as = as
+		}
 	}
 	return nil
 }

@@ -20,24 +20,29 @@ import (
 // comparisons is the number of messages that are fetched at once, to compare them with rows.
 const comparisons = 16
 
-// claims holds stored messages by the message id of the row that they appear to belong to. The id alone is no proof: an application
+// claims holds stored messages of a table by the id of the row that they appear to belong to. The id alone is no proof: an application
 // can reuse it for another event, and any NATS client can set it.
 type claims map[string][]*publish.Message
 
-func claimedID(m *publish.Message) string {
-	return strings.TrimSuffix(event.OwnMsgID(m.MsgID()), event.LeftMark)
+// claimedKey returns the key (event.AppendKey) in the id of a message.
+func claimedKey(m *publish.Message) string {
+	id, _ := event.ParseMsgID(m.MsgID())
+	return id.Key
 }
 
-func (p *Poller) msgID(r *row) string {
-	return string(event.AppendMsgID(nil, p.res.Config.Source.Name, r.Outbox.Table.Name, r.Event.Key, ""))
+// of returns the messages that have the key of a row, or one that it may have had before created_at was changed.
+func (c claims) of(t *table, r *row) []*publish.Message {
+	return slices.DeleteFunc(slices.Clone(c[string(r.Event.ID)]), func(m *publish.Message) bool {
+		return !t.as.MayHaveHad(string(r.Event.Key), claimedKey(m))
+	})
 }
 
 // prove compares each row with the stored messages that have its id. It sets row.message and row.departure to those with the same
 // content, and row.reused if one differs.
-func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
+func (p *Poller) prove(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
-		if r.Row != nil && !r.finished && r.Unpublishable == nil && len(found[p.msgID(r)]) > 0 {
+		if r.Row != nil && !r.finished && r.Unpublishable == nil && len(found.of(t, r)) > 0 {
 			// A copy, because the publisher may have the row, and the memory may not hold the geometries of all.
 			items = append(items, inflight.Item{Row: &inflight.Row{Event: r.Event, Outbox: r.Outbox, Owner: r}})
 		}
@@ -52,7 +57,7 @@ func (p *Poller) prove(ctx context.Context, rows []*row, found claims) error {
 		for _, it := range items[:n] {
 			p.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
-			all.Go(func() error { return r.compare(ctx, p.res.Conn, &it.Row.Pub.Row, found[p.msgID(r)]) })
+			all.Go(func() error { return r.compare(ctx, p.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
 		}
 		if err := all.Wait(); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -110,18 +115,22 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	found := claims{}
 	for _, r := range b.rows {
 		if m := b.newest[r.aggregateName()]; m != nil && r.message == nil {
-			found[claimedID(m)] = []*publish.Message{m}
+			if id := event.KeyID(claimedKey(m)); !slices.Contains(found[id], m) {
+				found[id] = append(found[id], m)
+			}
 		}
 	}
 	for _, r := range b.rows {
-		delete(found, p.msgID(r))
+		if id := string(r.Event.ID); len(found.of(b.table, r)) == len(found[id]) {
+			delete(found, id)
+		}
 	}
 	if !b.more || len(found) == 0 {
 		return nil, nil
 	}
 	room := p.res.Config.Publish.MaxInFlightBytes / pollers
 	keep := func(r *row) bool {
-		if found[p.msgID(r)] != nil {
+		if len(found.of(b.table, r)) > 0 {
 			later, room = append(later, r), room-r.Memory()
 		}
 		return room > 0
@@ -138,7 +147,7 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if err != nil {
 		return nil, err
 	}
-	return later, p.prove(ctx, later, found)
+	return later, p.prove(ctx, b.table, later, found)
 }
 
 // markOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -26,6 +27,7 @@ type table struct {
 	sql       *outboxsql.Polling
 	indexAt   time.Time // when sql was chosen
 	mapping   string
+	as        missing.PublishedAs // zero until the mapping is agreed
 	agreement
 	floor  floor
 	passed passed

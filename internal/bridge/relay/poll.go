@@ -58,5 +58,9 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.Resources.Source.Records(b.Resources.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	return poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn) // each time, because this instance does not answer other pollers between two sessions
+	// This is asked each time, because this instance does not answer other pollers between two sessions.
+	if err := poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn); err != nil {
+		return err
+	}
+	return b.Resources.Source.Records(b.Resources.Conn).CheckIDs(ctx, sql)
 }

@@ -78,7 +78,6 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 		if err != nil {
 			return nil, err
 		}
-		st.ReadOnly(cp.Subjects[name])
 		if err := streamcheck.New().Add(ctx, st, cp.Fingerprints[name], cp.Streams[name]); err != nil && !errorpolicy.IsNotCovered(err) {
 			return nil, err
 		}
@@ -107,7 +106,7 @@ func (b *Relay) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.
 		return nil
 	}
 	parted := server.Diverged(cp)
-	if parted.Events, err = server.LackedEvents(ctx, cp.Source, cp, streams); err != nil {
+	if parted.Events, err = server.LackedEvents(ctx, cp.Source, streams); err != nil {
 		b.Resources.Log.Warn("cannot list the events that the database does not have", "error", err)
 	}
 	return parted

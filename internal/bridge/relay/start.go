@@ -65,6 +65,9 @@ func (b *Relay) start(ctx context.Context) error {
 		}
 		return err
 	}
+	if err := b.Resources.Source.Records(b.Resources.Conn).CheckIDs(ctx, sql); err != nil {
+		return err
+	}
 	if err := b.Resources.Source.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return err
 	}
@@ -115,6 +118,11 @@ func (b *Relay) start(ctx context.Context) error {
 	streams, err := b.ensureStreams(ctx, cp)
 	if err != nil {
 		return err
+	}
+	for _, o := range b.Resources.Source.Outboxes {
+		if _, err := b.Resources.Source.Records(b.Resources.Conn).RecordIDs(ctx, sql, o); err != nil {
+			return err
+		}
 	}
 	state := format1.State{Source: b.Resources.Source, SQL: sql, NATS: b.Resources.Conn, Checkpoint: cp}
 	if err := state.Upgrade(ctx, b.Resources.Checkpoints, srv); err != nil {

@@ -19,16 +19,13 @@ type Event struct {
 }
 
 // LackedEvents returns the events of a source that the streams hold and the server does not have, in the order of each stream.
-// The result is never nil. cp may be nil.
-func (s *Server) LackedEvents(ctx context.Context, source string, cp *publish.Checkpoint, streams []*publish.Stream) ([]Event, error) {
+// The result is never nil.
+func (s *Server) LackedEvents(ctx context.Context, source string, streams []*publish.Stream) ([]Event, error) {
 	events := []Event{}
 	isLacked := func(p event.Position) bool { return s.Lacks(p) != "" }
 	for _, st := range streams {
 		if st.Name == publish.ParkedStream { // parked rows are not published events
 			continue
-		}
-		if cp != nil {
-			st.ReadOnly(cp.Subjects[st.Name])
 		}
 		state, err := st.Info(ctx)
 		if err != nil {

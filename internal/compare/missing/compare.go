@@ -20,6 +20,7 @@ type TableAndStream struct {
 	Table    outboxsql.Spec
 	Takeover outboxsql.Takeover // its rows are left out, unless the window begins at an id
 	Boundary outboxsql.Boundary // as it is stored; the rows that the slot has not sent are doubtful
+	As       PublishedAs        // as it is stored
 	Stream   *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked, and their positions say nothing about their age.
@@ -208,6 +209,9 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 	for _, s := range c.Sides {
 		opened := &side{TableAndStream: s}
 		err := opened.open(ctx, c.Tx, c.Window)
+		if err == nil {
+			err = opened.openPublishedAs(ctx, c.Now, c.Window)
+		}
 		if err == nil && c.Gap != nil && c.Window.IsOpenEnded() {
 			err = opened.openGap(ctx, c.Tx, c.Gap, c.Window.Doubtful)
 		}

@@ -100,18 +100,16 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 	if err != nil {
 		return nil, err
 	}
-	recent := map[string]bool{} // the keys that a message of format 1 would have
+	recent := map[string]bool{} // the rows' keys without their times
 	for i := 0; r.Recent && i < len(b.keys); i++ {
-		if id := undated(b.keys[i]); id != b.keys[i] {
-			recent[id] = true
-		}
+		recent[undated(b.keys[i])] = true
 	}
 	err = r.Memory.messages.read(bucket, 5, func(n []uint64, key []byte) error {
 		i, seq, flags := int(n[0]), n[1], n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
 		switch {
-		case flags&redelivered != 0, !known && r.Recent && !recent[string(key)]:
+		case flags&redelivered != 0, !known && r.Recent && !recent[undated(string(key))]:
 		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
 		case !known:
 			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
@@ -123,7 +121,7 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 		}
 		return nil
 	})
-	r.joinUndated(b, twice)
+	r.joinFormer(b, twice)
 	return b, err
 }
 

@@ -110,7 +110,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	aggType, aggID, _ := m.Aggregate()
 	stored := storedKey{id.Key, hashID(aggID), m.At}
 	// An old row that was published again does not show that the stream still has the messages of the rows after it.
-	if len(known.firsts) < maxFirsts && (!trimmed || late == "" || late == event.LateInitial) {
+	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && (!trimmed || late == "" || late == event.LateInitial) {
 		known.firsts = append(known.firsts, stored)
 	}
 	if id.Reused {
@@ -139,6 +139,13 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 // begin leaves out the rows that are older than the stream's first message, unless the window has a start of its own. Rows of a gap
 // that were certainly not published are compared all the same.
 func (r *run) begin(ctx context.Context, i int, state publish.State) error {
@@ -146,12 +153,14 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	if r.Window.Bounded() {
 		return nil
 	}
-	// A stream that has never removed a message should have every row, except those that an operator has left out.
+	// A stream that has never removed a message should have every row, except those that an operator has left out, or
+	// that were published to another stream.
+	since := latest(r.Dismissed, s.As.Moved)
 	expected, none := "false", len(r.Memory.sides[i].firsts) == 0
 	if state.First <= 1 && !s.RemovesConsumed() && (!r.Begun || none && !r.Window.Recovery) {
-		if expected = "true"; !r.Dismissed.IsZero() && s.t.CreatedName() != "" {
-			expected = s.t.Ready(">=", r.Dismissed)
-		} else if !r.Dismissed.IsZero() {
+		if expected = "true"; !since.IsZero() && s.t.CreatedName() != "" {
+			expected = s.t.Ready(">=", since)
+		} else if !since.IsZero() {
 			expected = "false"
 		}
 	}
@@ -192,7 +201,7 @@ func (r *run) beginning(ctx context.Context, i int, state publish.State) (condit
 	if s.ordered {
 		for _, m := range r.Memory.sides[i].firsts {
 			orderValues, err := s.readOrderValues(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
-				return m.isOf(string(key), hashID(aggregateID))
+				return m.isOf(string(key), hashID(aggregateID), &s.As)
 			})
 			if errors.Is(err, pgx.ErrNoRows) {
 				continue
@@ -206,5 +215,5 @@ func (r *run) beginning(ctx context.Context, i int, state publish.State) (condit
 	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins
 		return "false", false, nil
 	}
-	return s.t.Ready(">=", state.FirstAt), false, nil
+	return s.t.Ready(">=", latest(state.FirstAt, s.As.Moved)), false, nil
 }

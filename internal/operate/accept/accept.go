@@ -152,7 +152,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	var events []history.Event
 	var parked []*parking.Row
 	if cp == nil || kept != nil {
-		if events, err = srv.LackedEvents(ctx, a.source.Config.Source.Name, cp, open); err != nil {
+		if events, err = srv.LackedEvents(ctx, a.source.Config.Source.Name, open); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 		if parked, err = a.parkedForeign(ctx, srv); err != nil {
@@ -190,13 +190,16 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
 
-// findOwner returns an error if the source is being published from another server, and otherwise the last contest.
+// findOwner returns an error if the source is being published from another server or had other message ids, and otherwise the last contest.
 func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
 	sql, err := slot.ConnectSQL(ctx, a.source.Slot, "setup")
 	if err != nil {
 		return owner.Contest{}, err
 	}
 	defer source.CloseSQL(ctx, sql)
+	if err := a.source.Records(a.conn).CheckIDs(ctx, sql); err != nil {
+		return owner.Contest{}, err
+	}
 	if a.server, err = a.source.ReadServer(ctx, sql); err != nil {
 		return owner.Contest{}, err
 	}

@@ -60,7 +60,6 @@ func (a *Acceptance) checkHeld(ctx context.Context, cp *publish.Checkpoint) erro
 		}
 		st, err := a.openStream(ctx, sc.Name, a.source.Subjects(sc.Name))
 		if err == nil {
-			st.ReadOnly(cp.Subjects[st.Name])
 			check := st.NewVerifier(cp.Fingerprints[st.Name]).Check
 			err = publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, cp.Streams[st.Name]) })
 		}
@@ -85,7 +84,6 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 	if cp == nil {
 		cp = &publish.Checkpoint{}
 	}
-	st.ReadOnly(cp.Subjects[st.Name])
 	watch := st.NewVerifier(cp.Fingerprints[st.Name])
 	err := publish.ConfirmLoss(ctx, nil, func() error {
 		err := watch.Check(ctx, cp.Streams[st.Name])

@@ -152,8 +152,8 @@ func slotChecks() []check {
 			checkStart,
 		},
 		{
-			"owner", "whether the source is being published from another server, or another source has read the slot", "a second environment would take events from production, or publish its own rows there",
-			"[names of its own](environments.md) for each environment",
+			"owner", "whether the source is being published from another server, another source has read the slot, or an outbox was published under another name or id", "a second environment would take events from production, or publish its own rows there",
+			"[names of its own](environments.md) for each environment; or [the former name](running.md#rename-an-outbox-or-replace-its-id)",
 			[]need{sql, server, checkpointRead()},
 			checkOwner,
 		},

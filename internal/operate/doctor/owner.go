@@ -7,9 +7,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
-// checkOwner reports what run would find out about another owner of the source, the slot or the polled rows.
+// checkOwner reports what run would find out about another owner of the source, the slot or the polled rows, or about
+// other message ids that they had.
 func checkOwner(ctx context.Context, f *Facts) []Finding {
 	err := f.bridge.OwnerError(ctx, f.sql, f.nats, f.server)
+	if err == nil {
+		err = f.bridge.Resources.Source.Records(f.nats).CheckIDs(ctx, f.sql)
+	}
 	switch {
 	case errorpolicy.IsCoded(err):
 		return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))

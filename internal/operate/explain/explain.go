@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -64,12 +65,13 @@ type explaining struct {
 	outbox   *source.Outbox
 	out      *Explanation
 	event    event.Event
-	stream   *publish.Stream   // nil if it does not exist
-	state    publish.State     // of the stream
-	marked   bool              // the row is marked as published
-	pending  bool              // by its mark. With a status such as FAILED, a row is neither.
-	excluded bool              // by outboxes[].only
-	dueAt    string            // the time for which it waits, or ""
+	stream   *publish.Stream // nil if it does not exist
+	state    publish.State   // of the stream
+	marked   bool            // the row is marked as published
+	pending  bool            // by its mark. With a status such as FAILED, a row is neither.
+	excluded bool            // by outboxes[].only
+	dueAt    string          // the time for which it waits, or ""
+	as       missing.PublishedAs
 	seen     map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
 }
 

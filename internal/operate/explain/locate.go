@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -20,6 +19,7 @@ import (
 // locate determines where the row is. The stream takes precedence over the parked rows. If neither has the row, locate waits a
 // few seconds for a running bridge that may be about to publish it.
 func (x *explaining) locate(ctx context.Context) error {
+	x.as, _ = x.Source.Records(x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
 	if x.Source.Polls() {
 		defer x.noteDue()
 		return x.locatePolled(ctx)
@@ -106,11 +106,11 @@ func (x *explaining) find(ctx context.Context) (known bool, err error) {
 	return true, nil
 }
 
-// findCopies searches the row's present subject, and then all subjects of the outbox: the feature may have moved, or the
-// configuration changed. Repeated searches only read what was stored since the last one.
+// findCopies searches the row's present subject, and then the whole stream: the feature may have moved, the template may have changed,
+// or the server may map subjects. Repeated searches only read what was stored since the last one.
 func (x *explaining) findCopies(ctx context.Context) error {
-	subjects := []string{x.outbox.Route.Subjects()}
-	if x.out.Message != nil && x.out.Message.Subject != subjects[0] {
+	subjects := []string{">"}
+	if x.out.Message != nil {
 		subjects = append([]string{x.out.Message.Subject}, subjects...)
 	}
 	for _, subject := range subjects {
@@ -158,7 +158,7 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 func (x *explaining) isCopy(m *publish.Message) bool {
 	id, ok := m.ID(x.Source.Config.Source.Name)
 	return ok && id.Table == x.out.Table && event.KeyID(id.Key) == x.out.ID && id.Run == "" && !id.Left &&
-		(x.event.Key == nil || missing.IsOf(m, id.Key, &x.event))
+		(x.event.Key == nil || x.as.IsOf(m, id.Key, &x.event))
 }
 
 // findParked looks for the row in the bucket of parked rows.
@@ -170,7 +170,7 @@ func (x *explaining) findParked(ctx context.Context) error {
 	}
 	undated := string(event.AppendKey(nil, x.event.ID, event.Undated)) // if it was parked without its created_at
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
-		return r.State == parking.Released || x.event.Key != nil && r.Key != string(x.event.Key) && (r.Key != undated || !r.State.Unresolved())
+		return r.State == parking.Released || x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key) && (r.Key != undated || !r.State.Unresolved())
 	})
 	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
 	if errors.Is(err, parking.ErrAmbiguous) {

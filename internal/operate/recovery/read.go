@@ -134,6 +134,8 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 		out.Missing, out.Doubtful, out.Older, out.Extra, out.Pending = c.Missing, c.LeftOut, c.NotExamined, c.Extra, c.Unpublished+c.Parked
 		out.Unsent, out.Unproven, out.Settles = c.Unsent, c.Unproven, found.Settles(i)
 		out.DoneBefore, out.TakenOver = c.DoneBefore, found.TakenOver(i)
+		as := found.PublishedAs(i)
+		out.OtherIDs, out.UnknownIDs = as.OtherIDs, as.Unrecorded && !as.Keys.IsUUID()
 	}
 	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
 		s.Gap = gap.String()

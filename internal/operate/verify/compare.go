@@ -108,6 +108,9 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
+	if err := v.Source.Records(v.conn).CheckIDs(ctx, c.now); err != nil {
+		return nil, err
+	}
 	tx, upto, err := c.beginRead(ctx)
 	if err != nil {
 		return nil, err

@@ -139,6 +139,13 @@ func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 	return c, nil
 }
 
+// PolledFrom returns the server from which a source was last polled, zero if none is recorded, and whether a bridge may still do so.
+func PolledFrom(ctx context.Context, conn *publish.Conn, source string) (server Server, running bool, err error) {
+	var c claim
+	_, err = get(ctx, conn, parking.OwnerKey(source), &c)
+	return c.Server, !c.Stopped && time.Since(c.At) < pollLease, err
+}
+
 // ReadCheckpoint is Conn.ReadCheckpoint, but answers at once if the bucket does not exist.
 func ReadCheckpoint(ctx context.Context, conn *publish.Conn, source string) (*publish.Checkpoint, error) {
 	if _, err := conn.JetStream().Stream(ctx, "KV_"+publish.Bucket); errors.Is(err, jetstream.ErrStreamNotFound) {

@@ -127,6 +127,12 @@ func TakeoverKey(source, table string) string { return answerKey + source + ".ta
 // BoundaryKey returns the key that describes the rows of a table that the slot has not sent.
 func BoundaryKey(source, table string) string { return answerKey + source + ".boundary." + hash(table) }
 
+// IDsKey returns the key that describes how the message ids of a table are made.
+func IDsKey(source, table string) string { return answerKey + source + ".ids." + hash(table) }
+
+// IDsKeys returns the pattern of these keys.
+func IDsKeys(source string) string { return answerKey + source + ".ids.*" }
+
 // GapKey returns the key of the record of a source's open gap.
 func GapKey(source string) string { return answerKey + source + ".gap" }
 

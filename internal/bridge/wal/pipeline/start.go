@@ -65,7 +65,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	}
 	switch s.o.Mode {
 	case ModeResume:
-		err = s.addMissingEvents(ctx, cp, srv, history.Compare(cp, srv))
+		err = s.addMissingEvents(ctx, srv, history.Compare(cp, srv))
 	case ModeReplay:
 		cp, err = s.replayCheckpoint(ctx, cp, srv)
 	default:
@@ -113,7 +113,7 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 			}
 		}
 		if why != "" {
-			return s.addMissingEvents(ctx, cp, srv, &history.DivergedError{Source: cp.Source, W: cp.Position, Why: why})
+			return s.addMissingEvents(ctx, srv, &history.DivergedError{Source: cp.Source, W: cp.Position, Why: why})
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	case !relation.OfSlot():
 		return nil, history.OfAnother(cp, srv.Identity)
 	case relation == history.Diverged:
-		return nil, s.addMissingEvents(ctx, cp, srv, srv.Diverged(cp))
+		return nil, s.addMissingEvents(ctx, srv, srv.Diverged(cp))
 	}
 	next := *cp
 	if srv.Horizon(cp).XID == 0 { // once the WAL has grown, that could not be seen any more
@@ -174,7 +174,7 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 		cp.Streams = cp.InitialFrom
 	}
 	mark := cp.Streams[st.Name]
-	st.ReadOnly(cp.Subjects[st.Name])
+	st.SetWritten(cp.Subjects[st.Name], cp.Newest(st.Name))
 	st.IgnoreOrderUpTo(cp.ForeignUpTo[st.Name])
 	st.SetLostUpTo(cp.Lost[st.Name])
 	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], mark); err != nil {
@@ -197,12 +197,12 @@ func lsn(l decoder.LSN) string { return l.String() }
 
 // addMissingEvents adds to a *history.DivergedError the events that the streams hold and the database lacks. It returns other
 // errors as they are.
-func (s *Session) addMissingEvents(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, err error) error {
+func (s *Session) addMissingEvents(ctx context.Context, srv *history.Server, err error) error {
 	parted := (*history.DivergedError)(nil)
 	if !errors.As(err, &parted) {
 		return err
 	}
-	events, listErr := srv.LackedEvents(ctx, s.Resources.Config.Source.Name, cp, s.o.Streams)
+	events, listErr := srv.LackedEvents(ctx, s.Resources.Config.Source.Name, s.o.Streams)
 	if listErr != nil {
 		s.Log.Warn("cannot list the events that the database does not have", "error", listErr)
 		return err

@@ -11,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Messages of format 1 have no created_at in their key. Ids can be reused, so such a message belongs to the row with its id only if
-// both have the same aggregate, and the row is not younger than the message.
+// A message may have another key than its row has now: format 1 wrote no created_at, and that column can be mapped, unmapped or retyped.
+// Ids can be reused, so such a message belongs to the row with its id only if both have the same aggregate, and the row is old enough.
 
 // zoneSlack is how far a created_at may be ahead of the clock of NATS, because a time without a zone counts as UTC in a key.
 const zoneSlack = 15 * time.Hour
@@ -23,11 +23,20 @@ func undated(key string) string {
 	return id
 }
 
-// createdBy reports whether a key has a created_at that is not after t.
-func createdBy(key string, t time.Time) bool {
+// timeOf returns the created_at in a key.
+func timeOf(key string) (at time.Time, ok bool) {
 	_, text, _ := strings.Cut(key, "@")
 	made, err := strconv.ParseInt(text, 10, 64)
-	return err == nil && made <= t.UnixMicro()
+	if err != nil {
+		return time.Time{}, false
+	}
+	return time.UnixMicro(made).UTC(), true
+}
+
+// createdBy reports whether a key has a created_at that is not after t.
+func createdBy(key string, t time.Time) bool {
+	made, ok := timeOf(key)
+	return ok && !made.After(t)
 }
 
 // storedKey is what identifies the row of a message.
@@ -38,22 +47,23 @@ type storedKey struct {
 }
 
 // isOf reports whether the message belongs to the row with this key and aggregate.
-func (m storedKey) isOf(key string, aggregate uint64) bool {
-	return m.key == key || m.key == undated(key) && m.aggregate == aggregate && createdBy(key, m.at.Add(zoneSlack))
+func (m storedKey) isOf(key string, aggregate uint64, as *PublishedAs) bool {
+	storedUndated := m.key == undated(key) && createdBy(key, m.at.Add(zoneSlack))
+	return m.key == key || m.aggregate == aggregate && (storedUndated || as.MayHaveHad(key, m.key))
 }
 
 // IsOf reports whether m, which has the given key, is the message of an event.
-func IsOf(m *publish.Message, key string, ev *event.Event) bool {
+func (p PublishedAs) IsOf(m *publish.Message, key string, ev *event.Event) bool {
 	_, aggregateID, _ := m.Aggregate()
-	return storedKey{key, hashID(aggregateID), m.At}.isOf(string(ev.Key), hashID(ev.AggregateID))
+	return storedKey{key, hashID(aggregateID), m.At}.isOf(string(ev.Key), hashID(ev.AggregateID), &p)
 }
 
 func hashID[T string | []byte](aggregateID T) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(aggregateID)))
 }
 
-// joinUndated pairs the messages that no row's key has matched with the rows whose messages of format 1 they are.
-func (r *run) joinUndated(b *joined, twice func(side int, f Finding)) {
+// joinFormer pairs the messages that no row's key has matched with the rows that had their keys before.
+func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 	if len(b.extra) == 0 {
 		return
 	}
@@ -64,13 +74,13 @@ func (r *run) joinUndated(b *joined, twice func(side int, f Finding)) {
 	}
 	joins := func(m extra) bool {
 		var first uint64
-		for _, at := range byID[string(r.rowKey(m.side, m.key))] {
+		for _, at := range byID[string(r.rowKey(m.side, undated(m.key)))] {
 			switch p := &b.pairs[at]; {
-			case !m.isOf(b.keys[at], p.aggregateID):
+			case !m.isOf(b.keys[at], p.aggregateID, &r.found.sides[m.side].As):
 			case p.seq == 0:
 				p.seq = m.Seq
 				return true
-			case createdBy(b.keys[at], m.at): // otherwise the row has reused the id within zoneSlack
+			case m.key == undated(m.key) && createdBy(b.keys[at], m.at): // otherwise the row may have reused the id
 				first = p.seq
 			}
 		}

@@ -1,0 +1,89 @@
+package missing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// PublishedAs describes under which message ids, and to which stream, an outbox is published, and which rows are older than that. It is
+// stored as JSON. Table is "" if there is no record.
+type PublishedAs struct {
+	Table  string            `json:"table"`
+	Keys   outboxsql.KeyForm `json:"keys"`
+	Stream string            `json:"stream"`
+	// OtherIDs is set if some rows may have been published under other message ids than they have now.
+	OtherIDs bool `json:"other_ids,omitempty"`
+	// Unrecorded is set by Next if there was no record.
+	Unrecorded bool `json:"-"`
+	// Redated is the highest time in the key of a row whose message may have another time in its key, or none.
+	Redated time.Time `json:"redated,omitzero"`
+	// Moved is when the outbox got another stream, name or id column. The messages of older rows cannot be found.
+	Moved time.Time `json:"moved,omitzero"`
+}
+
+// Next returns what p becomes if the table is published to a stream as it is now.
+func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, stream string) (next PublishedAs, err error) {
+	next = p
+	next.Table, next.Stream, next.Unrecorded = t.Name, stream, p.Table == ""
+	next.Keys, err = t.KeyForm(ctx, conn)
+	if err != nil {
+		return next, err
+	}
+	if next.Unrecorded && p.OtherIDs || !next.Unrecorded && p.Stream != stream {
+		if err := conn.QueryRow(ctx, "SELECT now()").Scan(&next.Moved); err != nil {
+			return next, err
+		}
+	}
+	if next.Unrecorded || next.Keys.SameTime(p.Keys) {
+		return next, nil
+	}
+	if next.Keys.IsDated() {
+		next.Redated, err = newestTime(ctx, conn, t)
+	}
+	next.OtherIDs = p.OtherIDs || p.Keys.IsDated() || !next.Redated.IsZero()
+	return next, err
+}
+
+// newestTime returns the highest time in the keys of a table, zero if none has a time.
+func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.Time, error) {
+	key, err := t.NewestKey(ctx, conn)
+	var refusal *pgconn.PgError
+	if outboxsql.TimedOut(err) || errors.As(err, &refusal) && refusal.Code == "42501" { // a slot needs no privilege on the table
+		return time.Now().Add(zoneSlack), nil
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read the newest created_at of %s: %w", t.Name, err)
+	}
+	at, _ := timeOf(key)
+	return at, nil
+}
+
+// MayHaveHad reports whether the row with a key may have been published under the key former. Ids can be reused, so the caller
+// compares the aggregate or the content too.
+func (p PublishedAs) MayHaveHad(key, former string) bool {
+	if key == former || undated(key) != undated(former) {
+		return key == former
+	}
+	return key == undated(key) || !p.Redated.IsZero() && createdBy(key, p.Redated)
+}
+
+// openPublishedAs adds the changes that no bridge has recorded yet. Only a recovery takes another stream for a move, because tidegate verify
+// may compare the outbox with a mirror.
+func (s *side) openPublishedAs(ctx context.Context, conn *pgx.Conn, w Window) (err error) {
+	stream := s.As.Stream
+	if w.Recovery {
+		stream = s.Stream.Name
+	}
+	s.As, err = s.As.Next(ctx, conn, s.t, stream)
+	return err
+}
+
+// PublishedAs returns how the i-th table is published now.
+func (f *Found) PublishedAs(i int) PublishedAs { return f.sides[i].As }

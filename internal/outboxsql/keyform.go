@@ -1,0 +1,93 @@
+package outboxsql
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+)
+
+// KeyForm describes the columns from which the keys of a table's rows (event.AppendKey) are made. It is stored as JSON.
+type KeyForm struct {
+	Database uint32    `json:"database"` // an OID, like Relation
+	Relation uint32    `json:"relation"`
+	ID       KeyColumn `json:"id"`
+	Time     KeyColumn `json:"time,omitzero"` // zero if keys have no time
+}
+
+// KeyColumn is a column of a KeyForm.
+type KeyColumn struct {
+	Name     string `json:"name"`
+	Number   int16  `json:"number"` // stays when the column is renamed
+	Type     uint32 `json:"type"`
+	Modifier int32  `json:"modifier"` // such as the precision of a timestamp
+}
+
+// KeyForm reads the form that keys have now. It needs no privilege on the table.
+func (t *Table) KeyForm(ctx context.Context, q Querier) (f KeyForm, err error) {
+	read := func(name string) (KeyColumn, error) {
+		const query = "SELECT d.oid, attrelid, attnum, atttypmod FROM pg_database d, pg_attribute WHERE datname = current_database() AND attname = $2 AND attrelid = (" + oidOfName + ")"
+		c := KeyColumn{Name: name, Type: t.typeOf(name)}
+		if err := q.QueryRow(ctx, query, t.Name, name).Scan(&f.Database, &f.Relation, &c.Number, &c.Modifier); err != nil {
+			return c, fmt.Errorf("read column %s of %s: %w", name, t.Name, err)
+		}
+		return c, nil
+	}
+	f.ID, err = read(t.IDName())
+	if err == nil && !f.IsUUID() && t.CreatedName() != "" {
+		f.Time, err = read(t.CreatedName())
+	}
+	return f, err
+}
+
+// IsUUID reports whether the id is a uuid, which is the whole key.
+func (f KeyForm) IsUUID() bool { return f.ID.Type == pgtype.UUIDOID }
+
+// IsDated reports whether keys contain created_at.
+func (f KeyForm) IsDated() bool { return f.Time != KeyColumn{} }
+
+// SameTable reports whether both forms are of one table, under any name.
+func (f KeyForm) SameTable(o KeyForm) bool {
+	return f.Database == o.Database && f.Relation == o.Relation
+}
+
+// MovesID reports whether ids come from another column than before. A column that has taken the former one's name counts as the same,
+// because that is how a large table gets a wider id.
+func (f KeyForm) MovesID(was KeyForm) bool {
+	return f.SameTable(was) && f.ID.Name != was.ID.Name && f.ID.Number != was.ID.Number
+}
+
+// RetypesID reports whether the id's type cannot hold any of the former ids.
+func (f KeyForm) RetypesID(was KeyForm) bool {
+	return f.SameTable(was) && (f.IsUUID() && isInteger(was.ID.Type) || was.IsUUID() && isInteger(f.ID.Type))
+}
+
+// SameTime reports whether the time in a row's key is known to be as before.
+func (f KeyForm) SameTime(was KeyForm) bool {
+	if f.SameTable(was) {
+		was.Time.Name = f.Time.Name
+	} else { // a dump numbers the columns anew
+		was.Time.Number = f.Time.Number
+	}
+	return f.Time == was.Time
+}
+
+// NewestKey returns the key of the row with the highest finite created_at, or "". It may read the whole table, for ten seconds at most:
+// see TimedOut.
+func (t *Table) NewestKey(ctx context.Context, conn *pgx.Conn) (key string, err error) {
+	sql := "SELECT " + t.Key() + t.From() + " WHERE " + t.Created("<", time.Now().AddDate(100, 0, 0)) + " ORDER BY 2 DESC LIMIT 1"
+	err = Reading(ctx, conn, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil {
+			return err
+		}
+		return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			key = string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
+			return nil
+		})
+	})
+	return key, err
+}

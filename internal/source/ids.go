@@ -1,0 +1,177 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// idsPage explains how to give an outbox other message ids on purpose.
+const idsPage = "docs/running.md#rename-an-outbox-or-replace-its-id"
+
+// entries returns the entries of the bucket of parked rows whose keys match a pattern, also deleted ones.
+func (r Records) entries(ctx context.Context, pattern string) (all []*publish.Message, err error) {
+	for after := uint64(0); ; {
+		m, err := r.conn.Next(ctx, pattern, after)
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			return nil, nil
+		}
+		if m == nil {
+			return all, errorpolicy.FromNATS(err)
+		}
+		all, after = append(all, m), m.Seq
+	}
+}
+
+// idRecords holds the id records of a source.
+type idRecords struct {
+	byTable   map[string]missing.PublishedAs
+	revisions map[string]uint64 // by key
+	deleted   bool              // an operator has deleted one, to allow other ids
+}
+
+func (r Records) readIDs(ctx context.Context) (idRecords, error) {
+	all := idRecords{byTable: map[string]missing.PublishedAs{}, revisions: map[string]uint64{}}
+	entries, err := r.entries(ctx, parking.IDsKeys(r.source.Config.Source.Name))
+	for _, m := range entries {
+		all.revisions[m.Key()] = m.Seq
+		var p missing.PublishedAs
+		if exactjson.Unmarshal(m.Data, &p) == nil {
+			all.byTable[p.Table] = p
+		} else {
+			all.deleted = true
+		}
+	}
+	return all, err
+}
+
+// of returns the record of a table, which has no Table if none is stored.
+func (all idRecords) of(table string) missing.PublishedAs {
+	if p, stored := all.byTable[table]; stored {
+		return p
+	}
+	return missing.PublishedAs{OtherIDs: all.deleted}
+}
+
+// StoredIDs returns the id record of an outbox as it is stored.
+func (r Records) StoredIDs(ctx context.Context, o *Outbox) (missing.PublishedAs, error) {
+	all, err := r.readIDs(ctx)
+	return all.of(o.Table.Name), err
+}
+
+// CurrentIDs returns the id record of an outbox as a bridge would store it now.
+func (r Records) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missing.PublishedAs, error) {
+	stored, err := r.StoredIDs(ctx, o)
+	if err != nil {
+		return stored, err
+	}
+	return o.nextIDs(ctx, sql, stored)
+}
+
+func (o *Outbox) nextIDs(ctx context.Context, sql *pgx.Conn, stored missing.PublishedAs) (missing.PublishedAs, error) {
+	t, err := o.Fitting(ctx, sql)
+	if t == nil {
+		return stored, err
+	}
+	return stored.Next(ctx, sql, t, o.StreamName)
+}
+
+// RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs.
+func (r Records) RecordIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missing.PublishedAs, error) {
+	all, err := r.readIDs(ctx)
+	stored := all.of(o.Table.Name)
+	if err != nil {
+		return stored, err
+	}
+	next, err := o.nextIDs(ctx, sql, stored)
+	if err != nil || next == stored {
+		return next, err
+	}
+	data, err := exactjson.Marshal(next)
+	if err != nil {
+		return next, err
+	}
+	key := parking.IDsKey(r.source.Config.Source.Name, o.Table.Name)
+	switch _, err = r.conn.Put(ctx, key, data, all.revisions[key]); {
+	case errors.Is(err, publish.ErrChanged): // by another instance, for the same reason
+	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing
+		r.source.Log.Warn("cannot record how message ids are made; retrying at the next start", "table", o.Table.Name, "error", err)
+	case err != nil:
+		return next, errorpolicy.FromNATS(err)
+	case stored.Table != "" && next.OtherIDs && !next.Keys.SameTime(stored.Keys):
+		r.source.Log.Warn("created_at has changed; older rows may get other message ids if they are published again", "table", o.Table.Name)
+	}
+	return next, nil
+}
+
+// CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
+// renamed, its id was replaced, or a polling source has another name. It changes nothing.
+func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
+	all, err := r.readIDs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, o := range r.source.Outboxes {
+		t, err := o.Fitting(ctx, sql)
+		if t != nil {
+			err = r.checkIDsOf(ctx, sql, t, all)
+		}
+		if t != nil && err == nil && r.source.Polls() {
+			err = r.checkPolledName(ctx, sql, t, o.StreamName)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r Records) checkIDsOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, all idRecords) error {
+	now, err := t.KeyForm(ctx, sql)
+	if err != nil {
+		return err
+	}
+	refuse := func(was missing.PublishedAs, why, fix string) error {
+		return &exitcode.Error{
+			Code: exitcode.Usage, Err: fmt.Errorf("check outbox %s: %s, so its rows would get other message ids", t.Name, why),
+			Hint: fmt.Sprintf("%s. To go on with other ids, follow %s, with: nats kv del %s %s",
+				fix, idsPage, publish.ParkedBucket, parking.IDsKey(r.source.Config.Source.Name, was.Table)),
+		}
+	}
+	switch was, known := all.byTable[t.Name]; {
+	case now.MovesID(was.Keys):
+		return refuse(was, "it was published with the id column "+was.Keys.ID.Name, "set outboxes[].columns.id: "+config.InlineYAML(was.Keys.ID.Name))
+	case now.RetypesID(was.Keys):
+		return refuse(was, "the type of its id has changed between an integer and uuid", "restore the former type and values of column "+now.ID.Name)
+	case known: // after a restore from a dump, it may have the former OID of another outbox
+		return nil
+	}
+	for _, was := range all.byTable {
+		if now.SameTable(was.Keys) {
+			return refuse(was, "it was published as "+was.Table+", and renamed since", r.source.renameBack(was.Table))
+		}
+	}
+	return nil
+}
+
+// renameBack returns the advice for an outbox that had another name.
+func (s *Source) renameBack(former string) string {
+	steps := []string{"give it its former name and schema", "set outboxes[].table: " + config.InlineYAML(former)}
+	if !s.Polls() {
+		steps = append(steps, "start the bridge", "run tidegate parked retry --all if rows were written meanwhile")
+	}
+	return strings.Join(steps, "; ")
+}
