@@ -13,7 +13,8 @@ import (
 
 // judge corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
 func (x *explaining) judge(ctx context.Context) error {
-	if !x.out.InTable || x.out.State == StateExcluded || x.outbox.Replayable() != nil {
+	keepsRows := x.outbox.Replayable() == nil
+	if !x.out.InTable || x.out.State == StateExcluded || !keepsRows {
 		return nil
 	}
 	t, err := x.outbox.Fitting(ctx, x.sql)
