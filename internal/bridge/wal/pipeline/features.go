@@ -5,11 +5,16 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 // ReadTables reads the OIDs of the outboxes, and decides whether this session reads the features' publication: only if the slot
 // has reached an LSN at which that existed. It is called before Run.
 func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
+	if s.receiver.namedAt, err = outboxsql.InsertLSN(ctx, sql); err != nil {
+		return err
+	}
 	if s.receiver.oids, err = s.Resources.Source.TableOIDs(ctx, sql); err != nil {
 		return err
 	}

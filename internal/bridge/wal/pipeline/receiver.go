@@ -23,6 +23,7 @@ import (
 type receiver struct {
 	outboxes      map[string]*source.Outbox
 	oids          map[uint32]*source.Outbox // by table OID when the session began: a renamed table keeps its OID
+	namedAt       decoder.LSN               // at which the tables of oids had their configured names
 	timeline      func(decoder.LSN) uint32
 	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
 	storedBefore  time.Time      // see history.CoveredBefore
@@ -287,6 +288,10 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		counted, known := s.published.Counted[name]
 		b.featuresOnly, b.unknown = known && !counted, !known
 		b.ofTables = !known && len(s.tables) > 0 && (s.published.Others == nil || s.published.Others[name])
+	}
+	// A rename that was undone before the session is no fault. For a partitioned table, the server would go on sending the other name.
+	if b.outbox == nil && s.begin.FinalLSN < s.namedAt {
+		b.outbox = s.oids[rel.OID]
 	}
 	switch {
 	case b.outbox != nil:
