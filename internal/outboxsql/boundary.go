@@ -82,10 +82,19 @@ func (t *Table) NewBoundary(ctx context.Context, q Querier) (Boundary, error) {
 // oidOfName selects the OID of the table $1. A cast to regclass would need a privilege on its schema.
 const oidOfName = "SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = split_part($1, '.', 1) AND c.relname = substr($1, strpos($1, '.') + 1)"
 
+// Applies reports whether a stored boundary describes the table and the settings of now, a result of NewBoundary.
+func (t *Table) Applies(stored, now Boundary) bool {
+	hasBounds := t.HasBound(stored.Withheld) && t.HasBound(stored.Joined) && t.HasBound(stored.Unknown)
+	return stored.Of == now.Of && now.Selection.Within(stored.Selection) && hasBounds
+}
+
+// HasBound reports whether the table still has the column that bounds a set, if one does.
+func (t *Table) HasBound(s RowSet) bool { return s.Column == "" || t.Has(s.Column) }
+
 // Applicable returns a stored boundary if it describes this table with these settings. Otherwise nothing is known about any row.
 func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Boundary, error) {
 	b, err := t.NewBoundary(ctx, q)
-	if err == nil && stored.Of == b.Of && b.Selection.Within(stored.Selection) {
+	if err == nil && t.Applies(stored, b) {
 		return t.withRewrite(ctx, q, stored)
 	}
 	b.Unknown.All = true

@@ -324,3 +324,21 @@ func (p *Polling) Count() string {
 	return "SELECT (SELECT count(*) FROM (SELECT" + all + " LIMIT $1) AS s), (SELECT extract(epoch FROM now() - min(h.created))::float8 FROM " + heads +
 		" WHERE isfinite(h.created))"
 }
+
+// MarkOf returns the mark that a result of Mapping names. It has no Column if there is none.
+func MarkOf(mapping string) PublishedColumn {
+	var m struct {
+		Column  string          `json:"published"`
+		Done    string          `json:"published.done"`
+		Pending json.RawMessage `json:"published.pending"` // one value, or a list
+	}
+	_ = json.Unmarshal([]byte(mapping), &m) // "" names nothing
+	mark := PublishedColumn{Column: m.Column, Done: m.Done}
+	var one string
+	if json.Unmarshal(m.Pending, &one) == nil {
+		mark.Pending = []string{one}
+	} else {
+		_ = json.Unmarshal(m.Pending, &mark.Pending) // it may be absent
+	}
+	return mark
+}

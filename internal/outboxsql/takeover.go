@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -86,7 +87,33 @@ func (t *Table) upTo(k Takeover) string {
 			terms = append(terms, "(t."+t.sortKey(name)+" > "+Literal(k.UpTo[name])+") IS NOT TRUE")
 		}
 	}
+	if len(terms) == 0 && len(k.UpTo) > 0 {
+		return t.upToRenamed(k)
+	}
 	return And(terms...)
+}
+
+// upToRenamed is upTo for a table whose columns were renamed since. Without a bound, every later row would count as another relay's.
+func (t *Table) upToRenamed(k Takeover) string {
+	byNumber, byTime := "true", "true"
+	for _, value := range slices.Sorted(maps.Values(k.UpTo)) { // of two times, the later one stays
+		_, noNumber := strconv.ParseInt(value, 10, 64)
+		date, _, _ := strings.Cut(value, " ")
+		_, noTime := time.Parse(time.DateOnly, date)
+		switch {
+		case noNumber == nil && t.Numbered():
+			byNumber = "(" + Column(t.leading()[0]) + " > " + value + ") IS NOT TRUE"
+		case noTime == nil && isTime(t.typeOf(t.CreatedName())):
+			byTime = "(" + Column(t.CreatedName()) + " > " + Literal(value) + ") IS NOT TRUE"
+		}
+	}
+	switch {
+	case byNumber != "true":
+		return byNumber
+	case byTime == "true" && t.CreatedName() != "":
+		return "(" + t.Created(">", k.At) + ") IS NOT TRUE"
+	}
+	return byTime
 }
 
 // Before returns the condition for the rows that k describes.

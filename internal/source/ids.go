@@ -118,7 +118,7 @@ func (r Records) RecordIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missi
 }
 
 // CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
-// renamed, its id was replaced, or a polling source has another name. It changes nothing.
+// renamed, its id was replaced, or a polling source has another name. So it does if polling would take marked rows for pending ones. It changes nothing.
 func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	all, err := r.readIDs(ctx)
 	if err != nil {
@@ -131,6 +131,9 @@ func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 		}
 		if t != nil && err == nil && r.source.Polls() {
 			err = r.checkPolledName(ctx, sql, t, o.StreamName)
+		}
+		if t != nil && err == nil && r.source.Polls() {
+			err = r.checkPolledMark(ctx, sql, t)
 		}
 		if err != nil {
 			return err
@@ -171,7 +174,7 @@ func (r Records) checkIDsOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Tab
 func (s *Source) renameBack(former string) string {
 	steps := []string{"give it its former name and schema", "set outboxes[].table: " + config.InlineYAML(former)}
 	if !s.Polls() {
-		steps = append(steps, "start the bridge", "run tidegate parked retry --all if rows were written meanwhile")
+		steps = append(steps, "start the bridge", "run tidegate parked retry --all if rows are parked")
 	}
 	return strings.Join(steps, "; ")
 }

@@ -3,10 +3,12 @@ package source
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -95,6 +97,9 @@ func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, key string) 
 // getJSON reads a key of the bucket of parked rows into v. A key that is missing, or cannot be decoded, leaves v as it is.
 func (r Records) getJSON(ctx context.Context, key string, v any) error {
 	m, err := r.conn.Get(ctx, key)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
 	if m != nil {
 		_ = json.Unmarshal(m.Data, v)
 	}

@@ -21,6 +21,9 @@ func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Re
 
 // RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
 func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
+	if stored, err := r.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
+		return errorpolicy.FromNATS(err)
+	}
 	data, err := exactjson.Marshal(outboxsql.Takeover{})
 	if err == nil {
 		_, err = r.conn.Put(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), data, 0)

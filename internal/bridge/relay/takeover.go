@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -47,11 +48,19 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		return err
 	}
 	for _, o := range b.Resources.Source.Outboxes {
+		was, err := records.PolledWith(ctx, o.Table.Name)
+		if err != nil {
+			return err
+		}
 		switch {
+		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
+			if o.Spec().Published.Column != "" {
+				err = records.RecordNoTakeover(ctx, o)
+			}
 		case first && gap != nil && gap.Losses[o.StreamName].Whole && (gap.Why != source.MarksWithoutMessages || !slices.Contains(takeovers, o)): // the marks are our own
 			err = records.RecordNoTakeover(ctx, o)
 		// The record also tells new rows with an unknown status from old ones.
-		case o.TakesOver() || len(o.Spec().Published.Pending) > 0 || slices.Contains(takeovers, o):
+		case o.Spec().Published.Column != "" || slices.Contains(takeovers, o):
 			err = records.RecordTakeover(ctx, o, func() (bool, error) { return records.NeverPolled(ctx) })
 		}
 		if err != nil {

@@ -128,5 +128,9 @@ func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *
 	if err != nil {
 		return err
 	}
-	return keys.DropStored(ctx, st, src.Config.Source.Name, o.Table.Name)
+	as, err := src.Records(conn).StoredIDs(ctx, o)
+	if err != nil {
+		return err
+	}
+	return keys.DropStored(ctx, st, src.Config.Source.Name, o.Table.Name, as)
 }

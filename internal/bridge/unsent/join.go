@@ -125,7 +125,7 @@ func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	if err != nil {
 		return err
 	}
-	if stored.Of == b.Of && b.Selection.Within(stored.Selection) {
+	if t.Applies(stored, b) {
 		return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
 			now.Selection = b.Selection
 			return now
@@ -152,8 +152,11 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	b, unknown, err := s.read(ctx, t, unproven, stored.Of == outboxsql.Identity{})
 	b.Unknown = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
-	if stored.Of == b.Of { // only the settings select more rows now
-		b.Joined, b.Parts = stored.Joined, stored.Parts
+	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
+		b.Parts = stored.Parts
+		if t.HasBound(stored.Joined) {
+			b.Joined = stored.Joined
+		}
 	}
 	return b, err
 }

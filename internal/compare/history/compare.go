@@ -31,11 +31,16 @@ func Compare(cp *publish.Checkpoint, s *Server) error {
 
 // OfAnother returns the error for a checkpoint that belongs to another database or slot.
 func OfAnother(cp *publish.Checkpoint, here publish.Identity) error {
+	hint := "if this is another database, such as a copy of production, set another source.name. " +
+		"If it has replaced the other, as after an upgrade, " + incident.OtherDatabase.Advice()
+	if former := cp.Identity.Slot; cp.Identity.SameDatabase(here) && former != here.Slot {
+		hint = fmt.Sprintf("to go on with the former slot, set slot.name: %[1]s. To replace it, run %[2]s, and then drop slot %[1]s. "+
+			"If this is a second environment, set another source.name", former, incident.Command)
+	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("compare checkpoint of source %q: it belongs to %s, this is %s",
 			cp.Source, cp.Identity, here),
-		Hint: "if this is another database, such as a copy of production, set another source.name. " +
-			"If it has replaced the other, as after an upgrade, " + incident.OtherDatabase.Advice(),
+		Hint: hint,
 	}
 }

@@ -12,7 +12,8 @@ import (
 )
 
 // A message may have another key than its row has now: format 1 wrote no created_at, and that column can be mapped, unmapped or retyped.
-// Ids can be reused, so such a message belongs to the row with its id only if both have the same aggregate, and the row is old enough.
+// Ids can be reused, so such a message belongs to the row with its id only if the row is old enough. Both must also have the same aggregate,
+// unless a record shows that the column was mapped or unmapped.
 
 // zoneSlack is how far a created_at may be ahead of the clock of NATS, because a time without a zone counts as UTC in a key.
 const zoneSlack = 15 * time.Hour
@@ -49,7 +50,9 @@ type storedKey struct {
 // isOf reports whether the message belongs to the row with this key and aggregate.
 func (m storedKey) isOf(key string, aggregate uint64, as *PublishedAs) bool {
 	storedUndated := m.key == undated(key) && createdBy(key, m.at.Add(zoneSlack))
-	return m.key == key || m.aggregate == aggregate && (storedUndated || as.MayHaveHad(key, m.key))
+	// Without created_at, the id alone identifies a row. The mapping of the aggregate may have changed too.
+	mappedSince, unmappedSince := m.key == undated(key) && as.isRedated(key), key == undated(m.key) && as.OtherIDs && !as.Keys.IsDated()
+	return m.key == key || mappedSince || unmappedSince || m.aggregate == aggregate && (storedUndated || as.MayHaveHad(key, m.key))
 }
 
 // IsOf reports whether m, which has the given key, is the message of an event.
@@ -78,7 +81,7 @@ func (r *run) joinFormer(b *joined, twice func(side int, f Finding)) {
 			switch p := &b.pairs[at]; {
 			case !m.isOf(b.keys[at], p.aggregateID, &r.found.sides[m.side].As):
 			case p.seq == 0:
-				p.seq = m.Seq
+				p.take(m.Seq, m.storedKey, m.flags)
 				return true
 			case m.key == undated(m.key) && createdBy(b.keys[at], m.at): // otherwise the row may have reused the id
 				first = p.seq

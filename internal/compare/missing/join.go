@@ -23,6 +23,17 @@ type pair struct {
 	doubt       uint64
 	origin      uint64 // sent, unsent or unproven
 	age         uint64 // of its transaction id, at the snapshot
+	// inOrderAt is when its message was stored, in microseconds, and storedAggregate that message's aggregateID. Both are 0 for one out of turn.
+	inOrderAt       int64
+	storedAggregate uint64
+}
+
+// take makes a message the row's first.
+func (p *pair) take(seq uint64, m storedKey, flags uint64) {
+	p.seq = seq
+	if flags&outOfTurn == 0 {
+		p.inOrderAt, p.storedAggregate = m.at.UnixMicro(), m.aggregate
+	}
 }
 
 // joined is one bucket: a part of the rows, with their messages.
@@ -38,8 +49,8 @@ type joined struct {
 type extra struct {
 	Finding
 	storedKey
-	side        int
-	beforeTable bool // the message is older than the table's oldest row
+	side  int
+	flags uint64
 }
 
 // record is a missing row that is to be written to disk.
@@ -113,11 +124,11 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
 		case !known:
 			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
-			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags&beforeTable != 0})
+			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags})
 		case b.pairs[at].seq != 0:
 			twice(i, Finding{Duplicated, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, b.pairs[at].seq})
 		default:
-			b.pairs[at].seq = seq
+			b.pairs[at].take(seq, storedKey{aggregate: n[3], at: time.UnixMicro(int64(n[4]))}, flags)
 		}
 		return nil
 	})
@@ -148,6 +159,18 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
 		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.rowNumber <= newest[p.aggregate]
+		expired, err := r.mayHaveExpired(&p)
+		if err != nil {
+			return err
+		}
+		if expired && !parked && !superseded {
+			p.doubt = tooOld
+			counts.Rows--
+			counts.Older++
+			r.floor = 0 // a comparison of recent rows could not find the edge
+		} else if p.doubt == nearEdge {
+			p.doubt = noDoubt
+		}
 		switch {
 		case parked || superseded:
 		case p.origin == unsent:
@@ -203,7 +226,7 @@ func (r *run) settleExtra(ctx context.Context, extra []extra) error {
 		for _, f := range extra {
 			switch {
 			case f.Table != s.Table.Name || there[f.key]:
-			case f.beforeTable:
+			case f.flags&beforeTable != 0:
 				r.found.Tables[i].BeforeTable++
 			default:
 				r.found.Tables[i].Extra++

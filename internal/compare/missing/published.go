@@ -71,7 +71,12 @@ func (p PublishedAs) MayHaveHad(key, former string) bool {
 	if key == former || undated(key) != undated(former) {
 		return key == former
 	}
-	return key == undated(key) || !p.Redated.IsZero() && createdBy(key, p.Redated)
+	return key == undated(key) || p.isRedated(key)
+}
+
+// isRedated reports whether the row with a key is from before a recorded change of created_at.
+func (p PublishedAs) isRedated(key string) bool {
+	return !p.Redated.IsZero() && createdBy(key, p.Redated)
 }
 
 // openPublishedAs adds the changes that no bridge has recorded yet. Only a recovery takes another stream for a move, because tidegate verify

@@ -20,6 +20,7 @@ const (
 	unseen                  // committed later: the snapshot may not have the row
 	beforeTable             // its row may have been deleted because it is old
 	reused                  // another event had the same id shortly before
+	outOfTurn               // published again, or after it was parked
 )
 
 const maxFirsts = 1000
@@ -101,6 +102,9 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	if late != "" {
 		known.late++
 	}
+	if late != "" && late != event.LateInitial {
+		flags |= outOfTurn
+	}
 	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
@@ -110,7 +114,7 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	aggType, aggID, _ := m.Aggregate()
 	stored := storedKey{id.Key, hashID(aggID), m.At}
 	// An old row that was published again does not show that the stream still has the messages of the rows after it.
-	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && (!trimmed || late == "" || late == event.LateInitial) {
+	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && (!trimmed || flags&outOfTurn == 0) {
 		known.firsts = append(known.firsts, stored)
 	}
 	if id.Reused {
@@ -156,6 +160,9 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 	// A stream that has never removed a message should have every row, except those that an operator has left out, or
 	// that were published to another stream.
 	since := latest(r.Dismissed, s.As.Moved)
+	if !since.IsZero() { // a created_at that was added later may have given old rows a new time
+		since = latest(since, s.As.Redated.Add(time.Microsecond))
+	}
 	expected, none := "false", len(r.Memory.sides[i].firsts) == 0
 	if state.First <= 1 && !s.RemovesConsumed() && (!r.Begun || none && !r.Window.Recovery) {
 		if expected = "true"; !since.IsZero() && s.t.CreatedName() != "" {
@@ -186,6 +193,9 @@ func (r *run) begin(ctx context.Context, i int, state publish.State) error {
 			recent += " OR " + s.candidate
 		}
 		begun += " AND (" + recent + ")"
+	}
+	if byOrder && !r.Recent {
+		s.openEdge(state, r.Memory.sides[i].firsts[0].at)
 	}
 	s.terms = append(s.terms, "("+begun+" OR "+s.certain+")")
 	return nil

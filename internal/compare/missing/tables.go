@@ -41,7 +41,7 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		rowNumber++
 		r.showProgress(doing, rowNumber, 0)
 		state, at := string(row[0].Data), outboxsql.AddressOf(row[1], row[2])
-		meant := s.identify(&ev, row[5:]) && state == selected
+		meant := s.identify(&ev, row[5:]) && (state == selected || state == early)
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
 				counts.WithoutID++
@@ -75,6 +75,8 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		}
 		if state == doubtful {
 			doubt = inGap
+		} else if state == early && meant {
+			doubt = nearEdge
 		}
 		rank := rowNumber
 		if !s.ordered {
@@ -94,6 +96,7 @@ const (
 	excluded   = "4"
 	doubtful   = "5" // outside the window, but a gap may concern it
 	notDue     = "6"
+	early      = "7" // selected, but it may be at the edge
 )
 
 // Why it is not known whether a row without a message was published.
@@ -101,11 +104,16 @@ const (
 	noDoubt uint64 = iota
 	inGap
 	tooOld
+	nearEdge // until settle has decided
 )
 
 // state returns the expression for the state of a row.
 func (s *side) state() string {
-	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + selected
+	inWindow := selected
+	if s.edge != nil {
+		inWindow = "CASE WHEN " + s.edge.rows + " THEN " + early + " ELSE " + selected + " END"
+	}
+	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + inWindow
 	if s.t.Due != "" {
 		sql += " WHEN " + outboxsql.And(s.t.Unpublished(), "NOT "+s.t.IsDue()) + " THEN " + notDue
 	}

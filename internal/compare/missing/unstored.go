@@ -1,6 +1,7 @@
 package missing
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -53,8 +54,8 @@ func (k *Keys) Count(label string) (n int) {
 	return n
 }
 
-// DropStored removes the rows that have a message in a stream. It stops reading when none is left.
-func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, tableName string) error {
+// DropStored removes the rows that have a message in a stream, also from before created_at was mapped. It stops reading when none is left.
+func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, tableName string, as PublishedAs) error {
 	if len(k.Labels) == 0 {
 		return nil
 	}
@@ -62,12 +63,18 @@ func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, table
 	if err != nil {
 		return err
 	}
+	redated := map[string]string{} // the keys, by what they were without a time
+	for key := range k.Labels {
+		if as.isRedated(key) {
+			redated[undated(key)] = key
+		}
+	}
 	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
 		if err != nil {
 			return err
 		}
 		if id, ok := m.ID(source); ok && id.Table == tableName && !id.Left {
-			if delete(k.Labels, id.Key); len(k.Labels) == 0 {
+			if delete(k.Labels, cmp.Or(redated[id.Key], id.Key)); len(k.Labels) == 0 {
 				break
 			}
 		}

@@ -64,6 +64,7 @@ type side struct {
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.
 	limited bool
+	edge    *edge // nil if every selected row must have a message
 }
 
 // open reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.

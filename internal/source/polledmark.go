@@ -1,0 +1,77 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// PolledWith returns the mark with which a table was last polled. It has no Column if there was none, or if nothing is recorded.
+func (r Records) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
+	var polled struct{ Mapping string }
+	err := r.getJSON(ctx, parking.MappingKey(r.source.Config.Source.Name, table), &polled)
+	return outboxsql.MarkOf(polled.Mapping), err
+}
+
+// checkPolledMark refuses a configuration under which rows are pending that were done when the table was last polled.
+func (r Records) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) error {
+	was, err := r.PolledWith(ctx, t.Name)
+	if err != nil {
+		return err
+	}
+	unchanged := was.Column == t.MarkColumn() && was.Done == t.Published.Done
+	if was.Column == "" || unchanged {
+		return nil
+	}
+	if revives, err := revivesRows(ctx, sql, t, was); !revives {
+		return err
+	}
+	fix := "restore the former outboxes[].published"
+	if t.MarkColumn() == "" && was.Done == "" && len(was.Pending) == 0 {
+		fix = "set outboxes[].published: " + config.InlineYAML(was.Column)
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage,
+		Err:  fmt.Errorf("check outbox %s: rows that column %s marks as done would be published again", t.Name, was.Column),
+		Hint: fmt.Sprintf("%s; or stop all instances, and delete these rows or give them the new mark. To publish them again, stop all instances and run: nats kv del %s %s",
+			fix, publish.ParkedBucket, parking.MappingKey(r.source.Config.Source.Name, t.Name)),
+	}
+}
+
+// revivesRows reports whether a pending row is done by another mark. It returns false if that cannot be read.
+func revivesRows(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark outboxsql.PublishedColumn) (revives bool, err error) {
+	if t.MarkColumn() != "" && !t.Has(t.MarkColumn()) { // the poller reports that
+		return false, nil
+	}
+	spec := t.Spec
+	spec.Published, spec.Marks = mark, false
+	former, err := outboxsql.Open(ctx, sql, spec)
+	if errors.As(err, new(*event.SchemaError)) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if may, err := former.MayRead(ctx, sql); !may || err != nil {
+		return false, err
+	}
+	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil { // only a search that finds nothing takes long
+			return err
+		}
+		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+outboxsql.And(t.Unpublished(), former.Done())+")").Scan(&revives)
+	})
+	if outboxsql.TimedOut(err) {
+		return false, nil
+	}
+	return revives, err
+}
