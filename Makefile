@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -185,7 +185,11 @@ retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegat
 	UPGRADE_FROM=$(CURDIR)/bin/released/70b98081/tidegate $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/2b9f8d18/tidegate $(RETENTION)
 
-RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 $(FLAGS) ./test/retention
+RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 -skip TestRoutine $(FLAGS) ./test/retention
+
+routine: programs ## make everyday changes beside a writer, and check that they cost nothing (SEED=1 SEEDS=1 STEPS=subject,rewrite ONLY=slot-own PROGRAM=path); logs of failures go to bin/routine
+	TMPDIR=$$(scripts/tmpdir.sh) ROUTINE=all SEED=$(SEED) SEEDS=$(SEEDS) STEPS=$(STEPS) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/routine TEST_PROGRAMS=$(CURDIR)/bin/test \
+		go test -count=1 -vet=off -timeout 120m -parallel 8 -v -run 'TestRoutine/$(ONLY)' $(FLAGS) ./test/retention
 
 faults: setup ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-nocgo, test-console, test-gis, test-upgrade, test-versions, incidents, recoveries, examples, verify-large, faults, chaos]
+        target: [test-long, test-nocgo, test-console, test-gis, test-upgrade, test-versions, incidents, recoveries, routine, examples, verify-large, faults, chaos]
     steps:
       - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
         with:

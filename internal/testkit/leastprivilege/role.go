@@ -34,15 +34,25 @@ func New(t testing.TB, pg *testkit.PG, admin string) *Role {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Role{Name: "gate_" + strings.Trim(u.Path, "/"), admin: admin}
+	r := &Role{Name: "gate_" + strings.Trim(u.Path, "/")}
+	r.Follow(t, admin)
+	r.WatchPostgres(t, pg)
+	return r
+}
+
+// Follow points the role at the database of an administrator's URL, as is needed after a rename.
+func (r *Role) Follow(t testing.TB, admin string) {
+	t.Helper()
+	u, err := url.Parse(admin)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if password, has := u.User.Password(); has {
 		u.User = url.UserPassword(r.Name, password)
 	} else {
 		u.User = url.User(r.Name)
 	}
-	r.URL = u.String()
-	r.WatchPostgres(t, pg)
-	return r
+	r.admin, r.URL = admin, u.String()
 }
 
 // WatchPostgres makes the test fail at its end if the cluster refuses the role anything from now on.
