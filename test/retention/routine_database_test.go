@@ -155,8 +155,18 @@ func (r *routine) renameUnprepared() {
 	if r.startOrRefuse(former) {
 		return
 	}
+	retries := strings.Contains(r.lastWords(), "parked retry --all if rows are parked")
 	r.renameOutbox(former)
-	r.startBridge()
+	r.launchBridge()
+	if !retries {
+		return
+	}
+	r.bridge.WaitReady(r, timeout)
+	r.writeEvents(1)
+	r.AwaitConfirmed(r, timeout)
+	if _, list := r.tidegate("parked"); !strings.Contains(list, "No row is parked") {
+		r.tidegate("parked", "retry", "--all")
+	}
 }
 
 // renameByGuide follows docs/running.md.

@@ -65,6 +65,8 @@ type tableBinding struct {
 	outbox   *source.Outbox // nil: not configured
 	binding  *event.Binding
 	drift    error // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
+	// formerName means that relation has a name that the outbox had before the session began.
+	formerName bool
 
 	features     []features.Columns
 	direct       *features.DirectChanges // of this features table
@@ -274,8 +276,12 @@ func (s *receiver) add(r *inflight.Row) {
 
 // bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
 func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
-	if b := s.bindings[rel.OID]; b != nil && b.relation == rel {
-		return b
+	last := s.bindings[rel.OID]
+	same := last != nil && last.relation == rel
+	// The server does not describe a partitioned table again when it gets its name back.
+	undone := same && last.formerName && s.begin.FinalLSN >= s.namedAt
+	if same && !undone {
+		return last
 	}
 	name := rel.Namespace + "." + rel.Name
 	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
@@ -289,8 +295,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.featuresOnly, b.unknown = known && !counted, !known
 		b.ofTables = !known && len(s.tables) > 0 && (s.published.Others == nil || s.published.Others[name])
 	}
-	// A rename that was undone before the session is no fault. For a partitioned table, the server would go on sending the other name.
-	if b.outbox == nil && s.begin.FinalLSN < s.namedAt {
+	if undone {
 		b.outbox = s.oids[rel.OID]
 	}
 	switch {
@@ -300,12 +305,13 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.outbox = s.oids[rel.OID]
 		b.binding, _ = b.outbox.Table.Bind(rel)
 		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
+		b.formerName = s.begin.FinalLSN < s.namedAt
 	case b.featuresOnly || b.ofTables || b.features != nil || s.tables[rel.OID] != nil:
 	case !s.warned[name]:
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
 	}
-	s.warnUnmapped(s.bindings[rel.OID], b)
+	s.warnUnmapped(last, b)
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
 		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
 	}
