@@ -1,7 +1,10 @@
 package publish
 
 import (
+	"errors"
 	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
@@ -48,6 +51,24 @@ func TestSubjectTellsEventsApartOnlyIfRowsChooseIt(t *testing.T) {
 		row.change(r)
 		if same, err := r.Stream.VerifyDuplicate(testContext(t), seq, r); err != nil || same != row.same {
 			t.Errorf("%s: same is %v, %v", name, same, err)
+		}
+	}
+}
+
+func TestADuplicateOfAPurgedMessageIsNotStored(t *testing.T) {
+	for perSubject, want := range map[int64]error{-1: ErrForgotten, 1: nil} { // that limit can have removed it
+		ctx, c := testContext(t), connect(t, startServer(t, nil))
+		stream, err := c.js.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"x.*"}, MaxMsgsPerSubject: perSubject})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, r := ensure(t, c, StreamConfig{Name: "S"}, "x.*"), testRow("a", 1)
+		seq := put(t, c, r)
+		if err := stream.Purge(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if same, err := s.VerifyDuplicate(ctx, seq, r); same != (want == nil) || !errors.Is(err, want) {
+			t.Errorf("with %d messages a subject: %v, %v", perSubject, same, err)
 		}
 	}
 }

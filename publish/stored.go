@@ -122,7 +122,7 @@ var ErrForgotten = errors.New("the stream rejects the row as a duplicate of a me
 // VerifyDuplicate reports whether the message at stream sequence seq is r's own event, after the stream has acknowledged r as a
 // duplicate of it. The id alone proves nothing: applications can use an id again, and other clients can write any id. If the
 // message was removed since, it counts as r's own, because some streams remove consumed or superseded messages within seconds.
-// But if the stream has lost it, or r is known to be missing, the error is ErrForgotten.
+// But if it was lost or purged, or r is known to be missing, the error is ErrForgotten.
 func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same bool, err error) {
 	stored, err := s.get(ctx, seq)
 	switch {
@@ -131,13 +131,30 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 	case stored == nil && (seq <= s.lost || r.Missing):
 		return false, ErrForgotten
 	case stored == nil:
-		return true, nil
+		return s.hasRemovedItself(ctx, seq)
 	case !r.isIn(stored):
 		return false, nil
 	case r.Varies || stored.Subject == r.Outgoing().Subject || s.isRerouted(r, stored):
 		return true, nil
 	}
 	return s.transforms(ctx)
+}
+
+// hasRemovedItself returns ErrForgotten if a message that is younger than the duplicate window can only have been purged. No fingerprint
+// shows that if the stream was empty at the last checkpoint.
+func (s *Stream) hasRemovedItself(ctx context.Context, seq uint64) (bool, error) {
+	info, err := s.conn.streamInfo(ctx, s.Name)
+	if err != nil {
+		return false, err
+	}
+	var limits Fingerprint
+	limits.seen(info)
+	expires := limits.MaxAge > 0 && limits.MaxAge <= s.DuplicateWindow+ageSlack
+	removes := limits.Consumed || limits.Limited || expires
+	if !removes && seq < info.state.First {
+		return false, ErrForgotten
+	}
+	return true, nil
 }
 
 // isRerouted reports whether an edited template or a subject mapping explains why a message with r's content has another subject.
