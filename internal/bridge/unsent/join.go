@@ -149,7 +149,13 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 		}
 	}
 	// With a stored boundary, every pending row becomes unproven, also those of attached partitions.
-	b, unknown, err := s.read(ctx, t, unproven, stored.Of == outboxsql.Identity{})
+	examined := stored.Of != outboxsql.Identity{}
+	if !examined {
+		var attached string
+		attached, examined = s.attachedRows(ctx, t)
+		unproven = outboxsql.Or(unproven, attached)
+	}
+	b, unknown, err := s.read(ctx, t, unproven, !examined)
 	b.Unknown = unknown
 	b.Withheld.IDs = slices.Compact(slices.Sorted(slices.Values(append(b.Withheld.IDs, takeover.Others...))))
 	if stored.Of == b.Of { // only the settings select more rows now, or a column was renamed
