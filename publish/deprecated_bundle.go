@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 )
 
 // pubAck is a stream's acknowledgement. stream may share memory with the reply it was read from.
@@ -563,9 +563,6 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	p.stats.Batches++
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
-		if r != last {
-			prefetch.Message(&rows[i+1].Msg)
-		}
 		m, reply := r.Msg, ""
 		p.headers = append(append(p.headers[:0], m.Headers...), id, event.Header{Name: HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
 		if r == last {
@@ -819,130 +816,96 @@ func (o *orderedoutgoing) buildHeader(headers []event.Header) {
 	}
 }
 
-// A stream with replicas stores a backlog faster in atomic batches, and so does a server that syncs each write to disk. On other servers
-// single messages are faster. A client cannot ask whether a server syncs, so the publisher measures how long the stream takes for a row:
-//
-//   - If single messages were quick lately, the server does not sync. A slow round then means that a machine is busy.
-//   - Otherwise, if they are slow for several rounds, it tries batches.
-//   - It keeps to batches while they are clearly faster, and measures single messages again after a period.
 const (
-	// round is how much of the stream's working time makes one measurement.
-	orderedround = 50 * time.Millisecond
-	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
-	orderedrounds = 4
-	// doubtfulRounds is how many slow rounds are needed if a single message takes less than twice slowRow. A server that has just
-	// started can be that slow without syncing.
-	ordereddoubtfulRounds = 16
-	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
-	orderedslowRow, orderedquickRow = 90 * time.Microsecond, 45 * time.Microsecond
-	// The first period is short, so that an error costs little.
-	orderedfirstPeriod, orderedlongestPeriod = 8 * time.Second, time.Minute
+	// backlog is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
+	orderedbacklog      = 256
+	orderedbacklogLasts = time.Second
 
-	// Only a backlog is measured: so many rows in flight, and so many together with those that wait. Fewer would show the network's latency.
-	orderedbacklogInFlight, orderedbacklog = 24, 256
-	// leastSingles may always be in flight.
-	orderedleastSingles = 256
+	// So many rows are batched before a race. Each race that single messages lose multiplies them.
+	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 4000, 32, 1_000_000
+	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
+	orderedfirstLead, orderedmostLead = 1000, 8000
+	orderedsinglesFor                 = 3 * time.Second
+
+	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
+	orderedleastSingles = 32
+	orderedlongestQueue = 50 * time.Millisecond
 )
 
-// pace chooses between two modes for a stream: single messages, or gathering the rows of all aggregates into atomic batches.
+// pace chooses between single messages, and gathering the rows of all aggregates into atomic batches. Batches are much faster if the server
+// syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
+// against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type orderedpace struct {
-	replicated bool
+	replicated, gathers        bool
+	backlogUntil, singlesUntil time.Time
 
-	gathers bool
-	until   time.Time     // when gathering ends, or before which it does not begin again
-	again   bool          // single messages were slow before the last period too
-	against int           // rounds in a row that speak against the mode
-	single  time.Duration // the best time for a row in the last slow rounds of single messages
-	singles int           // how many single messages the stream stores in a round: a moving average
+	answered, batchAnswered time.Time // of the last acknowledgement
+	owed                    int       // rows of a backlog that are still in flight
 
-	answered time.Time     // of the last acknowledgement
-	owed     int           // rows of a backlog that are still in flight
-	worked   time.Duration // in this round
-	stored   int           // in this round
+	// A server answers several batches at once, so only their sum shows the time for a row.
+	worked            time.Duration
+	batched, patience int           // rows since the last race, and before the next
+	lead              time.Duration // of single messages
+
+	moreSingles int
+	quickest    time.Duration // answer so far
 }
 
 // limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *orderedpace) limits(inFlight int) bool {
-	return inFlight >= max(orderedleastSingles, m.singles)
+func (m *orderedpace) limits(inFlight int) bool { return inFlight >= orderedleastSingles+m.moreSingles }
+
+// choose sets gathers. rows are in flight or waiting.
+func (m *orderedpace) choose(rows int, now time.Time) {
+	if rows >= orderedbacklog {
+		m.backlogUntil = now.Add(orderedbacklogLasts)
+	}
+	m.gathers = now.Before(m.backlogUntil) && !now.Before(m.singlesUntil)
 }
 
 // measure records the acknowledgement of n rows that were sent at a time. inFlight includes them.
 func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
-	took := min(now.Sub(sent), now.Sub(m.answered))
-	m.answered = now
-	if m.gathers && !now.Before(m.until) { // one slow round is then enough to gather again
-		m.gathers, m.against, m.worked, m.stored, m.again = false, orderedrounds-1, 0, 0, true
-		return
+	latency := now.Sub(sent)
+	took := min(latency, now.Sub(m.answered))
+	if m.quickest == 0 || latency < m.quickest {
+		m.quickest = latency
 	}
-	if inFlight >= orderedbacklogInFlight && inFlight+waiting >= orderedbacklog {
-		if m.replicated {
-			m.gathers, m.until = true, now.Add(orderedfirstPeriod)
-			return
-		}
+	if latency > m.quickest+orderedlongestQueue {
+		m.moreSingles = max(0, m.moreSingles-1)
+	} else if !m.gathers && m.limits(2*inFlight) {
+		m.moreSingles++
+	}
+	if inFlight+waiting >= orderedbacklog {
 		m.owed = inFlight
 	}
-	counts := m.owed > 0 && m.gathers == (n > 1)
-	if m.owed = max(0, m.owed-n); !counts {
-		return
+	switch {
+	case m.owed <= 0 || m.replicated:
+	case n > 1:
+		m.timeBatch(n, min(latency, now.Sub(m.batchAnswered)), now)
+	case now.Before(m.singlesUntil):
+		m.race(took, inFlight, now)
 	}
-	// A server answers many messages at once. A round ends before such a group, so that it counts all rows for which it counts the time.
-	if m.worked >= orderedround && took > 0 {
-		m.endRound(m.worked/time.Duration(m.stored), now)
-		if m.worked, m.stored = 0, 0; m.gathers != (n > 1) {
-			return
-		}
-	}
-	m.worked, m.stored = m.worked+took, m.stored+n
+	m.answered, m.owed = now, m.owed-n
+	m.choose(inFlight+waiting, now)
 }
 
-// endRound decides on the mode. each is the time for a row in the round.
-func (m *orderedpace) endRound(each time.Duration, now time.Time) {
-	poor := each >= m.single*3/4
-	if !m.gathers {
-		if each < orderedquickRow {
-			m.until, m.again = now.Add(orderedlongestPeriod), false
-		}
-		if m.against == 0 || each < m.single {
-			m.single = each
-		}
-		m.singles, poor = (3*m.singles+int(orderedround/max(each, 1)))/4, each > orderedslowRow && !now.Before(m.until)
+func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
+	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
+		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
 	}
-	if m.against++; !poor {
-		m.against = 0
-	}
-	needed := orderedrounds
-	if !m.gathers && !m.again && m.single < 2*orderedslowRow {
-		needed = ordereddoubtfulRounds
-	}
-	if m.against >= needed {
-		period := orderedlongestPeriod
-		if !m.gathers && !m.again {
-			period = orderedfirstPeriod
-		}
-		m.gathers, m.against, m.until = !m.gathers, 0, now.Add(period)
+	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
+	if m.gathers && m.batched >= max(orderedleastBatched, m.patience) {
+		m.lead, m.singlesUntil = orderedfirstLead*m.each(), now.Add(orderedsinglesFor)
 	}
 }
 
-// prefetchNext prefetches the message that is sent next. It also prefetches the two children of the heap's root, because one of them is
-// sent after that.
-func (h *orderedqueueHeap) prefetchNext() {
-	for i, q := range h.queues[:min(len(h.queues), 3)] {
-		if i == 0 {
-			prefetch.Message(q.row.Outgoing())
-		} else {
-			prefetch.Value(q.row)
-			prefetch.Value(q.orderedaggregateQueue)
-		}
-	}
-}
+func (m *orderedpace) each() time.Duration { return m.worked / time.Duration(m.batched) }
 
-// prefetchAfter prefetches what the next answers will need, once r is answered. Answers usually come in the order of sending.
-func (p *orderedPublisher) prefetchAfter(r *orderedRow) {
-	if next := r.next; next != nil {
-		prefetch.Value(next.queue)
-		prefetch.Value(next.behind)
-		prefetch.Value(next.next)
-		prefetch.Value(p.tracker.at(next.ord))
+func (m *orderedpace) race(took time.Duration, inFlight int, now time.Time) {
+	m.lead = min(m.lead+m.each()-took, orderedmostLead*m.each())
+	if m.lead+time.Duration(inFlight)*m.each() < 0 { // the others may be answered in the same moment
+		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(orderedpatienceGrows*max(orderedleastBatched, m.patience), orderedmostBatched)
+	} else if m.lead > 2*orderedfirstLead*m.each() {
+		m.patience = 0
 	}
 }
 
@@ -1141,6 +1104,7 @@ func (p *orderedPublisher) Add(r *orderedRow, now time.Time) {
 // enqueue appends a row, which the tracker already has, to the queue of its aggregate.
 func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 	p.waiting++
+	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
 	if q == nil {
@@ -1203,7 +1167,6 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
-	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
@@ -1460,10 +1423,9 @@ type orderedqueueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
 type orderedreadyQueue struct {
 	ord uint64
-	row *orderedRow
 	*orderedaggregateQueue
 }
 
@@ -1491,7 +1453,7 @@ func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q.head, q})
+	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q})
 	h.rows += q.rows
 	h.up(q.index)
 }
@@ -1808,7 +1770,6 @@ func (p *orderedPublisher) pump(now time.Time) {
 		}
 		if q.ready {
 			d.ready.remove(q)
-			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -142,9 +141,6 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 	p.stats.Batches++
 	id := event.Header{Name: publish.HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
-		if r != last {
-			prefetch.Message(&rows[i+1].Msg)
-		}
 		m, reply := r.Msg, ""
 		p.headers = append(append(p.headers[:0], m.Headers...), id, event.Header{Name: publish.HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
 		if r == last {

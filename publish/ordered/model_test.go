@@ -116,7 +116,9 @@ func (m *model) startSession() {
 	m.checkMark(from)
 	m.tail = m.readTail(from.Seq)
 	m.pub.Open(&m.written, m.tail)
-	m.pub.tracker.acksOf(m.stream).pace = pace{gathers: rapid.Bool().Draw(m.t, "gathers"), until: m.now.Add(1000 * time.Hour)}
+	if rapid.Bool().Draw(m.t, "gathers") {
+		m.pub.tracker.acksOf(m.stream).pace = pace{gathers: true, backlogUntil: m.now.Add(1000 * time.Hour)}
+	}
 }
 
 func (m *model) readTail(after uint64) *publish.Tail {

@@ -2,104 +2,95 @@ package ordered
 
 import "time"
 
-// A stream with replicas stores a backlog faster in atomic batches, and so does a server that syncs each write to disk. On other servers
-// single messages are faster. A client cannot ask whether a server syncs, so the publisher measures how long the stream takes for a row:
-//
-//   - If single messages were quick lately, the server does not sync. A slow round then means that a machine is busy.
-//   - Otherwise, if they are slow for several rounds, it tries batches.
-//   - It keeps to batches while they are clearly faster, and measures single messages again after a period.
 const (
-	// round is how much of the stream's working time makes one measurement.
-	round = 50 * time.Millisecond
-	// rounds is how many rounds in a row must speak against a mode, because a process can wait a whole round for a core.
-	rounds = 4
-	// doubtfulRounds is how many slow rounds are needed if a single message takes less than twice slowRow. A server that has just
-	// started can be that slow without syncing.
-	doubtfulRounds = 16
-	// A single message is slow above slowRow. Below quickRow it cannot have had a sync of its own.
-	slowRow, quickRow = 90 * time.Microsecond, 45 * time.Microsecond
-	// The first period is short, so that an error costs little.
-	firstPeriod, longestPeriod = 8 * time.Second, time.Minute
+	// backlog is the number of rows, in flight or waiting, from which a stream is measured. Fewer would show the network's latency.
+	backlog      = 256
+	backlogLasts = time.Second
 
-	// Only a backlog is measured: so many rows in flight, and so many together with those that wait. Fewer would show the network's latency.
-	backlogInFlight, backlog = 24, 256
-	// leastSingles may always be in flight.
-	leastSingles = 256
+	// So many rows are batched before a race. Each race that single messages lose multiplies them.
+	leastBatched, patienceGrows, mostBatched = 4000, 32, 1_000_000
+	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
+	firstLead, mostLead = 1000, 8000
+	singlesFor          = 3 * time.Second
+
+	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
+	leastSingles = 32
+	longestQueue = 50 * time.Millisecond
 )
 
-// pace chooses between two modes for a stream: single messages, or gathering the rows of all aggregates into atomic batches.
+// pace chooses between single messages, and gathering the rows of all aggregates into atomic batches. Batches are much faster if the server
+// syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
+// against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type pace struct {
-	replicated bool
+	replicated, gathers        bool
+	backlogUntil, singlesUntil time.Time
 
-	gathers bool
-	until   time.Time     // when gathering ends, or before which it does not begin again
-	again   bool          // single messages were slow before the last period too
-	against int           // rounds in a row that speak against the mode
-	single  time.Duration // the best time for a row in the last slow rounds of single messages
-	singles int           // how many single messages the stream stores in a round: a moving average
+	answered, batchAnswered time.Time // of the last acknowledgement
+	owed                    int       // rows of a backlog that are still in flight
 
-	answered time.Time     // of the last acknowledgement
-	owed     int           // rows of a backlog that are still in flight
-	worked   time.Duration // in this round
-	stored   int           // in this round
+	// A server answers several batches at once, so only their sum shows the time for a row.
+	worked            time.Duration
+	batched, patience int           // rows since the last race, and before the next
+	lead              time.Duration // of single messages
+
+	moreSingles int
+	quickest    time.Duration // answer so far
 }
 
 // limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *pace) limits(inFlight int) bool { return inFlight >= max(leastSingles, m.singles) }
+func (m *pace) limits(inFlight int) bool { return inFlight >= leastSingles+m.moreSingles }
+
+// choose sets gathers. rows are in flight or waiting.
+func (m *pace) choose(rows int, now time.Time) {
+	if rows >= backlog {
+		m.backlogUntil = now.Add(backlogLasts)
+	}
+	m.gathers = now.Before(m.backlogUntil) && !now.Before(m.singlesUntil)
+}
 
 // measure records the acknowledgement of n rows that were sent at a time. inFlight includes them.
 func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Time) {
-	took := min(now.Sub(sent), now.Sub(m.answered))
-	m.answered = now
-	if m.gathers && !now.Before(m.until) { // one slow round is then enough to gather again
-		m.gathers, m.against, m.worked, m.stored, m.again = false, rounds-1, 0, 0, true
-		return
+	latency := now.Sub(sent)
+	took := min(latency, now.Sub(m.answered))
+	if m.quickest == 0 || latency < m.quickest {
+		m.quickest = latency
 	}
-	if inFlight >= backlogInFlight && inFlight+waiting >= backlog {
-		if m.replicated {
-			m.gathers, m.until = true, now.Add(firstPeriod)
-			return
-		}
+	if latency > m.quickest+longestQueue {
+		m.moreSingles = max(0, m.moreSingles-1)
+	} else if !m.gathers && m.limits(2*inFlight) {
+		m.moreSingles++
+	}
+	if inFlight+waiting >= backlog {
 		m.owed = inFlight
 	}
-	counts := m.owed > 0 && m.gathers == (n > 1)
-	if m.owed = max(0, m.owed-n); !counts {
-		return
+	switch {
+	case m.owed <= 0 || m.replicated:
+	case n > 1:
+		m.timeBatch(n, min(latency, now.Sub(m.batchAnswered)), now)
+	case now.Before(m.singlesUntil):
+		m.race(took, inFlight, now)
 	}
-	// A server answers many messages at once. A round ends before such a group, so that it counts all rows for which it counts the time.
-	if m.worked >= round && took > 0 {
-		m.endRound(m.worked/time.Duration(m.stored), now)
-		if m.worked, m.stored = 0, 0; m.gathers != (n > 1) {
-			return
-		}
-	}
-	m.worked, m.stored = m.worked+took, m.stored+n
+	m.answered, m.owed = now, m.owed-n
+	m.choose(inFlight+waiting, now)
 }
 
-// endRound decides on the mode. each is the time for a row in the round.
-func (m *pace) endRound(each time.Duration, now time.Time) {
-	poor := each >= m.single*3/4
-	if !m.gathers {
-		if each < quickRow {
-			m.until, m.again = now.Add(longestPeriod), false
-		}
-		if m.against == 0 || each < m.single {
-			m.single = each
-		}
-		m.singles, poor = (3*m.singles+int(round/max(each, 1)))/4, each > slowRow && !now.Before(m.until)
+func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
+	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
+		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
 	}
-	if m.against++; !poor {
-		m.against = 0
+	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
+	if m.gathers && m.batched >= max(leastBatched, m.patience) {
+		m.lead, m.singlesUntil = firstLead*m.each(), now.Add(singlesFor)
 	}
-	needed := rounds
-	if !m.gathers && !m.again && m.single < 2*slowRow {
-		needed = doubtfulRounds
-	}
-	if m.against >= needed {
-		period := longestPeriod
-		if !m.gathers && !m.again {
-			period = firstPeriod
-		}
-		m.gathers, m.against, m.until = !m.gathers, 0, now.Add(period)
+}
+
+func (m *pace) each() time.Duration { return m.worked / time.Duration(m.batched) }
+
+func (m *pace) race(took time.Duration, inFlight int, now time.Time) {
+	m.lead = min(m.lead+m.each()-took, mostLead*m.each())
+	if m.lead+time.Duration(inFlight)*m.each() < 0 { // the others may be answered in the same moment
+		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(patienceGrows*max(leastBatched, m.patience), mostBatched)
+	} else if m.lead > 2*firstLead*m.each() {
+		m.patience = 0
 	}
 }

@@ -2,6 +2,7 @@ package ordered
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 type pacedServer struct {
 	*batchPublisher
 	single, batched  time.Duration // for each row
+	sync             time.Duration // each single message takes one, and each batch three
+	noise            *rand.Rand    // unless nil, times vary by half, and the server is sometimes held up
 	added, inBatches int
 	last             map[string]int // by aggregate
 	aggregateOf      map[string]string
@@ -37,13 +40,7 @@ func (s *pacedServer) drain(rows, aggregates int) float64 {
 		if err := s.Tick(s.now); err != nil || len(s.sent) == 0 {
 			s.t.Fatalf("nothing is sent while %d rows wait: %v", s.Waiting(), err)
 		}
-		for _, m := range s.sent {
-			if m.Reply != "" {
-				s.now = s.now.Add(s.single)
-			} else {
-				s.now, s.inBatches = s.now.Add(s.batched), s.inBatches+1
-			}
-		}
+		s.now = s.now.Add(s.work())
 		for _, id := range s.ackAll() {
 			if a := s.aggregateOf[id]; number[id] <= s.last[a] {
 				s.t.Fatalf("row %d of %s follows row %d", number[id], a, s.last[a])
@@ -57,23 +54,44 @@ func (s *pacedServer) drain(rows, aggregates int) float64 {
 	return float64(s.inBatches-before) / float64(rows)
 }
 
-func TestRowsAreBatchedWhereThatIsFaster(t *testing.T) {
-	const µs = time.Microsecond
-	for name, c := range map[string]struct {
-		single, batched time.Duration
-		batches         bool
-	}{
-		"sync":         {220 * µs, 30 * µs, true},
-		"slow sync":    {4000 * µs, 35 * µs, true},
-		"no sync":      {15 * µs, 30 * µs, false},
-		"busy machine": {60 * µs, 100 * µs, false},
-		"large rows":   {200 * µs, 400 * µs, false},
-	} {
-		for _, aggregates := range []int{100, 10000} {
-			t.Run(fmt.Sprint(name, "/", aggregates), func(t *testing.T) {
-				share := newPacedServer(t, c.single, c.batched).drain(100_000, aggregates)
-				if c.batches && share < 0.95 || !c.batches && share > 0.25 {
-					t.Errorf("%.2f of the rows came in batches", share)
+// work returns the time for the messages that were sent.
+func (s *pacedServer) work() (took time.Duration) {
+	staged := false
+	for _, m := range s.sent {
+		switch {
+		case m.Reply == "":
+			took, s.inBatches = took+s.batched, s.inBatches+1
+		case staged:
+			took += s.batched + 3*s.sync
+		default:
+			took += s.single + s.sync
+		}
+		staged = m.Reply == ""
+	}
+	if s.noise == nil {
+		return took
+	}
+	if s.noise.Float64() < 2*took.Seconds() {
+		took += 40 * time.Millisecond
+	}
+	return time.Duration(float64(took) * (0.5 + s.noise.Float64()))
+}
+
+func TestABacklogTakesAboutTheTimeOfTheFasterWay(t *testing.T) {
+	const µs, rows = time.Microsecond, 60_000
+	for _, sync := range []time.Duration{0, 20 * µs, 50 * µs, 130 * µs, 1000 * µs, 10_000 * µs} {
+		for seed, slowness := range []time.Duration{1, 1, 4} { // of the processor
+			aggregates := []int{10_000, 100, 10_000}[seed]
+			t.Run(fmt.Sprint(sync, "/", seed), func(t *testing.T) {
+				s := newPacedServer(t, 13*µs*slowness, 20*µs*slowness)
+				if s.sync = sync; seed > 0 {
+					s.noise = rand.New(rand.NewPCG(uint64(seed), uint64(sync)))
+				}
+				began, best := s.now, rows*min(s.single+sync, s.batched+3*sync/maxBatch)
+				best += 2 * leastSingles * sync // before the backlog shows, and in one race
+				share := s.drain(rows, aggregates)
+				if took := s.now.Sub(began); took > best*4/3 {
+					t.Errorf("it took %v instead of %v, with %.2f of the rows in batches", took, best, share)
 				}
 			})
 		}
@@ -91,44 +109,17 @@ func TestABacklogForReplicasIsBatched(t *testing.T) {
 	}
 }
 
-// On a busy machine, a server that does not sync is as slow as one that does, for a fifth of a second and more.
-func TestABusySpellBeginsNoBatches(t *testing.T) {
-	s := newPacedServer(t, 25*time.Microsecond, 35*time.Microsecond)
-	s.drain(10_000, 10_000)
-	s.single = 200 * time.Microsecond
-	if share := s.drain(20_000, 10_000); share != 0 {
-		t.Errorf("%.2f of the rows came in batches", share)
-	}
-	s.now = s.now.Add(longestPeriod) // the stream may have moved to a server that syncs
-	if share := s.drain(100_000, 10_000); share < 0.9 {
-		t.Errorf("%.2f of the rows came in batches", share)
-	}
-}
-
-// A server that has just started is slow for a while, before any quick round.
-func TestASlowStartBeginsNoBatches(t *testing.T) {
-	s := newPacedServer(t, 120*time.Microsecond, 35*time.Microsecond)
-	first := s.drain(5_000, 10_000)
-	s.single = 25 * time.Microsecond
-	if then := s.drain(20_000, 10_000); first != 0 || then != 0 {
-		t.Errorf("%.2f of the first rows came in batches, and %.2f of the others", first, then)
-	}
-}
-
-func TestAServerWithFastSyncsGetsBatchesToo(t *testing.T) {
-	s := newPacedServer(t, 110*time.Microsecond, 30*time.Microsecond)
+func TestBatchesFollowTheSettingOfTheServer(t *testing.T) {
+	s := newPacedServer(t, 15*time.Microsecond, 30*time.Microsecond)
 	s.drain(20_000, 10_000)
-	if share := s.drain(10_000, 10_000); share < 0.9 {
-		t.Errorf("%.2f of the rows came in batches", share)
+	s.sync = 200 * time.Microsecond
+	if share := s.drain(50_000, 10_000); share < 0.8 {
+		t.Errorf("with syncs, %.2f of the rows came in batches", share)
 	}
-}
-
-func TestBatchesEndWhenTheStreamStopsSyncing(t *testing.T) {
-	s := newPacedServer(t, 220*time.Microsecond, 30*time.Microsecond)
-	s.drain(20_000, 10_000)
-	s.single, s.now = 15*time.Microsecond, s.now.Add(longestPeriod)
+	s.sync = 0
+	s.drain(100_000, 10_000)
 	if share := s.drain(50_000, 10_000); share > 0.1 {
-		t.Errorf("%.2f of the rows came in batches", share)
+		t.Errorf("without syncs, %.2f of the rows came in batches", share)
 	}
 }
 

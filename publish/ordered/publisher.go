@@ -111,6 +111,7 @@ func (p *Publisher) Add(r *Row, now time.Time) {
 // enqueue appends a row, which the tracker already has, to the queue of its aggregate.
 func (p *Publisher) enqueue(r *Row, now time.Time) {
 	p.waiting++
+	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
 	if q == nil {
@@ -173,7 +174,6 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
-	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &publish.ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}

@@ -9,10 +9,9 @@ type queueHeap struct {
 	bulk   int // queues whose first row is Bulk
 }
 
-// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
+// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
 type readyQueue struct {
 	ord uint64
-	row *Row
 	*aggregateQueue
 }
 
@@ -40,7 +39,7 @@ func (h *queueHeap) push(q *aggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, readyQueue{q.head.rank(), q.head, q})
+	h.queues = append(h.queues, readyQueue{q.head.rank(), q})
 	h.rows += q.rows
 	h.up(q.index)
 }

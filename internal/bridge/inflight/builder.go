@@ -44,8 +44,7 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 			return err
 		}
 	}
-	for i, r := range rows {
-		prefetchBuffers(rows[i:])
+	for _, r := range rows {
 		if r.Unpublishable == nil && r.needsGeo() {
 			r.Unpublishable = r.geo.lookup.Unreadable
 		}

@@ -89,8 +89,7 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
-	for i, it := range items {
-		inflight.PrefetchEvents(items[i:])
+	for _, it := range items {
 		if r := it.Row; r != nil && r.Outbox != nil {
 			p.Identify(r)
 			p.SkipStored(r)

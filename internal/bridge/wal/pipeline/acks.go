@@ -20,28 +20,24 @@ const ackBatch = 1024
 
 // handleAcks processes m and the acknowledgements that have arrived after it, up to ackBatch of them.
 func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
-	defer func() { s.finishAcked(now) }()
 	for more := ackBatch; ; more-- {
 		rows, err := s.Publisher.Ack(m, now)
 		if err != nil {
 			if len(rows) == 0 {
 				return errorpolicy.FromNATS(err)
 			}
-			s.finishAcked(now)
 			if err := s.refused(rows[0], errorpolicy.FromNATS(err), now); err != nil {
 				return err
 			}
 			rows = nil
 		}
-		s.acked = append(s.acked, rows...)
-		if len(rows) == 1 && rows[0].OutOfOrder { // late rows and writes to the bucket: the parker must react before the next answer
-			s.finishAcked(now)
+		for _, r := range rows {
+			s.stored(r, now)
 		}
 		if more == 0 {
 			return nil
 		}
 		if more%32 == 0 {
-			s.finishAcked(now)
 			now = time.Now() // the publisher measures how long messages wait
 		}
 		select {
@@ -50,16 +46,6 @@ func (s *Session) handleAcks(m *nats.Msg, now time.Time) error {
 			return nil
 		}
 	}
-}
-
-// finishAcked handles the rows in s.acked. They are collected so that they can be prefetched.
-func (s *Session) finishAcked(now time.Time) {
-	for i, r := range s.acked {
-		inflight.PrefetchStored(s.acked[i:])
-		s.stored(r, now)
-	}
-	clear(s.acked)
-	s.acked = s.acked[:0]
 }
 
 // stored handles a row that a stream, or the bucket of parked rows, has stored.

@@ -91,7 +91,6 @@ type Session struct {
 	duplicateSince, duplicateUntil time.Time
 	drops                          uint64 // disconnections of NATS that the loop has handled
 	results                        chan result
-	acked                          []*ordered.Row // stored rows that finishAcked has not handled yet
 	spare                          []inflight.Item
 
 	barriers    map[*source.Outbox]*barrier

@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 )
 
 // batch is the content of a window on its way through the pipeline. It passes from its job to the receiver, to the loop, and back.
@@ -28,13 +27,7 @@ func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 	j := b.job
 	held, sent := j.window.take()
 	b.takenAt, b.marker = time.Now(), len(held) == 1 && held[0].Action.IsMarker()
-	for i, c := range held {
-		if i+2 < len(held) {
-			prefetch.Slice(held[i+2].New)
-			for _, v := range held[i+1].New {
-				prefetch.Slice(v.Data)
-			}
-		}
+	for _, c := range held {
 		r := j.session.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
 		if !j.stored[string(r.Event.Key)] {
 			r.Owner, r.Pub.Bulk = b, !b.marker
