@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 
 	"github.com/jackc/pgx/v5"
@@ -21,7 +22,7 @@ import (
 const (
 	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows grow while they
 	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
-	firstChunkRows, steadyRows, chunkRows = 16, 512, 1536
+	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
 	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
 	chunkTime                             = 200 * time.Millisecond
 
@@ -46,6 +47,7 @@ type job struct {
 	limit   int             // rows of the next chunk
 	endTurn func()          // of the chunk that is not published yet
 	flying  []*batch
+	passed  decoder.LSN // a flushedLSN from after the present chunk was read, or 0
 
 	problem  string        // as the checkpoint has it
 	waited   time.Duration // since the last progress
@@ -65,6 +67,7 @@ func (j *job) run(ctx context.Context, run *changes.Run) {
 			break
 		}
 		j.window.reset()
+		j.passed = 0
 		if ctx.Err() != nil || j.report(ctx, "failed, and is tried again: "+err.Error()) != nil || retry.Sleep(ctx, delay) != nil {
 			return
 		}
@@ -257,6 +260,15 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows
 	}
 	lags := oldest != nil
+	if run.Upto != nil { // a chunk follows, so the round trips to both servers overlap
+		var asking sync.WaitGroup
+		defer asking.Wait()
+		asking.Go(func() {
+			if at, err := j.flushedLSN(ctx); err == nil { // else publish tries again
+				j.passed = at
+			}
+		})
+	}
 	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
 		if from = j.session.Publisher.Highest(j.outbox.Stream).Seq; !lags {
 			next.From = from
@@ -286,14 +298,23 @@ func (j *job) awaitStored(ctx context.Context) error {
 	return nil
 }
 
-func (j *job) publish(ctx context.Context) (bool, error) {
-	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn}
-	err := j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		if b.at, err = outboxsql.InsertLSN(ctx, conn); err != nil {
+// flushedLSN returns an LSN after every transaction that is visible now, and lets the stream reach it.
+func (j *job) flushedLSN(ctx context.Context) (at decoder.LSN, err error) {
+	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if at, err = outboxsql.InsertLSN(ctx, conn); err != nil {
 			return err
 		}
-		return outboxsql.FlushWAL(ctx, conn, b.at)
+		return outboxsql.FlushWAL(ctx, conn, at)
 	})
+	return at, err
+}
+
+func (j *job) publish(ctx context.Context) (_ bool, err error) {
+	b := &batch{job: j, taken: make(chan bool, 1), done: make(chan struct{}), endTurn: j.endTurn, at: j.passed}
+	if b.at == 0 {
+		b.at, err = j.flushedLSN(ctx)
+	}
+	j.passed = 0
 	if err != nil {
 		return false, err
 	}
