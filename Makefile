@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -220,27 +220,32 @@ cover: setup $(PROMTOOL) ## show the coverage of each package; fail if the core 
 fuzz: setup ## run every fuzz target (FUZZTIME=30s each)
 	scripts/fuzz.sh
 
-# 0.3.0 takes turns with today's build.
-BESIDE := -released bin/released/70b98081 -rows 100000 -rounds $(or $(ROUNDS),7)
+# 0.3.0 and 0.4.0 take turns with today's build.
+RIVALS := bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate
+BESIDE := -released bin/released/70b98081 -also 2b9f8d18=bin/released/2b9f8d18/tidegate -rows 100000 -rounds $(or $(ROUNDS),7)
 
-bench: bench-durable ## compare the speed with 0.3.0, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=7)
+bench: bench-durable ## compare the speed with two releases, a raw publish and pg_recvlogical, with and without syncs (ROUNDS=7)
 	bench/run $(BESIDE) -shapes S,B,G -polling=false
 
-bench-durable: setup build bin/released/70b98081/tidegate ## measure with fsync and sync_interval: always, on one nats-server and on three
-	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,70b98081
-	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate polling,70b98081 polling'
-	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,70b98081
+bench-durable: setup build $(RIVALS) ## measure with fsync and sync_interval: always, on one nats-server and on three
+	bench/run $(BESIDE) -shapes B -sync -limit 5s -vary aggregates=1,100,10000 -only tidegate,70b98081,2b9f8d18
+	bench/run $(BESIDE) -shapes B -sync -rows 20000 -only 'tidegate,70b98081,2b9f8d18,tidegate polling,70b98081 polling,2b9f8d18 polling'
+	bench/run $(BESIDE) -shapes B -sync -cluster -limit 5s -vary aggregates=100,10000 -only tidegate,70b98081,2b9f8d18
 
-bench-cluster: setup build bin/released/70b98081/tidegate ## measure with 3 replicas, on servers a millisecond apart
-	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,70b98081,raw publish'
+bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a millisecond apart
+	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,70b98081,2b9f8d18,raw publish'
+
+bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
+	bench/run -cost -rows 200000 -duration 60s -released bin/released/2b9f8d18
 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
 		-vary payload=100,316,5000,50000,500000 -vary tables=1,10,50
 
-bench-tables: setup build bin/released/70b98081/tidegate ## measure published tables: their changes, the cost to a writer, and a copy
+bench-tables: setup build $(RIVALS) ## measure published tables: their changes, the cost to a writer, and a copy
 	bench/run -changes -rows 100000
 	bench/run $(BESIDE) -copy
+	bench/run $(BESIDE) -copy -distance 2ms
 
 bench-stages: setup build bin/released/70b98081/tidegate bin/released/70b98081/bench-consumer ## measure slot, polling and inbox beside 0.3.0 (ONLY='inbox effect')
 	go build -o bin/drain ./bench/drain

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -80,10 +81,14 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 	if e.bin, err = pgcluster.FindBinaries(); err != nil {
 		return err
 	}
-	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: map[string]string{
+	conf := map[string]string{
 		"autovacuum": "off", "checkpoint_timeout": "1d", "max_wal_size": "64GB", "shared_buffers": "256MB", "fsync": strconv.FormatBool(o.sync),
 		"synchronous_commit": "off", "track_activity_query_size": "16384", "track_commit_timestamp": strconv.FormatBool(o.inbox || o.effect),
-	}})
+	}
+	if o.cost {
+		maps.Copy(conf, map[string]string{"shared_preload_libraries": "pg_stat_statements", "max_replication_slots": "40", "max_wal_senders": "40", "max_connections": "200"})
+	}
+	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: conf})
 	if err != nil {
 		return err
 	}

@@ -36,6 +36,9 @@ func run(args []string, in io.Reader, out, log io.Writer) error {
 	if o.latency {
 		return measureLatency(ctx, o, say, out)
 	}
+	if o.cost {
+		return measureCost(ctx, o, out)
+	}
 	if o.inbox || o.effect {
 		return measureConsumers(ctx, o, out)
 	}

@@ -32,6 +32,7 @@ type options struct {
 	latency  bool // measure the time from commit to consumer instead
 	changes  bool // measure published tables instead
 	copy     bool // measure the copy of a table instead
+	cost     bool // count statements and blocks instead
 	inbox    bool // measure consumers instead
 	effect   bool // measure the time from commit to the consumer's effect instead
 
@@ -196,7 +197,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.Func("rates", "`n,n...`: commits a second of -latency (default 200,2000)", o.parseRates)
 	flags.BoolVar(&o.inbox, "inbox", false, "measure instead how fast consumers apply a backlog to a distant database")
 	flags.BoolVar(&o.effect, "effect", false, "measure instead the rate and the time from commit to the consumer's effect")
-	flags.DurationVar(&o.duration, "duration", 5*time.Second, "the measured time of a turn of -latency, -inbox and -effect")
+	flags.DurationVar(&o.duration, "duration", 5*time.Second, "the measured time of a turn of -cost, -latency, -inbox and -effect")
 	flags.StringVar(&o.consumer, "consumer", "", "the program bench/consumer (default: built from this module)")
 	flags.StringVar(&o.released, "released", "", "`folder` with tidegate and bench-consumer of a release, which take turns under the folder's name")
 	flags.Func("only", "`name,name...`: the contenders that drain the backlog (default: all)", func(s string) error {
@@ -205,6 +206,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	})
 	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, and the cost to a writer")
 	flags.BoolVar(&o.copy, "copy", false, "measure instead the copy of a table beside outbox events, and the same rows from the slot")
+	flags.BoolVar(&o.cost, "cost", false, "count instead the statements and blocks of bridges beside -rows published rows, and ten times as many")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)
