@@ -45,6 +45,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 		facts.Add("level", "%s", strings.ToUpper(string(st.Level)))
 	}
 	addBacklog(&facts, f)
+	if b := f.Backlog; b != nil && b.SlowedBy != "" {
+		facts.Add("slowed by", "%s", screen.Printable(b.SlowedBy))
+	}
 	if f.Slot != nil {
 		addSlot(&facts, f.Slot, findings)
 	}

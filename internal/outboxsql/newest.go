@@ -27,14 +27,23 @@ func (t *Table) IndexedColumn(ctx context.Context, q Querier, from string) (colu
 
 // Activity is what the server's statistics and catalog say about a table with its partitions.
 type Activity struct {
-	Bytes   int64
-	Updates int64 // rows, since the statistics were reset
+	Bytes       int64
+	Updates     int64 // rows, since the statistics were reset
+	Dead        int64 // rows that wait for vacuum
+	MarkIndexed bool  // an index begins with the mark, or has a condition on it
 }
 
-// Activity reads the table's size and its number of updates.
+// SmallTable is the size in bytes up to which monitoring may read a table whole.
+const SmallTable = 16 << 20
+
+// Activity reads the statistics and the catalog, and no row.
 func (t *Table) Activity(ctx context.Context, q Querier) (a Activity, err error) {
-	query := "SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint, sum(pg_stat_get_tuples_updated(id))::bigint FROM (" + pgcatalog.Parts("$1::text::regclass") + ") AS part"
-	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates); err != nil {
+	query := `SELECT coalesce(sum(pg_relation_size(id)), 0)::bigint, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
+		EXISTS (SELECT FROM pg_index, pg_get_expr(indpred, indrelid) AS condition WHERE indrelid = $1::text::regclass AND indisvalid AND CASE
+			WHEN condition IS NULL THEN pg_get_indexdef(indexrelid, 1, false) = quote_ident($2)
+			ELSE strpos(condition, quote_ident($2)) > 0 AND condition !~ ' AND |IS NOT NULL' END)
+		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
+	if err := q.QueryRow(ctx, query, t.Quoted(), t.MarkColumn()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.MarkIndexed); err != nil {
 		return a, fmt.Errorf("read size of %s: %w", t.Name, err)
 	}
 	return a, nil

@@ -61,6 +61,8 @@ type Polling struct {
 	// Whole means that all partitions are read in one scan, because there is only one, or no index separates them.
 	Whole bool
 
+	indexed bool
+
 	// The strings are SQL expressions: by is the first order column, and the others are those of the Col constants.
 	t                                                              *Table
 	by, part, orderValue, secondOrderValue, rowIdentity, aggregate string
@@ -71,7 +73,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 	_, known := t.AggregateHash("")
 	p := &Polling{
 		ByID: !t.order.Integer || !known, Paged: !known, Whole: !indexed || !known || !t.Partitioned(),
-		t: t, by: t.order.Keys()[0], part: t.Partition(), orderValue: t.orderValueOf(t.order.Columns[0]), secondOrderValue: "0",
+		indexed: indexed, t: t, by: t.order.Keys()[0], part: t.Partition(), orderValue: t.orderValueOf(t.order.Columns[0]), secondOrderValue: "0",
 	}
 	if t.Due != "" && len(t.order.Columns) > 1 {
 		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
@@ -307,6 +309,12 @@ func (p *Polling) FinishListed() string {
 		among(p.t.IDHash(), "unnest($2::bigint[])") + " THEN " + among(p.event(), "unnest($3::bigint[])") + " END"
 }
 
+// CountsCheaply reports whether Count can avoid the published rows of a large table.
+func (p *Polling) CountsCheaply(a Activity) bool {
+	findsPending := a.MarkIndexed || !p.t.Withholds()
+	return p.indexed || a.Bytes <= SmallTable || findsPending && p.t.Due == ""
+}
+
 // Count returns the statement that counts the unpublished rows whose due time has come, up to $1. Its second column is the number of
 // seconds for which the oldest has been waiting.
 func (p *Polling) Count() string {
@@ -314,6 +322,10 @@ func (p *Polling) Count() string {
 		return p.countDue()
 	}
 	all := p.t.From() + " WHERE " + p.t.Unpublished()
+	if !p.indexed { // an index of the order would lead through all published rows
+		return "SELECT count(*), extract(epoch FROM now() - min(created) FILTER (WHERE isfinite(created)))::float8 FROM (SELECT " +
+			p.t.CreatedAt() + " AS created" + all + " LIMIT $1) AS s"
+	}
 	head := func(from string) string {
 		return "(SELECT " + p.t.CreatedAt() + " AS created" + from + " ORDER BY " + p.by + " LIMIT 1) AS h"
 	}
@@ -321,8 +333,8 @@ func (p *Polling) Count() string {
 	if !p.Whole {
 		heads = everyPartition() + ", LATERAL " + head(p.unpublished("p.part"))
 	}
-	return "SELECT (SELECT count(*) FROM (SELECT" + all + " LIMIT $1) AS s), (SELECT extract(epoch FROM now() - min(h.created))::float8 FROM " + heads +
-		" WHERE isfinite(h.created))"
+	return "SELECT count(*), CASE WHEN count(*) > 0 THEN (SELECT extract(epoch FROM now() - min(h.created))::float8 FROM " + heads +
+		" WHERE isfinite(h.created)) END FROM (SELECT" + all + " LIMIT $1) AS s"
 }
 
 // MarkOf returns the mark that a result of Mapping names. It has no Column if there is none.

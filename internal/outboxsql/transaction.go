@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -64,8 +65,16 @@ var AsReplicated = []string{
 	"SET LOCAL IntervalStyle = 'postgres'",
 }
 
+// SetLocal returns one statement for several of the form "SET LOCAL name = value". They may lack the first two words.
+func SetLocal(settings ...string) string {
+	return "SELECT " + List(settings, func(setting string) string {
+		name, value, _ := strings.Cut(strings.TrimPrefix(setting, "SET LOCAL "), " = ")
+		return "pg_catalog.set_config('" + name + "', '" + strings.Trim(value, "'") + "', true)"
+	})
+}
+
 func prepare(ctx context.Context, tx pgx.Tx, first ...string) error {
-	for _, statement := range append(first, AsReplicated...) {
+	for _, statement := range append(first, SetLocal(AsReplicated...)) {
 		if _, err := tx.Exec(ctx, statement); err != nil {
 			return err
 		}

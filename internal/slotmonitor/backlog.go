@@ -1,11 +1,10 @@
 package slotmonitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,11 +20,21 @@ type Backlog struct {
 	Rows Number `json:"rows"`
 	More bool   `json:"more"`               // there are more: counting stops at 100,000
 	Age  Number `json:"oldest_age_seconds"` // 0 if Rows is 0
-	Why  string `json:"unknown,omitempty"`  // why Rows and Age are unknown
+	Why  string `json:"unknown,omitempty"`  // why Rows is unknown
+	// SlowedBy names an old transaction that slows polling down.
+	SlowedBy string `json:"slowed_by,omitempty"`
 
 	// NotDue is the number of polled rows that wait for the time in outboxes[].due. They are no part of Rows.
 	NotDue     int  `json:"not_due,omitempty"`
 	MoreNotDue bool `json:"more_not_due,omitempty"` // there are more: counting stops at 10,000
+}
+
+// Add adds the backlog of another table. What is unknown of one is unknown of both.
+func (b *Backlog) Add(other Backlog) {
+	b.Rows, b.Age, b.More, b.Why = b.Rows+other.Rows, max(b.Age, other.Age), b.More || other.More, cmp.Or(b.Why, other.Why)
+	if b.Rows > countTo {
+		b.Rows, b.More = countTo, true
+	}
 }
 
 const (
@@ -33,8 +42,6 @@ const (
 	countTo = 100_000
 	// firstCount is how many of the newest rows are read first. The number grows while most of them are unpublished.
 	firstCount = 512
-	// scanBytes is the size of the largest table that is read whole if no index yields the newest rows.
-	scanBytes = 32 << 20
 )
 
 // SnapshotLSN pairs a snapshot with an LSN: once LSN is confirmed, every row that is visible in Snapshot is published.
@@ -96,14 +103,14 @@ func (m *Marks) Confirm(lsn decoder.LSN) (all bool) {
 type backlog struct {
 	outboxes []outboxsql.Spec
 	marks    Marks
-	plans    map[string]string // the query of each table, once it is planned
+	once     bool // it is too short-lived to time a mark
 }
 
 // forget starts over: the marks of another slot or server prove nothing here.
-func (b *backlog) forget() { b.marks, b.plans = Marks{}, map[string]string{} }
+func (b *backlog) forget() { b.marks = Marks{} }
 
 // countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
-const countSettings = "SET LOCAL statement_timeout = '4s'; SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off; SET LOCAL jit = off"
+const countSettings = "SET LOCAL statement_timeout = '4s'; SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off"
 
 // within runs do in a transaction with its own settings. The settings end with the transaction, because a pooler may then assign
 // the connection to other clients.
@@ -135,14 +142,12 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 		var refusal *pgconn.PgError
 		switch {
 		case errors.As(err, &refusal) || errors.Is(err, errNoOrder) || errors.Is(err, errNotReadable):
-			delete(b.plans, o.Name)
-			all.Rows, all.Age, all.Why = Unknown(), Unknown(), o.Name+": "+err.Error()
-			return all, nil
+			all.Add(Backlog{Rows: Unknown(), Age: b.unconfirmedFor(v), Why: o.Name + ": " + err.Error()})
 		case err != nil:
 			return nil, err
 		}
 	}
-	if proven := b.marks.proven; !proven.At.IsZero() && all.Rows > 0 {
+	if proven := b.marks.proven; !proven.At.IsZero() && all.Rows != 0 && all.Age != 0 {
 		if limit := Number(v.At.Sub(proven.At).Seconds()); !all.Age.Known() || limit < all.Age {
 			all.Age = max(0, limit)
 		}
@@ -150,16 +155,28 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 	return all, nil
 }
 
+// unconfirmedFor stands in for the age of a backlog that is not counted: for how many seconds the oldest mark has been waiting.
+func (b *backlog) unconfirmedFor(v *View) Number {
+	switch oldest := b.marks.open[0]; {
+	case b.once:
+		return Unknown()
+	case oldest.LSN > v.WAL: // an idle server may not write that far for a long time
+		return 0
+	default:
+		return max(0, Number(v.At.Sub(oldest.At).Seconds()))
+	}
+}
+
 // countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
 // published.
 func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec, s *Slot, all *Backlog) error {
-	query, known := b.plans[o.Name]
-	if !known {
-		var err error
-		if query, err = planCount(ctx, conn, o); err != nil {
-			return err
-		}
-		b.plans[o.Name] = query
+	var query string // planned each time: tables grow, and indexes are dropped
+	err := within(ctx, conn, "SET LOCAL lock_timeout = '1s'", func(tx pgx.Tx) (err error) {
+		query, err = planCount(ctx, tx.Conn(), o)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	for n := firstCount; ; n *= 8 {
 		n = min(n, 2*countTo)
@@ -189,67 +206,4 @@ func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Sp
 		}
 		return nil
 	}
-}
-
-var (
-	errNoOrder     = errors.New("counting the rows of a large table needs an index on seq or outboxes[].order_by")
-	errNotReadable = errors.New("the table does not exist, or this role may not read all of its rows; tidegate init --sql prints the grants")
-)
-
-// countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
-// neither the slot's catalog_xmin nor the snapshot of the newest confirmed mark proves that its transaction is confirmed.
-const countSQL = `
-SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND ours),
-       extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open AND ours))::float8
-  FROM (SELECT created, ours, ($1 = '' OR age(x) BETWEEN 0 AND age(nullif($1, '')::xid))
-               AND ($2 = '' OR NOT pg_visible_in_snapshot((base - ((base - x::text::bigint) & 4294967295))::text::xid8, nullif($2, '')::pg_snapshot)) AS open
-          FROM (SELECT xmin AS x, %s AS created, %s AS ours%s%s LIMIT %s) newest,
-               (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint + 2147483647 AS base) horizon) rows`
-
-// planCount returns the query for the newest rows of a table. It checks the privileges first: a query that is refused at every
-// look would fill the server's log.
-func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, error) {
-	const query = `
-		SELECT coalesce(array_agg(a.attname::text) FILTER (WHERE i.indexrelid IS NOT NULL), '{}'), coalesce(max(pg_relation_size(c.oid)), 0),
-		       coalesce(bool_and(has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)), false)
-		  FROM pg_class c
-		  JOIN pg_namespace n ON n.oid = c.relnamespace
-		  JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-		  LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indkey[0] = a.attnum AND i.indisvalid AND i.indpred IS NULL
-		 WHERE n.nspname = $1 AND c.relname = $2`
-	var (
-		ordered  []string
-		size     int64
-		readable bool
-	)
-	schema, name, _ := strings.Cut(o.Name, ".")
-	if err := conn.QueryRow(ctx, query, schema, name).Scan(&ordered, &size, &readable); err != nil {
-		return "", err
-	}
-	if !readable {
-		return "", errNotReadable
-	}
-	columns, err := outboxsql.Columns(ctx, conn, o.Name)
-	if err != nil {
-		return "", err
-	}
-	t, order := outboxsql.Partial(o, columns), ""
-	for _, column := range t.Growing() {
-		if slices.Contains(ordered, column) {
-			order = " ORDER BY " + outboxsql.Column(column) + " DESC"
-			break
-		}
-	}
-	if order == "" && size > scanBytes {
-		return "", errNoOrder
-	}
-	at := "NULL::timestamptz"
-	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
-		at = t.CreatedAt()
-	}
-	limit := "$3::bigint"
-	if order == "" { // without an order, all rows are read
-		limit = "greatest($3::bigint, 1000000000)"
-	}
-	return fmt.Sprintf(countSQL, at, t.Ours(), t.From(), order, limit), nil
 }

@@ -499,3 +499,29 @@ func TestBacklogHasOnlyOurRowsAndTheirAgeInMilliseconds(t *testing.T) {
 func outbox(name, id, created string) outboxsql.Spec {
 	return outboxsql.Spec{Table: &event.Table{Name: name, Kind: event.KindEvent, Columns: event.Columns{ID: id, CreatedAt: created}}}
 }
+
+func TestAGrownTableIsCountedOnlyWithTheOfferedIndex(t *testing.T) {
+	const columns, sparse = "CREATE TABLE outbox (id uuid, created_at timestamptz DEFAULT now(), pad text)", " WITH (fillfactor = 10)"
+	for name, create := range map[string]string{
+		"grown":  columns + sparse + "; CREATE INDEX ON outbox USING brin (created_at)",
+		"parted": columns + " PARTITION BY RANGE (created_at); CREATE TABLE rest PARTITION OF outbox DEFAULT" + sparse,
+	} {
+		url := testkit.SharedPostgres(t).PlainDatabase(t)
+		testkit.Exec(t, url, create)
+		testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot('"+name+"', 'pgoutput')")
+		testkit.Exec(t, url, "INSERT INTO outbox SELECT")
+		w, stop := start(t, slotmonitor.Options{Connect: connector(url), Slot: name, Outboxes: []outboxsql.Spec{outbox("public.outbox", "id", "created_at")}}, nil)
+		w.await(t, name, "1 row", func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == 1 })
+		testkit.Exec(t, url, "INSERT INTO outbox (pad) SELECT repeat('x', 900) FROM generate_series(1, 2199)")
+		r := w.await(t, name, "an age without a count", func(r slotmonitor.Report) bool {
+			return !r.Backlog.Rows.Known() && r.Backlog.Age > 0 && strings.Contains(r.Backlog.Why, "created_at")
+		})
+		_, index, _ := strings.Cut(r.Backlog.Why, "; run ")
+		if name == "parted" {
+			index = "CREATE INDEX ON outbox (created_at)"
+		}
+		testkit.Exec(t, url, index)
+		w.await(t, name, "2200 rows", func(r slotmonitor.Report) bool { return r.Backlog.Rows == 2200 })
+		stop()
+	}
+}

@@ -85,7 +85,7 @@ const confirmedWithin = 4 * time.Second
 // looks until the mark of the first look is confirmed: without one, rows count as unpublished that were published seconds ago.
 func Once(ctx context.Context, o Options, between time.Duration) ([]Report, error) {
 	w := newWatcher(o)
-	w.once = true
+	w.once, w.counted.once = true, true
 	defer w.close(ctx)
 	reports, err := w.reports(ctx)
 	for began := time.Now(); err == nil; {
@@ -124,7 +124,7 @@ type watcher struct {
 func newWatcher(o Options) *watcher {
 	return &watcher{
 		Options: o, began: time.Now(), history: map[string]*History{}, opened: map[string]time.Time{}, levels: map[string]Level{},
-		counted: backlog{outboxes: o.Outboxes, plans: map[string]string{}},
+		counted: backlog{outboxes: o.Outboxes},
 	}
 }
 

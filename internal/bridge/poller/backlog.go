@@ -4,10 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -38,7 +42,7 @@ func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backl
 	if err := p.openTables(ctx); err != nil {
 		return all, err
 	}
-	if all, err = p.backlog(ctx); err != nil {
+	if all, err = p.backlog(ctx); err != nil || !all.Rows.Known() {
 		return all, err
 	}
 	err = p.countNotDue(ctx, &all)
@@ -53,7 +57,7 @@ func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) erro
 			continue
 		}
 		var rows int
-		if err := p.sql.QueryRow(ctx, t.sql.CountNotDue(), most+1).Scan(&rows); err != nil {
+		if err := p.byIndex(ctx, t.sql.CountNotDue(), most+1, &rows); err != nil {
 			return err
 		}
 		if all.NotDue += rows; all.NotDue > most {
@@ -64,23 +68,64 @@ func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) erro
 }
 
 func (p *Poller) backlog(ctx context.Context) (all slotmonitor.Backlog, err error) {
+	var dead int64
 	for _, t := range p.tables {
-		var (
-			rows int
-			age  *float64
-		)
-		if err := p.sql.QueryRow(ctx, t.sql.Count(), countTo+1).Scan(&rows, &age); err != nil {
+		activity, err := t.described.Activity(ctx, p.sql)
+		if err != nil {
 			return all, err
 		}
-		if all.Rows += slotmonitor.Number(rows); all.Rows > countTo {
-			all.Rows, all.More = countTo, true
+		one, err := p.count(ctx, t, activity)
+		if err != nil {
+			return all, err
 		}
-		switch {
-		case age != nil:
-			all.Age = max(all.Age, slotmonitor.Number(*age))
-		case rows > 0:
-			all.Age = slotmonitor.Unknown()
+		all.Add(one)
+		dead += activity.Dead
+	}
+	all.SlowedBy, err = p.oldest.describe(ctx, p.sql, dead)
+	return all, err
+}
+
+// count returns the backlog of one table. It reads no published row of a large one.
+func (p *Poller) count(ctx context.Context, t *table, a outboxsql.Activity) (one slotmonitor.Backlog, err error) {
+	if !t.sql.CountsCheaply(a) {
+		why := t.Table.Name + " is large, and has no index of unpublished rows; tidegate doctor prints it"
+		return slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: p.timeBehind(t), Why: why}, nil
+	}
+	var (
+		rows int
+		age  *float64
+	)
+	err = p.byIndex(ctx, t.sql.Count(), countTo+1, &rows, &age)
+	one.Rows, one.More = slotmonitor.Number(min(rows, countTo)), rows > countTo
+	if age != nil {
+		one.Age = slotmonitor.Number(*age)
+	} else if rows > 0 {
+		one.Age = slotmonitor.Unknown()
+	}
+	return one, err
+}
+
+// byIndex runs a count. Statistics from the time of a backlog would make the planner read the whole table.
+func (p *Poller) byIndex(ctx context.Context, count string, limit int, results ...any) error {
+	var together pgx.Batch // one implicit transaction
+	together.Queue(outboxsql.SetLocal("enable_seqscan = off", "jit = off"))
+	together.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
+	return p.sql.SendBatch(ctx, &together).Close()
+}
+
+// timeBehind stands in for the age of a backlog that is not counted: for how many seconds rows of the table have been left unpublished.
+func (p *Poller) timeBehind(t *table) slotmonitor.Number {
+	if t.progress == nil { // a command
+		return slotmonitor.Unknown()
+	}
+	var longest time.Duration
+	if since := t.behindSince.Load(); since != nil {
+		longest = time.Since(*since)
+	}
+	for _, r := range p.parked.rows {
+		if r.Table == t.Table.Name && r.State == parking.Parked {
+			longest = max(longest, time.Since(r.ParkedAt))
 		}
 	}
-	return all, nil
+	return slotmonitor.Number(longest.Seconds())
 }

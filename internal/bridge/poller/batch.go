@@ -52,6 +52,18 @@ func (b *batch) isFinished() bool {
 	return !slices.ContainsFunc(b.rows, func(r *row) bool { return !r.finished })
 }
 
+// noteProgress tells the other pollers how far a batch has come.
+func (b *batch) noteProgress() {
+	if n := len(b.rows); n > 0 {
+		b.floor.read(b.rows[n-1].orderValue, time.Now())
+	}
+	if b.more || !b.isFinished() || len(b.unkept) > 0 {
+		b.behindSince.CompareAndSwap(nil, new(time.Now()))
+	} else {
+		b.behindSince.Store(nil)
+	}
+}
+
 // row is an unpublished row of the table.
 type row struct {
 	*inflight.Row
@@ -118,7 +130,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	blocked := p.parked.blocked(t)
 
 	// 1. Lock partitions that have work, and read their rows.
-	if err := p.begin(ctx); err != nil {
+	if err := p.begin(ctx, yieldSoon); err != nil {
 		return 0, false, err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {
@@ -171,6 +183,9 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 		failed = p.narrowRecords(ctx, b)
 	}
 	p.shareRecords(t, parts)
+	if len(parts) > 0 && t.agreed {
+		b.noteProgress()
+	}
 	// 3. Mark the rows that are stored.
 	n, err = p.commit(ctx, b)
 	if err = cmp.Or(failed, err); err != nil {

@@ -1,12 +1,13 @@
 package poller
 
 import (
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// floor is the order value from which a poller searches for partitions with due rows. Beginning there skips the dead index entries
+// floor is the order value from which the pollers of an instance search for partitions with due rows. Beginning there skips the dead index entries
 // of published rows, which vacuum cannot remove while an old snapshot is open. With 400,000 of them, the search took ninety times as
 // long.
 //
@@ -14,8 +15,14 @@ import (
 // partition is always read from its beginning, and the search ignores the floor as often as it can afford to. That is nearly always,
 // unless there are many dead entries.
 type floor struct {
-	orderValue int64     // of the oldest due row in the partitions that were locked last
+	mu         sync.Mutex
+	orderValue int64     // of the oldest due row in the partitions that were locked last, or newest if the outbox is quiet
 	until      time.Time // when the next search ignores it
+
+	newest int64 // the highest order value that was read since the outbox was last quiet
+	readAt time.Time
+
+	quickest, lastFull time.Duration // of all searches, and of the last one without the floor
 }
 
 const (
@@ -23,14 +30,60 @@ const (
 	// After a search without the floor, it applies for floorFactor times as long as that took, and at most for floorAtMost.
 	floorFactor = 10
 	floorAtMost = 5 * time.Second
+	// An outbox without a row for quietAfter is quiet. The floor then applies for quietFactor times what dead entries cost, but for no
+	// longer than half of the quiet time. So a late commit waits only if its transaction has been open for longer.
+	quietAfter  = time.Second
+	quietFactor = 2000
 )
 
-func (f *floor) applies(now time.Time) bool { return now.Before(f.until) }
+// next returns the floor, and whether the next search is to use it. Only one poller at a time searches without it.
+func (f *floor) next(now time.Time) (orderValue int64, applies bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Before(f.until) {
+		return f.orderValue, true
+	}
+	f.until = now.Add(floorAtMost)
+	return lowest, false
+}
 
-// searchedAll records that a search without the floor has just ended.
-func (f *floor) searchedAll(began time.Time) {
-	f.until = time.Now().Add(min(floorFactor*time.Since(began), floorAtMost))
+// searched records a search. heads holds the first order value of each partition that it has locked, the lowest first.
+func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	took, quiet := now.Sub(began), now.Sub(f.readAt)
+	if f.quickest == 0 || took < f.quickest {
+		f.quickest = took
+	}
+	pause := floorFactor * took
+	if len(heads) > 0 {
+		f.orderValue = heads[0]
+	} else if quiet >= quietAfter {
+		dead := min(took, f.lastFull) - 3*f.quickest // one slow search may only have waited for a core
+		f.orderValue, pause = f.newest, max(pause, min(quietFactor*dead, quiet/2))
+	}
+	if applied {
+		return
+	}
+	f.lastFull = took
+	if !f.until.IsZero() { // else it was reset meanwhile
+		f.until = now.Add(min(pause, floorAtMost))
+	}
+}
+
+// read records the last row of a batch.
+func (f *floor) read(orderValue int64, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Sub(f.readAt) >= quietAfter { // its neighbours may be below the floor
+		f.newest, f.until = orderValue, time.Time{}
+	}
+	f.newest, f.readAt = max(f.newest, orderValue), now
 }
 
 // reset makes the next search ignore the floor, for example because parked rows were released.
-func (f *floor) reset() { f.until = time.Time{} }
+func (f *floor) reset() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.until = time.Time{}
+}

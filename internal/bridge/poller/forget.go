@@ -46,7 +46,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 func (p *Poller) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
-	if err := p.begin(ctx); err != nil {
+	if err := p.begin(ctx, yieldSoon); err != nil {
 		return false, err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {

@@ -108,7 +108,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
 // batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping.
 func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) (err error) {
-	if err := p.begin(ctx); err != nil {
+	if err := p.begin(ctx, yieldSoon); err != nil {
 		return err
 	}
 	if locked, err := p.lockTable(ctx, t); !locked {

@@ -49,6 +49,7 @@ type Poller struct {
 	sendUntil time.Time // when send stops with errTimeIsUp; zero unless it sends the rows of a batch
 	requests
 
+	progress map[string]*progress
 	presence *presence
 	streams  *Streams
 	full     *fullStreams
@@ -65,6 +66,7 @@ type Poller struct {
 	retries   map[string]uint64 // by reason, as counted in the metrics
 	drops     uint64            // disconnections of NATS when the publisher was created
 	countedAt time.Time
+	oldest    oldTransaction
 }
 
 // pollers is the number of pollers in an instance. While PostgreSQL marks the rows of one batch, another batch is published. On
@@ -90,11 +92,13 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
+	known := map[string]*progress{}
 	for _, o := range r.Source.Outboxes {
+		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
 	for i := range pollers {
-		p := &Poller{res: r, first: i == 0, counts: &counts, batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
+		p := &Poller{res: r, first: i == 0, counts: &counts, progress: known, batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
 		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
 		p.shared, p.presence, p.asking = &shared, &present, make(chan struct{}, 1)
 		if err := p.open(ctx); err != nil {

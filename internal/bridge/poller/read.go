@@ -25,10 +25,9 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 	}
 	began := time.Now()
 	query, args := t.sql.Claim(false), []any{blocked.aggregates, blocked.orderValues, t.Table.Name, limit}
-	if !t.sql.ByID && t.floor.applies(began) {
-		query, args = t.sql.Claim(true), append(args, t.floor.orderValue)
-	} else {
-		defer t.floor.searchedAll(began)
+	from, applies := t.floor.next(began)
+	if applies && !t.sql.ByID {
+		query, args = t.sql.Claim(true), append(args, from)
 	}
 	rows, err := p.sql.Query(ctx, query, args...)
 	if err != nil {
@@ -36,15 +35,15 @@ func (p *Poller) lockPartitions(ctx context.Context, t *table, blocked blockedRo
 	}
 	var (
 		parts []int32
+		heads []int64
 		part  int32
 		head  int64
 	)
 	_, err = pgx.ForEachRow(rows, []any{&part, &head}, func() error {
-		if parts = append(parts, part); len(parts) == 1 {
-			t.floor.orderValue = head
-		}
+		parts, heads = append(parts, part), append(heads, head)
 		return nil
 	})
+	t.floor.searched(applies, heads, began, time.Now())
 	return parts, err
 }
 

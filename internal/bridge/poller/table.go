@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
-	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -29,7 +29,7 @@ type table struct {
 	mapping   string
 	as        missing.PublishedAs // zero until the mapping is agreed
 	agreement
-	floor  floor
+	*progress
 	passed passed
 	limit  int // rows of the next batch: fewer than poll.batch while rows are large
 	seed   maphash.Seed
@@ -60,7 +60,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 	sql := described.Polling(access.Indexed)
 	return &table{
 		Outbox: o, described: described, sql: sql, indexAt: time.Now(), mapping: sql.Mapping(),
-		limit: p.res.Config.Poll.Batch, floor: floor{orderValue: lowest}, seed: maphash.MakeSeed(),
+		limit: p.res.Config.Poll.Batch, progress: p.progress[o.Table.Name], seed: maphash.MakeSeed(),
 	}, nil
 }
 
@@ -91,9 +91,15 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 }
 
 // begin starts the transaction of a batch, with values in the form that the replication stream has. If this instance dies, the server
-// ends the transaction and frees its locks after idleTimeout.
-func (p *Poller) begin(ctx context.Context) error {
-	return p.sql.PgConn().Exec(ctx, fmt.Sprintf(
-		"BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '%ds'; SET LOCAL jit = off; %s",
-		int(idleTimeout.Seconds()), strings.Join(outboxsql.AsReplicated, "; "))).Close()
+// ends the transaction and frees its locks after idleTimeout. settings are further ones, as for outboxsql.SetLocal.
+func (p *Poller) begin(ctx context.Context, settings ...string) error {
+	settings = append(settings, fmt.Sprintf("idle_in_transaction_session_timeout = '%ds'", int(idleTimeout.Seconds())), "jit = off")
+	return p.sql.PgConn().Exec(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED; "+outboxsql.SetLocal(append(settings, outboxsql.AsReplicated...)...)).Close()
+}
+
+// progress is what the pollers of an instance know together about an outbox.
+type progress struct {
+	floor floor
+	// behindSince is when a batch first left rows behind, and nil once one has left none.
+	behindSince atomic.Pointer[time.Time]
 }

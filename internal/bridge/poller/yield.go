@@ -14,7 +14,7 @@ import (
 )
 
 // yieldSoon makes a batch give up a wait well before deadlock_timeout, when PostgreSQL may cancel the application's statement.
-const yieldSoon = "SET LOCAL lock_timeout = '250ms'; "
+const yieldSoon = "lock_timeout = '250ms'"
 
 func isLockTimeout(err error) bool {
 	var refusal *pgconn.PgError
@@ -31,9 +31,10 @@ func retryIfAltered(err error) error {
 }
 
 // lockTable takes the table locks for marking rows before the batch reads any. Taking them later would deadlock with REINDEX. If
-// another session is in the way, it ends the transaction and returns false, so that other outboxes continue.
+// another session is in the way, it ends the transaction and returns false, so that other outboxes continue. The transaction
+// must have begun with yieldSoon.
 func (p *Poller) lockTable(ctx context.Context, t *table) (bool, error) {
-	err := p.sql.PgConn().Exec(ctx, yieldSoon+t.described.Lock()).Close()
+	err := p.sql.PgConn().Exec(ctx, t.described.Lock()).Close()
 	locked, why := err == nil, ""
 	if isLockTimeout(err) {
 		why = "rows of " + t.Table.Name + " are not published while another session locks the table"

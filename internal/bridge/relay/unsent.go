@@ -69,7 +69,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	var warned time.Time
 	for b.unsent.await(ctx, unsentInterval) {
 		before := found
-		if b.Resources.Health.Readiness().Role != health.RoleActive {
+		if b.Resources.Health.Readiness().Role != health.RoleActive || !counter.HasWork() {
 			found = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())

@@ -55,6 +55,14 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	if err != nil || last.holds(b, activity) {
 		return err
 	}
+	last.scanned = 0
+	if activity.Bytes > outboxsql.SmallTable && needsScan(b) {
+		last.scanned = activity.Bytes
+	}
+	if last.scanned > 0 && !c.Records { // a command cannot spread that over time
+		last.found = unscanned(t, b)
+		return nil
+	}
 	defer last.timed()()
 	last.boundary, last.updates = b, -1
 	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b}
@@ -75,13 +83,18 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	return nil
 }
 
+// needsScan reports whether the unsent rows of a boundary cannot be read by their ids.
+func needsScan(b outboxsql.Boundary) bool {
+	return b.Withheld.XID != 0 || b.Joined.XID != 0 || hasUnsentPart(b)
+}
+
 func hasUnsentPart(b outboxsql.Boundary) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.Parts)), func(part outboxsql.Attached) bool { return part.Unsent && part.StaleUntil == 0 })
 }
 
 // holds reports whether a count is not to be repeated yet. Only an update can requeue a row, so a large table is not read without one.
 func (c *counted) holds(b outboxsql.Boundary, now outboxsql.Activity) bool {
-	quiet := len(c.found) == 0 && now.Bytes > smallTable && now.Updates == c.updates && time.Since(c.at) < recountAfter
+	quiet := len(c.found) == 0 && now.Bytes > outboxsql.SmallTable && now.Updates == c.updates && time.Since(c.at) < recountAfter
 	return reflect.DeepEqual(b, c.boundary) && (quiet || c.rests())
 }
 

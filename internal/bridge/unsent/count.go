@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -37,6 +38,7 @@ type counted struct {
 	found    []slotmonitor.Unsent
 	at       time.Time
 	took     time.Duration
+	scanned  int64 // bytes of a large table
 	boundary outboxsql.Boundary
 	updates  int64
 	seen     []string // the ctids of the rows that polling passes over
@@ -44,18 +46,27 @@ type counted struct {
 }
 
 const (
-	// smallTable is the size in bytes up to which a table is simply read.
-	smallTable = 16 << 20
 	// recountAfter is how long the count of a large table lasts without a sign of change.
 	recountAfter = time.Hour
+	// scanRate is how many bytes of a large table its counts may read in a second, on average.
+	scanRate = outboxsql.SmallTable / 10
 )
 
 // rests reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time.
 func (c *counted) rests() bool {
+	if time.Since(c.at).Seconds() < float64(c.scanned)/scanRate {
+		return true
+	}
 	if c.took > time.Second/2 {
 		return time.Since(c.at) < 100*c.took
 	}
 	return time.Since(c.at) < 5*c.took
+}
+
+// HasWork reports whether any outbox can have unsent rows.
+func (c *Counter) HasWork() bool {
+	hasStatus := func(o *source.Outbox) bool { return len(o.Spec().Published.Pending) > 0 }
+	return !c.Source.Polls() || slices.ContainsFunc(c.Source.Outboxes, hasStatus)
 }
 
 // Count returns the unsent rows. For an outbox that cannot be read, it returns the last result, and an error.

@@ -33,7 +33,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 	return c.read(ctx, sql, func(tx pgx.Tx) error {
 		activity, err := t.Activity(ctx, tx)
 		ranges := []string{"true"}
-		if err == nil && activity.Bytes > smallTable {
+		if err == nil && activity.Bytes > outboxsql.SmallTable {
 			ranges[0], err = t.NewestRows(ctx, tx)
 			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
 		}
@@ -62,7 +62,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 			return err
 		}
 		if last.seen, last.found = seen[:min(len(seen), mostPolled)], nil; len(seen) > 0 {
-			more := len(seen) > mostPolled || activity.Bytes > smallTable
+			more := len(seen) > mostPolled || activity.Bytes > outboxsql.SmallTable
 			last.found = append(last.found, unknownStatus(t, len(last.seen), more, slices.Sorted(maps.Keys(values))))
 		}
 		return nil

@@ -75,6 +75,15 @@ func uncounted(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	return bypassed(t, b, &missing.Keys{Incomplete: more})
 }
 
+// unscanned describes what the boundary of a large table shows by itself. Only the rows show a requeue.
+func unscanned(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
+	more := map[string]bool{}
+	for _, r := range notSent(t, b) {
+		more[r.Reason] = r.Reason != rowstate.Requeued
+	}
+	return bypassed(t, b, &missing.Keys{Incomplete: more})
+}
+
 // unknownStatus describes the rows that polling passes over. values are some of those that their status has.
 func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slotmonitor.Unsent {
 	return slotmonitor.Unsent{

@@ -2,6 +2,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,7 +107,8 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 		st.summarize()
 	}()
 	st.addCaptures(ctx, src.Config)
-	if answer, err := Ask(ctx, src.Config, listen); err != nil {
+	answer, err := Ask(ctx, src.Config, listen)
+	if err != nil {
 		st.BridgeUnknown = err.Error()
 		st.addGap(ctx, src.Config)
 		st.countUnsent(ctx, src.Config)
@@ -118,6 +120,12 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	if err != nil {
 		st.BacklogUnknown, st.Err = err.Error(), err
 		return st
+	}
+	if answer != nil && answer.Backlog != nil { // the bridge has watched for longer
+		backlog.SlowedBy = cmp.Or(backlog.SlowedBy, answer.Backlog.SlowedBy)
+		if !backlog.Rows.Known() {
+			backlog.Age = answer.Backlog.Age
+		}
 	}
 	st.Backlog = &backlog
 	return st
