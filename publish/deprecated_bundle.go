@@ -24,7 +24,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
@@ -824,8 +823,9 @@ const (
 	// So many rows are batched before a race. Each race that single messages lose multiplies them.
 	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 4000, 32, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	orderedfirstLead, orderedmostLead = 1000, 8000
-	orderedsinglesFor                 = 3 * time.Second
+	orderedfirstLead, orderedmostLead = 750, 8000
+	// The first race is short, because a server that has just started can make batches look slow.
+	orderedfirstRace, orderedlaterRace = 300 * time.Millisecond, 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	orderedleastSingles = 32
@@ -845,7 +845,7 @@ type orderedpace struct {
 	// A server answers several batches at once, so only their sum shows the time for a row.
 	worked            time.Duration
 	batched, patience int           // rows since the last race, and before the next
-	lead              time.Duration // of single messages
+	lead, lasts       time.Duration // of single messages, and of their next race
 
 	moreSingles int
 	quickest    time.Duration // answer so far
@@ -869,9 +869,10 @@ func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now 
 	if m.quickest == 0 || latency < m.quickest {
 		m.quickest = latency
 	}
+	losing := now.Before(m.singlesUntil) && m.lead < orderedfirstLead*m.each()/2
 	if latency > m.quickest+orderedlongestQueue {
 		m.moreSingles = max(0, m.moreSingles-1)
-	} else if !m.gathers && m.limits(2*inFlight) {
+	} else if !m.gathers && !losing && m.limits(2*inFlight) {
 		m.moreSingles++
 	}
 	if inFlight+waiting >= orderedbacklog {
@@ -894,7 +895,7 @@ func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
 	if m.gathers && m.batched >= max(orderedleastBatched, m.patience) {
-		m.lead, m.singlesUntil = orderedfirstLead*m.each(), now.Add(orderedsinglesFor)
+		m.lead, m.singlesUntil, m.lasts = orderedfirstLead*m.each(), now.Add(max(orderedfirstRace, m.lasts)), orderedlaterRace
 	}
 }
 

@@ -10,8 +10,9 @@ const (
 	// So many rows are batched before a race. Each race that single messages lose multiplies them.
 	leastBatched, patienceGrows, mostBatched = 4000, 32, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	firstLead, mostLead = 1000, 8000
-	singlesFor          = 3 * time.Second
+	firstLead, mostLead = 750, 8000
+	// The first race is short, because a server that has just started can make batches look slow.
+	firstRace, laterRace = 300 * time.Millisecond, 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	leastSingles = 32
@@ -31,7 +32,7 @@ type pace struct {
 	// A server answers several batches at once, so only their sum shows the time for a row.
 	worked            time.Duration
 	batched, patience int           // rows since the last race, and before the next
-	lead              time.Duration // of single messages
+	lead, lasts       time.Duration // of single messages, and of their next race
 
 	moreSingles int
 	quickest    time.Duration // answer so far
@@ -55,9 +56,10 @@ func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Ti
 	if m.quickest == 0 || latency < m.quickest {
 		m.quickest = latency
 	}
+	losing := now.Before(m.singlesUntil) && m.lead < firstLead*m.each()/2
 	if latency > m.quickest+longestQueue {
 		m.moreSingles = max(0, m.moreSingles-1)
-	} else if !m.gathers && m.limits(2*inFlight) {
+	} else if !m.gathers && !losing && m.limits(2*inFlight) {
 		m.moreSingles++
 	}
 	if inFlight+waiting >= backlog {
@@ -80,7 +82,7 @@ func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
 	if m.gathers && m.batched >= max(leastBatched, m.patience) {
-		m.lead, m.singlesUntil = firstLead*m.each(), now.Add(singlesFor)
+		m.lead, m.singlesUntil, m.lasts = firstLead*m.each(), now.Add(max(firstRace, m.lasts)), laterRace
 	}
 }
 
