@@ -821,11 +821,10 @@ const (
 	orderedbacklogLasts = time.Second
 
 	// So many rows are batched before a race. Each race that single messages lose multiplies them.
-	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 4000, 32, 1_000_000
+	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 2500, 50, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
 	orderedfirstLead, orderedmostLead = 750, 8000
-	// The first race is short, because a server that has just started can make batches look slow.
-	orderedfirstRace, orderedlaterRace = 300 * time.Millisecond, 3 * time.Second
+	orderedraceLasts                  = 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	orderedleastSingles = 32
@@ -845,7 +844,7 @@ type orderedpace struct {
 	// A server answers several batches at once, so only their sum shows the time for a row.
 	worked            time.Duration
 	batched, patience int           // rows since the last race, and before the next
-	lead, lasts       time.Duration // of single messages, and of their next race
+	lead              time.Duration // of single messages, without firstLead
 
 	moreSingles int
 	quickest    time.Duration // answer so far
@@ -869,7 +868,7 @@ func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now 
 	if m.quickest == 0 || latency < m.quickest {
 		m.quickest = latency
 	}
-	losing := now.Before(m.singlesUntil) && m.lead < orderedfirstLead*m.each()/2
+	losing := now.Before(m.singlesUntil) && m.lead < -orderedfirstLead*m.each()/2
 	if latency > m.quickest+orderedlongestQueue {
 		m.moreSingles = max(0, m.moreSingles-1)
 	} else if !m.gathers && !losing && m.limits(2*inFlight) {
@@ -895,7 +894,7 @@ func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
 	if m.gathers && m.batched >= max(orderedleastBatched, m.patience) {
-		m.lead, m.singlesUntil, m.lasts = orderedfirstLead*m.each(), now.Add(max(orderedfirstRace, m.lasts)), orderedlaterRace
+		m.lead, m.singlesUntil = max(0, m.lead), now.Add(orderedraceLasts)
 	}
 }
 
@@ -903,9 +902,9 @@ func (m *orderedpace) each() time.Duration { return m.worked / time.Duration(m.b
 
 func (m *orderedpace) race(took time.Duration, inFlight int, now time.Time) {
 	m.lead = min(m.lead+m.each()-took, orderedmostLead*m.each())
-	if m.lead+time.Duration(inFlight)*m.each() < 0 { // the others may be answered in the same moment
+	if m.lead+time.Duration(orderedfirstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
 		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(orderedpatienceGrows*max(orderedleastBatched, m.patience), orderedmostBatched)
-	} else if m.lead > 2*orderedfirstLead*m.each() {
+	} else if m.lead > orderedfirstLead*m.each() {
 		m.patience = 0
 	}
 }

@@ -8,11 +8,10 @@ const (
 	backlogLasts = time.Second
 
 	// So many rows are batched before a race. Each race that single messages lose multiplies them.
-	leastBatched, patienceGrows, mostBatched = 4000, 32, 1_000_000
+	leastBatched, patienceGrows, mostBatched = 2500, 50, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
 	firstLead, mostLead = 750, 8000
-	// The first race is short, because a server that has just started can make batches look slow.
-	firstRace, laterRace = 300 * time.Millisecond, 3 * time.Second
+	raceLasts           = 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	leastSingles = 32
@@ -32,7 +31,7 @@ type pace struct {
 	// A server answers several batches at once, so only their sum shows the time for a row.
 	worked            time.Duration
 	batched, patience int           // rows since the last race, and before the next
-	lead, lasts       time.Duration // of single messages, and of their next race
+	lead              time.Duration // of single messages, without firstLead
 
 	moreSingles int
 	quickest    time.Duration // answer so far
@@ -56,7 +55,7 @@ func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Ti
 	if m.quickest == 0 || latency < m.quickest {
 		m.quickest = latency
 	}
-	losing := now.Before(m.singlesUntil) && m.lead < firstLead*m.each()/2
+	losing := now.Before(m.singlesUntil) && m.lead < -firstLead*m.each()/2
 	if latency > m.quickest+longestQueue {
 		m.moreSingles = max(0, m.moreSingles-1)
 	} else if !m.gathers && !losing && m.limits(2*inFlight) {
@@ -82,7 +81,7 @@ func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
 	if m.gathers && m.batched >= max(leastBatched, m.patience) {
-		m.lead, m.singlesUntil, m.lasts = firstLead*m.each(), now.Add(max(firstRace, m.lasts)), laterRace
+		m.lead, m.singlesUntil = max(0, m.lead), now.Add(raceLasts)
 	}
 }
 
@@ -90,9 +89,9 @@ func (m *pace) each() time.Duration { return m.worked / time.Duration(m.batched)
 
 func (m *pace) race(took time.Duration, inFlight int, now time.Time) {
 	m.lead = min(m.lead+m.each()-took, mostLead*m.each())
-	if m.lead+time.Duration(inFlight)*m.each() < 0 { // the others may be answered in the same moment
+	if m.lead+time.Duration(firstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
 		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(patienceGrows*max(leastBatched, m.patience), mostBatched)
-	} else if m.lead > 2*firstLead*m.each() {
+	} else if m.lead > firstLead*m.each() {
 		m.patience = 0
 	}
 }

@@ -1,6 +1,7 @@
 package tablecopy
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -71,6 +72,7 @@ func (c *Copier) measure(rows int, takenAt time.Time) {
 	took := min(now.Sub(takenAt), now.Sub(c.storedAt))
 	if c.storedAt = now; rows >= steadyRows/2 {
 		timely := int64(rows) * int64(chunkTime) / int64(max(took, time.Millisecond))
-		c.timelyRows.Store((c.timelyRows.Load() + min(timely, 2*chunkRows)) / 2)
+		timely = min(timely, 2*chunkRows)
+		c.timelyRows.Store((cmp.Or(c.timelyRows.Load(), timely) + timely) / 2)
 	}
 }

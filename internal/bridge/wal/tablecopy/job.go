@@ -224,6 +224,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	j.endTurn = sync.OnceFunc(func() { <-j.turn })
 	time.AfterFunc(longestTurn, j.endTurn)
+	j.limit = min(j.limit, max(steadyRows, int(j.timelyRows.Load())))
 	bytes := int(max(smallChunkBytes, min(chunkBytes, j.session.Resources.Config.Publish.MaxInFlightBytes/16)))
 	if j.session.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
 		j.limit, bytes = min(j.limit, steadyRows), smallChunkBytes
@@ -241,7 +242,7 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	}
 	switch j.scanned += chunk.Scanned; {
 	case chunk.Scanned == j.limit:
-		j.limit = min(8*j.limit, max(steadyRows, int(j.timelyRows.Load())), chunkRows)
+		j.limit = min(8*j.limit, chunkRows)
 	case chunk.More:
 		j.limit = chunk.Scanned
 	}
