@@ -36,7 +36,7 @@ func (r Records) checkPolledName(ctx context.Context, sql *pgx.Conn, t *outboxsq
 		switch same, err := r.hasPolled(ctx, sql, former, t, stream); {
 		case err != nil:
 			return err
-		case same:
+		case same && !r.isFresh(ctx, sql, t, stream):
 			return &exitcode.Error{
 				Code: exitcode.Usage,
 				Err:  fmt.Errorf("start source %q for the first time: its outbox %s was already published as source %q, and that name is part of every message id", name, t.Name, former),
@@ -46,6 +46,14 @@ func (r Records) checkPolledName(ctx context.Context, sql *pgx.Conn, t *outboxsq
 		}
 	}
 	return nil
+}
+
+// isFresh reports whether no event is left that another name could repeat, as after a developer's reset: the stream has never had a
+// message, and no row is marked.
+func (r Records) isFresh(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, stream string) (fresh bool) {
+	st, err := r.conn.JetStream().Stream(ctx, stream)
+	unused := errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && st.CachedInfo().State.LastSeq == 0
+	return unused && sql.QueryRow(ctx, "SELECT NOT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&fresh) == nil && fresh
 }
 
 // hasPolled reports whether another source has polled the table with the same mapping. It has if it used this running server, or if it
