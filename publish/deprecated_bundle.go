@@ -260,7 +260,7 @@ func (t *orderedackTracker) acksOf(s *Stream) *orderedstreamAcks {
 		}
 	}
 	b := &orderedstreamAcks{stream: s}
-	b.window.size, b.pace.replicated = t.maxInFlight, s.Replicas > 1
+	b.window.size, b.pace.window, b.pace.replicated = t.maxInFlight, t.maxInFlight, s.Replicas > 1
 	b.from = &orderedresumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)
@@ -820,7 +820,7 @@ const (
 	orderedbacklog      = 256
 	orderedbacklogLasts = time.Second
 
-	// So many rows are batched before a race. Each race that single messages lose multiplies them.
+	// So many rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies them.
 	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 2500, 50, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
 	orderedfirstLead, orderedmostLead = 750, 8000
@@ -836,6 +836,7 @@ const (
 // against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type orderedpace struct {
 	replicated, gathers        bool
+	window                     int // Options.MaxInFlight
 	backlogUntil, singlesUntil time.Time
 
 	answered, batchAnswered time.Time // of the last acknowledgement
@@ -893,7 +894,7 @@ func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
-	if m.gathers && m.batched >= max(orderedleastBatched, m.patience) {
+	if m.gathers && m.batched >= max(min(orderedleastBatched, m.window*2/3), m.patience) {
 		m.lead, m.singlesUntil = max(0, m.lead), now.Add(orderedraceLasts)
 	}
 }

@@ -83,7 +83,7 @@ func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 		}
 	}
 	b := &streamAcks{stream: s}
-	b.window.size, b.pace.replicated = t.maxInFlight, s.Replicas > 1
+	b.window.size, b.pace.window, b.pace.replicated = t.maxInFlight, t.maxInFlight, s.Replicas > 1
 	b.from = &resumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)

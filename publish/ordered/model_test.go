@@ -117,7 +117,7 @@ func (m *model) startSession() {
 	m.tail = m.readTail(from.Seq)
 	m.pub.Open(&m.written, m.tail)
 	if rapid.Bool().Draw(m.t, "gathers") {
-		m.pub.tracker.acksOf(m.stream).pace = pace{gathers: true, backlogUntil: m.now.Add(1000 * time.Hour)}
+		m.pub.tracker.acksOf(m.stream).pace = pace{gathers: true, replicated: true, backlogUntil: m.now.Add(1000 * time.Hour)}
 	}
 }
 

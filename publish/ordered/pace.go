@@ -7,7 +7,7 @@ const (
 	backlog      = 256
 	backlogLasts = time.Second
 
-	// So many rows are batched before a race. Each race that single messages lose multiplies them.
+	// So many rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies them.
 	leastBatched, patienceGrows, mostBatched = 2500, 50, 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
 	firstLead, mostLead = 750, 8000
@@ -23,6 +23,7 @@ const (
 // against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type pace struct {
 	replicated, gathers        bool
+	window                     int // Options.MaxInFlight
 	backlogUntil, singlesUntil time.Time
 
 	answered, batchAnswered time.Time // of the last acknowledgement
@@ -80,7 +81,7 @@ func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
 		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
 	}
 	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
-	if m.gathers && m.batched >= max(leastBatched, m.patience) {
+	if m.gathers && m.batched >= max(min(leastBatched, m.window*2/3), m.patience) {
 		m.lead, m.singlesUntil = max(0, m.lead), now.Add(raceLasts)
 	}
 }
