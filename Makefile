@@ -236,7 +236,7 @@ bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a mi
 	bench/run $(BESIDE) -shapes B -limit 5s -cluster -vary aggregates=1,100,10000 -only 'tidegate,70b98081,2b9f8d18,raw publish'
 
 bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
-	bench/run -cost -rows 200000 -duration 60s -released bin/released/2b9f8d18
+	bench/run -cost -rows 200000 -duration 30s -released bin/released/2b9f8d18
 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \
