@@ -18,7 +18,7 @@ import (
 const fieldForm = "write a column's name, {value: text} or {column: name, path: member.of.json}"
 
 // literalPath matches the keys whose numbers, booleans and dates are taken as they are written.
-var literalPath = regexp.MustCompile(`^outboxes\[\d+\]\.(only|headers|published|columns\.\w+)\.`)
+var literalPath = regexp.MustCompile(`^(outboxes|tables)\[\d+\]\.(only|headers|published|columns\.\w+)\.`)
 
 // isField reports whether the key takes an event.Field as well as a column's name.
 func (k Key) isField() bool { return strings.HasPrefix(k.Path, "outboxes[].columns.") }

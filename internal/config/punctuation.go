@@ -9,7 +9,7 @@ import (
 )
 
 // lists matches the keys that take one name or value, or a list of them.
-const lists = `^(streams\[\d+\]\.subjects|tables\[\d+\]\.(columns|key)|outboxes\[\d+\]\.(order_by|feature\.(id|properties)|published\.pending|` +
+const lists = `^(streams\[\d+\]\.subjects|tables\[\d+\]\.(columns|key|only\.[^[]+)|outboxes\[\d+\]\.(order_by|feature\.(id|properties)|published\.pending|` +
 	`only\.[^[]+|(columns|headers)\.[^[]+\.columns))`
 
 var (

@@ -31,8 +31,11 @@ func TestFilterHoldsInExplainAndFollowsItsEnum(t *testing.T) {
 	s.exec("ALTER TYPE state ADD VALUE 'gone'") // the catalog will show only an added value
 	s.exec("UPDATE piers SET state = 'gone' WHERE id = 1")
 	s.exec("ALTER TYPE state RENAME VALUE 'gone' TO 'sold'")
-	s.run(config)
+	stop = s.run(config)
 	s.await("piers", "snapshot_begin, existing 1, existing 2, snapshot_end")
 	s.exec("ALTER TYPE state RENAME VALUE 'listed' TO 'public'")
-	s.await("piers", copyOfOne)
+	s.awaitDegraded(`which the enum of column state does not have`)
+	stop()
+	s.run(strings.Replace(config, "listed", "public", 1))
+	s.await("piers", "snapshot_begin, existing 1, existing 2, snapshot_end")
 }

@@ -84,6 +84,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		t, failed := o.Fitting(ctx, sql)
 		switch {
 		case t == nil:
+			all = append(all, unknownValue(ctx, sql, o)...)
 		case c.Source.Polls():
 			failed = c.countPolled(ctx, sql, conn, o, t, last)
 		case o.Replayable() == nil:

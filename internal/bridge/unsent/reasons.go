@@ -1,15 +1,19 @@
 package unsent
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // notPublished returns the beginning of a sentence about some rows.
@@ -91,4 +95,17 @@ func unknownStatus(t *outboxsql.Table, rows int, more bool, values []string) slo
 		Why: t.Published.Column + " is " + strings.Join(values, " or ") + ", which means neither pending nor done. To publish such rows, add the value to " +
 			"outboxes[].published.pending and restart the bridge, or update them to a pending value. To leave them out, exclude them with outboxes[].only",
 	}
+}
+
+// unknownValue describes the rows that outboxes[].only passes over because its column can no longer hold the value, as after a rename in an enum.
+func unknownValue(ctx context.Context, sql outboxsql.Querier, o *source.Outbox) []slotmonitor.Unsent {
+	_, err := outboxsql.Open(ctx, sql, o.Spec())
+	wrong, unfit := errors.AsType[*event.SchemaError](err)
+	if !unfit || o.Table.Only[wrong.Column] == nil {
+		return nil
+	}
+	return []slotmonitor.Unsent{{
+		Table: o.Table.Name, Reason: rowstate.UnknownStatus, More: true, What: "rows of " + o.Table.Name + " may not be published",
+		Why: "column " + wrong.Column + ": " + wrong.Reason + ". Correct outboxes[].only, restart the bridge, and run tidegate recover",
+	}}
 }

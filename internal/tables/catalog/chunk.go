@@ -110,8 +110,12 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 		from = "ONLY " + from
 	}
 	key, descending := outboxsql.List(names, outboxsql.Column), outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
+	selected, err := selectedByIndex(ctx, conn, s)
+	if err != nil {
+		return err
+	}
 	if q.Upto == nil {
-		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" WHERE "+Selected(s)+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
+		err = outboxsql.Rows(ctx, conn, "SELECT "+key+" FROM "+from+" WHERE "+selected+" ORDER BY "+descending+" LIMIT 1", nil, func(row decoder.Tuple) error {
 			for _, v := range row {
 				c.Greatest = append(c.Greatest, string(v.Data))
 			}
@@ -121,11 +125,11 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 			return err
 		}
 	}
-	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, key, types, postgis) })
+	return q.readRows(ctx, conn, c, func(q *ChunkQuery) string { return q.scan(from, selected, key, types, postgis) })
 }
 
 // scan selects the rows as t, and whether each is wanted. A box is no condition, so that the statement is short however few rows are in it.
-func (q *ChunkQuery) scan(from, key string, types []string, postgis string) string {
+func (q *ChunkQuery) scan(from, where, key string, types []string, postgis string) string {
 	literal := func(values []string) string {
 		typed := make([]string, len(values))
 		for i, v := range values {
@@ -133,7 +137,6 @@ func (q *ChunkQuery) scan(from, key string, types []string, postgis string) stri
 		}
 		return "(" + strings.Join(typed, ", ") + ")"
 	}
-	where := Selected(q.Shape)
 	if q.After != nil {
 		where += " AND (" + key + ") > " + literal(q.After)
 	}

@@ -1,10 +1,13 @@
 package catalog_test
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -73,6 +76,42 @@ func TestChunksOfABoxInAnySRID(t *testing.T) {
 	for want, box := range map[string][]float64{"1 2 8": {13, 52, 14, 53}, "5 6 8": {177, -19, -178, -16}, "1 2 5 6 7 8": {-180, -90, 180, 90}} {
 		if got, _ := chunkedKeys(t, conn, catalog.ChunkQuery{Rows: 1, Box: box, AssumeSRID: 4326}); got != want {
 			t.Errorf("%v: got %q, want %q", box, got, want)
+		}
+	}
+}
+
+func TestASparseFilterUsesItsIndex(t *testing.T) {
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	testkit.Exec(t, url, `CREATE EXTENSION citext; CREATE TYPE stage AS ENUM ('0', '1'); CREATE DOMAIN staged AS stage;
+		CREATE TABLE c (k int PRIMARY KEY, v text, e stage, d staged, t text, i citext, n int); ALTER TABLE c REPLICA IDENTITY FULL;
+		INSERT INTO c SELECT k, '', x::stage, x::stage, x, x, x::int FROM generate_series(1, 20000) k, concat((k % 4000 = 7)::int) x;
+		CREATE INDEX ON c (e); CREATE INDEX ON c (d); CREATE INDEX ON c (t); CREATE INDEX ON c (i); CREATE INDEX ON c (n); ANALYZE c`)
+	blocks := 0
+	config, err := pgx.ParseConfig(url + "&session_preload_libraries=auto_explain&auto_explain.log_min_duration=0&auto_explain.log_level=notice" +
+		"&auto_explain.log_analyze=on&auto_explain.log_buffers=on")
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.OnNotice = func(_ *pgconn.PgConn, plan *pgconn.Notice) {
+		if hit := regexp.MustCompile(`(?s) on c t.*?shared hit=(\d+)`).FindStringSubmatch(plan.Message); hit != nil {
+			n, _ := strconv.Atoi(hit[1])
+			blocks += n
+		}
+	}
+	conn, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	for _, column := range []string{"e", "d", "t", "i", "n"} {
+		shape, err := catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, "", map[string][]string{column: {"1", "2"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		blocks = 0
+		c, err := catalog.ReadChunk(t.Context(), conn, catalog.ChunkQuery{Shape: shape, Rows: 16, Bytes: 1 << 20})
+		if err != nil || len(c.Rows) != 5 || blocks == 0 || blocks > 40 {
+			t.Errorf("column %s: %d blocks for %+v: %v", column, blocks, c, err)
 		}
 	}
 }

@@ -41,10 +41,63 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 		if wrong, ok := errors.AsType[*event.SchemaError](err); ok {
 			return r.refuse("column "+name+" "+wrong.Reason, "correct tables[].only")
 		}
+		t, err := readFilterType(ctx, q, c)
+		if err != nil {
+			return err
+		}
+		c.Lacking = t.lacking
 		s.Only = append(s.Only, c)
 	}
 	s.Unfit = s.Unfit || s.NeedsOldRow() && slices.ContainsFunc(r.Parts, func(p Part) bool { return p.Empty && p.Kind == "r" })
 	return nil
+}
+
+// filterType is what the catalog says about the type of a filter's column, unless that is built in.
+type filterType struct {
+	name           string   // for a cast; "" if the role may not use it
+	known, lacking []string // the filter's values that are literals of an enum or a type of text, and those that an enum lacks
+}
+
+func readFilterType(ctx context.Context, q outboxsql.Querier, c changes.Condition) (t filterType, err error) {
+	const firstUserOID = 16384
+	if c.Base < firstUserOID {
+		return t, nil
+	}
+	const query = `SELECT CASE WHEN has_schema_privilege(typnamespace, 'USAGE') THEN format('%s.%I', typnamespace::regnamespace, typname) ELSE '' END,
+		ARRAY(SELECT v FROM unnest($2::text[]) v WHERE typcategory = 'S' OR v = ANY (labels)),
+		ARRAY(SELECT v FROM unnest($2::text[]) v WHERE typtype = 'e' AND v <> ALL (labels))
+		FROM pg_type, (SELECT ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = $1) AS labels) AS e WHERE oid = $1`
+	values := slices.DeleteFunc(slices.Clone(c.Values), func(v string) bool { return v == event.Null })
+	err = q.QueryRow(ctx, query, c.Base, values).Scan(&t.name, &t.known, &t.lacking)
+	return t, err
+}
+
+// selectedByIndex is Selected, with the terms that an index on an enum or on citext supports. It holds only for q's transaction, because
+// a literal is an error once its enum lacks it.
+func selectedByIndex(ctx context.Context, q outboxsql.Querier, s *changes.Shape) (string, error) {
+	terms := []string{Selected(s)}
+	for _, c := range s.Only {
+		t, err := readFilterType(ctx, q, c)
+		if err != nil {
+			return "", err
+		}
+		column, isDomain := outboxsql.Column(c.Name), c.TypeOID != c.Base
+		if len(t.known)+len(t.lacking) == 0 || isDomain && t.name == "" {
+			continue
+		}
+		var either []string
+		if slices.Contains(c.Values, event.Null) {
+			either = append(either, column+" IS NULL")
+		}
+		if isDomain { // one over an enum has no operators
+			column += "::" + t.name
+		}
+		if len(t.known) > 0 {
+			either = append(either, column+" IN ("+outboxsql.List(t.known, outboxsql.Literal)+")")
+		}
+		terms = append(terms, outboxsql.Or(either...))
+	}
+	return outboxsql.And(terms...), nil
 }
 
 // Selected returns the SQL condition for the rows t that Shape.Only selects. It agrees with changes.Reader, which compares the text that the
@@ -81,5 +134,5 @@ func isOneOf(column string, base uint32, list string) string {
 	case pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID:
 		return column + " IN (" + list + ") AND " + exactly(column)
 	}
-	return "num_nulls(" + column + ") = 0 AND " + exactly("concat("+column+")")
+	return exactly("num_nulls(" + column + ") = 0 AND concat(" + column + ")")
 }

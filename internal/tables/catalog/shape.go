@@ -126,7 +126,7 @@ func alter(action string, tables ...string) string {
 func (r *Relation) checkKind() error {
 	if len(r.Children) > 0 {
 		return r.refuse(r.Children[0]+" inherits from it, and no key is unique across both",
-			alter("NO INHERIT "+r.Parts[0].Name, r.Children...)+" -- or list the children in tables instead")
+			"list the tables that inherit from it in tables instead; its own rows cannot be published")
 	}
 	for _, p := range r.Parts {
 		switch {

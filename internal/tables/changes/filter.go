@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -13,8 +14,9 @@ import (
 // otherwise.
 type Condition struct {
 	Column
-	Base   uint32   // the column's type, or for a domain the underlying type
-	Values []string // as configured; event.Null for NULL
+	Base    uint32   // the column's type, or for a domain the underlying type
+	Values  []string // as configured; event.Null for NULL
+	Lacking []string // those of them that the column's enum did not have when the shape was read
 
 	compare *event.Binding
 }
@@ -36,6 +38,16 @@ func (s *Shape) Filtered() (columns []Column) {
 		columns = append(columns, c.Column)
 	}
 	return columns
+}
+
+// LackingValue says which value of the filter is not one of its enum, or returns "".
+func (s *Shape) LackingValue() string {
+	for _, c := range s.Only {
+		if len(c.Lacking) > 0 {
+			return fmt.Sprintf("tables[].only selects %q, which the enum of column %s does not have", c.Lacking[0], c.Name)
+		}
+	}
+	return ""
 }
 
 // NeedsOldRow reports whether a change needs more of the old row than its key: for its place, or for the filter.

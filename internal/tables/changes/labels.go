@@ -109,3 +109,13 @@ func (s *State) followLabels(seen Seen) (why string) {
 	s.Labels = nil
 	return why
 }
+
+// lostValue returns why a table is suspended if a rename may have taken a value from its filter, or "". A copy would make consumers delete
+// those rows. A value that is yet to be added is no problem.
+func (s *State) lostValue(seen Seen) string {
+	renamed := !strings.HasPrefix(seen.Signature.Labels, s.Signature.Labels)
+	if seen.Lacking == "" || !renamed || s.Signature.Routing != seen.Signature.Routing {
+		return ""
+	}
+	return renamedLabel + ", and " + seen.Lacking + "; to fix it: write the new name there, or remove the value, and restart the bridge"
+}

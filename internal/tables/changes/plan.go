@@ -34,6 +34,7 @@ type Seen struct {
 	Parts   map[uint32]SeenPart
 	Checked uint64 // see State
 	Enums   []Enum
+	Lacking string // see Shape.LackingValue
 }
 
 // NewLedger returns the ledger for a slot that was created after the reading. wanted returns State.Wanted of a table.
@@ -70,7 +71,7 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	for name, seen := range s.Tables {
 		state, known := l.Tables[name]
 		open := opened[seen.OID]
-		problem := seen.Problem
+		problem := cmp.Or(seen.Problem, state.lostValue(seen))
 		if !open || state.Signature.Member != seen.Signature.Member {
 			problem = cmp.Or(problem, next.admit(s, seen, confirmed))
 		}
