@@ -161,12 +161,8 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	fixes := make([]string, len(children))
-	for i, child := range children {
-		fixes[i] = "ALTER TABLE " + pgquote.Table(child) + " NO INHERIT " + pgquote.Table(table)
-	}
 	return &RefusedError{
-		Check: "table " + table, Fix: strings.Join(fixes, "; "),
+		Check: "table " + table, Fix: "read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead",
 		Seen: "tables inherit from it, and rows in them are not published: " + strings.Join(children, ", "),
 	}
 }

@@ -7,10 +7,11 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
-// tableNotes returns what the replica identities mean for the WAL and for messages, and which schemas are empty.
+// tableNotes returns what the replica identities mean for the WAL and for messages, and which schemas are empty. It also warns of secrets.
 func (s *seen) tableNotes() (notes []string) {
 	var getFull, keyed []string
 	for _, t := range s.Tables {
@@ -26,6 +27,9 @@ func (s *seen) tableNotes() (notes []string) {
 			return names[0]
 		}
 		return count(len(names), "table", "tables")
+	}
+	if len(s.Tables) > 0 {
+		notes = append(notes, "Which columns hold secrets is a guess from their names. Read tables[].columns before the first start: an event cannot be taken back.")
 	}
 	if getFull != nil {
 		notes = append(notes, "The SQL of tidegate init --sql gives REPLICA IDENTITY FULL to "+some(getFull)+". Each update and delete then also writes "+
@@ -64,7 +68,7 @@ func (r *initReport) omittedNotes() (notes []string) {
 	for _, s := range r.Skipped {
 		switch {
 		case s.Fix != "":
-			notes = append(notes, "Left out "+s.Table+": "+s.Reason+". Fix: "+s.Fix)
+			notes = append(notes, "Left out "+s.Table+": "+s.Reason+". Fix: "+sqlcaution.Append(s.Fix))
 		case s.matched:
 			notes = append(notes, "Left out "+s.Table+": "+s.Reason+".")
 		}
@@ -117,6 +121,9 @@ func printOmitted(out *screen.Screen, skipped []skippedTable) {
 		out.Labelled(screen.Doubtful, "left out  ", s.Table+": "+s.Reason)
 		if s.Fix != "" {
 			out.Exact(screen.Plain, "          fix: ", screen.InLine(s.Fix))
+		}
+		if caution := sqlcaution.Of(s.Fix); caution != "" {
+			out.Labelled(screen.Plain, "      caution: ", caution)
 		}
 	}
 }

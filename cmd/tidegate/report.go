@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -43,6 +44,9 @@ func report(errs *screen.Screen, err error, args []string) {
 func printHint(errs *screen.Screen, hint string) {
 	if hint != "" {
 		errs.Exact(screen.Plain, "  what to do: ", pgquote.Printable(hint))
+	}
+	if caution := sqlcaution.Of(hint); caution != "" {
+		errs.Labelled(screen.Plain, "  caution: ", caution)
 	}
 }
 

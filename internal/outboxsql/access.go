@@ -3,7 +3,10 @@ package outboxsql
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // marked returns the columns that Finish sets.
@@ -51,25 +54,30 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (a Acces
 	}
 	var (
 		partitioned, nameTaken bool
+		children               []string // tables that inherit from it and lack the index, quoted
 		large                  []string // partitions that lack the index, quoted
 	)
 	schema, name, _ := strings.Cut(t.Name, ".")
 	err = q.QueryRow(ctx, `SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), `+writes+`, row_security_active(c.oid),
- `+indexed("c.oid")+`, c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
+ `+indexed("c.oid")+`, ARRAY(SELECT (pg_identify_object('pg_class'::regclass, child.oid, 0)).identity FROM pg_class child
+   WHERE c.relkind = 'r' AND child.relkind = 'r' AND child.oid <> c.oid AND child.oid IN (`+pgcatalog.Parts("c.oid")+`) AND NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
    WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`),
  coalesce((SELECT format('%I.%I', sn.nspname, sc.relname) FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid
    JOIN pg_class sc ON sc.oid = s.seqrelid JOIN pg_namespace sn ON sn.oid = sc.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = d.refobjsubid
    WHERE d.refobjid = c.oid AND d.refclassid = 'pg_class'::regclass AND d.classid = 'pg_class'::regclass AND a.attname = $6 AND s.seqcache > 1 LIMIT 1), '')
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName(), t.Sequenced(order)).
-		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &partitioned, &nameTaken, &large, &a.Cached)
+		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &a.Cached)
 	if err != nil {
 		return a, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
 	keys := t.indexKeys(id, List(order, t.sortKey), t.flagged())
-	for _, leaf := range large { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
+	for _, leaf := range slices.Concat(children, large) { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
 		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
 	}
-	a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+	if !a.Indexed || len(children) == 0 {
+		a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+	}
+	a.Indexed = a.Indexed && len(children) == 0
 	return a, nil
 }

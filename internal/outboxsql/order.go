@@ -25,10 +25,13 @@ type Order struct {
 	Nullable bool // the first column allows NULL
 	Integer  bool // there is one column, of an integer type, and it is no time
 	ByTime   bool // the first column is a time, so the order is approximate
+	// ByVersion means that the first column numbers the events of each aggregate, so it does not grow from one aggregate to the next.
+	ByVersion bool
 
 	table           *Table
 	guessed         bool
 	nullable        []string
+	exact           bool // no two events of an aggregate have the same values
 	unique, counted bool // a unique index has no other columns; a sequence fills one
 }
 
@@ -57,6 +60,7 @@ func (t *Table) chooseOrder() Order {
 	}
 	first := o.Columns[0]
 	o.ByTime = isTime(t.typeOf(first)) || first == t.CreatedName()
+	o.ByVersion = t.Binding != nil && first == t.Binding.Field("version").Column && !slices.Contains(t.Counters(), first) && t.CreatedName() != ""
 	o.Integer = len(o.Columns) == 1 && isInteger(t.typeOf(first)) && !o.ByTime
 	return o
 }
@@ -75,7 +79,7 @@ func (t *Table) Counters() []string {
 // Growing returns the columns whose values grow with newer rows, the best first, for a caller that looks for one with an index.
 func (t *Table) Growing() []string {
 	names := append(t.Counters(), t.CreatedName())
-	if !t.order.guessed {
+	if !t.order.guessed && !t.order.ByVersion {
 		names = slices.Insert(names, 0, t.leading()...)
 	}
 	return names
@@ -100,7 +104,21 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 		return fmt.Errorf("read constraints of column %s of %s: %w", o, o.table.Name, err)
 	}
 	o.Nullable = slices.Contains(o.nullable, o.Columns[0])
-	return nil
+	if o.ByVersion = o.ByVersion && !o.counted; !o.ByVersion {
+		return nil
+	}
+	var err error
+	typ, id := o.table.aggregateFields()
+	o.exact, err = IsUnique(ctx, q, o.table.Name, []string{typ.Column, id.Column, o.Columns[0]})
+	return err
+}
+
+// IsUnique reports whether a unique index of a table has only columns of a list.
+func IsUnique(ctx context.Context, q Querier, table string, columns []string) (unique bool, err error) {
+	const query = `SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = (` + oidOfName + `) AND indisunique AND indisvalid AND indpred IS NULL
+		AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indrelid AND attname = ANY ($2::text[])))`
+	err = q.QueryRow(ctx, query, table, columns).Scan(&unique)
+	return unique, err
 }
 
 // String returns the names of the columns.
@@ -111,6 +129,7 @@ func (o Order) Doubt() string {
 	switch nullable := o.table.lasting(o.nullable); {
 	case o.ByTime && o.table.Due == "":
 		return "column " + o.Columns[0] + " is a time, so the order is approximate: rows of overlapping transactions, or with equal values, may be out of order"
+	case o.exact && !o.Nullable:
 	case len(nullable) > 0:
 		return "column " + nullable[0] + " allows NULL: such rows are read first, and may be out of order"
 	case !o.unique && !o.counted:
@@ -167,6 +186,9 @@ func (o Order) TieBreakers() (sql string) {
 // PublishingKeys returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
 // has not gone before older rows.
 func (o Order) PublishingKeys() []string {
+	if o.ByVersion {
+		return []string{Column(o.table.CreatedName())}
+	}
 	keys := o.Keys()
 	if o.table.Due != "" {
 		keys[0] = o.table.ReadyAt()

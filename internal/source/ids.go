@@ -118,8 +118,12 @@ func (r Records) RecordIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missi
 }
 
 // CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
-// renamed, its id was replaced, or a polling source has another name. So it does if polling would take marked rows for pending ones. It changes nothing.
+// renamed, its id was replaced, or a polling source has another name. So it does if polling would take marked rows for pending ones, or
+// read a row under two names. It changes nothing.
 func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
+	if err := r.source.checkNested(ctx, sql); err != nil {
+		return err
+	}
 	all, err := r.readIDs(ctx)
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func TestUnsuitableTableIsRefusedAtTheStart(t *testing.T) {
 		},
 		"rows in a table that inherits": {
 			outboxes(`[{"table": "public.outbox_old"}]`),
-			refusal{exitcode.Postgres, []string{"public.outbox_old", "not published: public.outbox_2025"}, `ALTER TABLE "public"."outbox_2025" NO INHERIT "public"."outbox_old"`},
+			refusal{exitcode.Postgres, []string{"public.outbox_old", "not published: public.outbox_2025"}, "source.kind: poll"},
 		},
 		"publication missing": {
 			change{"TIDEGATE_SLOT_PUBLICATION": "nowhere"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -50,7 +51,7 @@ func (p *Poller) openTable(ctx context.Context, o *source.Outbox) (*table, error
 			return nil, problem.refusal(o.Table.Name)
 		}
 		if p.first {
-			p.res.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", problem.hint())
+			p.res.Log.Warn("outbox polling is slow or out of order", "table", o.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.hint()))
 		}
 	}
 	if p.first {

@@ -105,7 +105,7 @@ func (s *side) lackingRows(ctx context.Context, tx pgx.Tx) (string, error) {
 	if len(s.lacking.ids) <= mostLacking {
 		return s.t.HasID(s.lacking.ids), nil
 	}
-	if !s.ordered {
+	if !s.ordered || s.order.ByVersion {
 		return s.unproven, nil
 	}
 	last, err := s.readOrderValues(ctx, tx, event.KeyID(s.lacking.last), func(key, _ []byte) bool { return string(key) == s.lacking.last })

@@ -52,7 +52,7 @@ func (r *run) mayHaveExpired(p *pair) (bool, error) {
 	}
 	first, stored := e.firsts[p.aggregateID]
 	within := p.rowNumber < e.end && (p.rowNumber > e.start || r.found.sides[p.side].t.Due == "")
-	return within && (!stored || p.rowNumber < first), nil
+	return (within || r.found.sides[p.side].order.ByVersion) && (!stored || p.rowNumber < first), nil
 }
 
 // findEdge sets start, end and firsts. That takes a pass over all buckets, which most comparisons do not need.

@@ -17,9 +17,10 @@ type relation struct {
 	Name             string // schema.table
 	Unlogged         bool
 	HasRows          bool
-	Predicates       string // the conditions of its partial indexes, one a line
-	streamed, polled bool   // see Find
-	unread           error  // why its rows could not be read
+	Predicates       string   // the conditions of its partial indexes, one a line
+	Parents          []string // the tables from which it inherits
+	streamed, polled bool     // see Find
+	unread           error    // why its rows could not be read
 	columns          []*column
 	capturedTo       string // the outbox of features that its capture triggers write
 	capturedVersion  string // the version column that they read
@@ -136,7 +137,8 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
        coalesce((SELECT string_agg(pg_get_constraintdef(k.oid), ' ' ORDER BY k.oid) FROM pg_constraint k
                   WHERE k.contype = 'c' AND c.relnatts <= ` + mostDescribed + ` AND (k.conrelid = c.oid AND k.conkey = ARRAY[a.attnum] OR k.contypid = own.oid)), ''),
        (SELECT array_agg(e.enumlabel::text ORDER BY e.enumsortorder) FROM pg_enum e WHERE e.enumtypid = t.oid),
-       partial.predicates
+       partial.predicates,
+       ARRAY(SELECT pn.nspname || '.' || p.relname FROM pg_inherits JOIN pg_class p ON p.oid = inhparent JOIN pg_namespace pn ON pn.oid = p.relnamespace WHERE inhrelid = c.oid)
   FROM pg_class c
  CROSS JOIN LATERAL (SELECT coalesce(string_agg(pg_get_expr(i.indpred, i.indrelid), chr(10) ORDER BY i.indexrelid), '') AS predicates
                        FROM pg_index i WHERE i.indrelid = c.oid AND c.relnatts <= ` + mostDescribed + `) partial
@@ -178,7 +180,7 @@ func read(ctx context.Context, conn *pgx.Conn) ([]*relation, error) {
 	)
 	err := charset.ForEachRow(ctx, conn, query, nil, []any{
 		&t.Name, &t.Unlogged, &t.HasRows, &c.Name, &c.TypeOID, &c.Type, &c.Counted, &c.Unique, &c.KeyPart, &c.Array, &c.Spatial, &c.RefersTo,
-		&c.NotNull, &c.Generated, &c.Default, &c.Checks, &c.Labels, &t.Predicates,
+		&c.NotNull, &c.Generated, &c.Default, &c.Checks, &c.Labels, &t.Predicates, &t.Parents,
 	}, func() error {
 		if len(tables) == 0 || tables[len(tables)-1].Name != t.Name {
 			fresh := t

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -32,6 +33,8 @@ type Find struct {
 	Streamed, Polled bool
 	// Queue means that the table is a job queue, and was taken only because one of its queues is named outbox.
 	Queue bool
+	// Inherited means that other tables inherit from it. Only polling reads their rows as its own.
+	Inherited bool
 	// NotPolled is why the table cannot be polled; "" if it can.
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
@@ -77,6 +80,8 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 		g.reject, g.Notes = jobQueue, nil
 		skipped = append(skipped, g.skip(all))
 	}
+	taken = withoutChildren(taken, all)
+	tellApart(taken)
 	for _, g := range taken {
 		g.findZone(ctx, conn)
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // if that is unknown, init says more
@@ -89,6 +94,10 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, named ...string) (finds []Fin
 func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
 	g := &guess{Find: Find{Table: t.Name, Kind: "event", Keys: map[string]any{}}, t: t, sample: t.sampler(ctx, conn), extra: map[string]any{}}
 	g.tally, g.only, g.doubtful = t.tally(ctx, conn), filter{}, filter{}
+	g.isUnique = func(columns ...string) bool {
+		unique, _ := outboxsql.IsUnique(ctx, conn, t.Name, columns) // if that is unknown, the order stays approximate
+		return unique
+	}
 	g.Streamed, g.Polled = t.streamed, t.polled
 	return g
 }
@@ -169,4 +178,4 @@ func (g *guess) asEvent(requested bool) bool {
 	return true
 }
 
-func (f *Find) note(text string) { f.Notes = append(f.Notes, text) }
+func (f *Find) note(text string) { f.Notes = append(f.Notes, sqlcaution.Append(text)) }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -18,9 +19,9 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 		case strings.Contains(f.Table, `"`):
 			skipped = append(skipped, Skipped{f, "its name contains a double quote, which outboxes[].table does not allow: rename it"})
 		case !polls && logged && f.Unlogged:
-			skipped = append(skipped, Skipped{f, "it is unlogged, so a slot never sees its rows: run ALTER TABLE ... SET LOGGED"})
+			skipped = append(skipped, Skipped{f, "it is unlogged, so a slot never sees its rows: run ALTER TABLE ... SET LOGGED, which locks it during a rewrite"})
 		case polls && f.NotPolled != "":
-			skipped = append(skipped, Skipped{f, "it cannot be polled: " + f.NotPolled})
+			skipped = append(skipped, Skipped{f, "it cannot be polled: " + sqlcaution.Append(f.NotPolled)})
 		case polls && marks && !f.Marks:
 			skipped = append(skipped, Skipped{f, "polling would have to delete its rows, but marks those of the other outboxes: add a column " +
 				"published_at timestamptz, or write a second file with --outbox " + shquote.Word(f.Table) + " and give it its own source.name"})
@@ -31,16 +32,19 @@ func Usable(finds []Find, polls bool) (usable []Find, skipped []Skipped) {
 	return usable, skipped
 }
 
-// NeedPolling returns why the finds should be polled although a slot is possible, or "": one of them has rows that must wait, polling
+// NeedPolling returns why the finds should be polled although a slot is possible, or "": one of them has rows that must wait, or is Inherited, polling
 // can publish all of them, and none is Streamed.
 func NeedPolling(finds []Find) string {
 	polled := make([]Find, len(finds))
 	for i, f := range finds {
 		polled[i] = f.For(true)
 	}
-	i := slices.IndexFunc(finds, func(f Find) bool { return f.Waits != "" })
+	i := slices.IndexFunc(finds, func(f Find) bool { return f.Waits != "" || f.Inherited })
 	if _, skipped := Usable(polled, true); i < 0 || len(skipped) > 0 || slices.ContainsFunc(finds, func(f Find) bool { return f.Streamed }) {
 		return ""
+	}
+	if finds[i].Inherited {
+		return "Other tables inherit from " + finds[i].Table + ". A slot would not send their rows, so the outboxes are polled (source.kind: poll)."
 	}
 	return "Table " + finds[i].Table + " can have " + finds[i].Waits + ". A slot would publish them at once, so the outboxes are polled (source.kind: poll)."
 }
@@ -87,11 +91,11 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		case maySkip:
 			d.Values["slot.snapshot"] = "skip"
 			d.Notes = append(d.Notes, "Rows that are in "+f.Table+" before the first start stay there and are NOT published, because they have no order "+
-				"(slot.snapshot: skip). To publish them, set slot.snapshot to publish, and run: "+f.Numbering+";")
+				"(slot.snapshot: skip). To publish them, set slot.snapshot to publish, and run: "+sqlcaution.Append(f.Numbering+";"))
 		default:
 			delete(d.Values, "slot.snapshot")
 			d.Notes = append(d.Notes, "The outboxes already have rows: set slot.snapshot to skip (they are not published) or publish. For publish, the rows of "+
-				f.Table+" need an order: "+f.Numbering+";")
+				f.Table+" need an order: "+sqlcaution.Append(f.Numbering+";"))
 		}
 	}
 	if !slices.ContainsFunc(finds, func(f Find) bool { return f.Marks || f.NotPolled != "" || !polls && !f.Deletes }) {

@@ -12,9 +12,10 @@ import (
 // guess holds what the columns of a table appear to mean. A column is nil if the table has none for that part.
 type guess struct {
 	Find
-	t      *relation
-	sample sampler
-	tally  tally
+	t        *relation
+	sample   sampler
+	tally    tally
+	isUnique func(columns ...string) bool
 
 	id, payload, eventType, aggregateType, aggregateID, topic, headers, created, version *column
 
@@ -141,6 +142,8 @@ func (g *guess) order() {
 	case seq == nil && g.id.isInteger() && (counter == nil || counter == g.id):
 	case counter != nil:
 		g.Keys["order_by"] = counter.Name
+	case g.created != nil && g.numbersEvents():
+		g.Keys["order_by"] = []string{g.version.Name, g.created.Name}
 	case g.created != nil:
 		g.Keys["order_by"] = g.created.Name
 		if g.version != nil {
@@ -156,11 +159,20 @@ func (g *guess) order() {
 	}
 }
 
+// numbersEvents reports whether each event of an aggregate has a version of its own.
+func (g *guess) numbersEvents() bool {
+	return g.version != nil && g.version.NotNull && g.isUnique(g.aggregateType.name(), g.aggregateID.name(), g.version.Name) &&
+		!g.isUnique(g.aggregateType.name(), g.aggregateID.name())
+}
+
 // remark notes what tidegate cannot do with the table.
 func (g *guess) remark() {
 	t := g.t
 	if g.Unlogged = t.Unlogged; t.Unlogged {
 		g.note("It is unlogged: its rows never reach the WAL. To publish it, run ALTER TABLE ... SET LOGGED.")
+	}
+	if g.id.isCounter() && g.created == nil {
+		g.note("Its rows have serial ids and no time. After a restore or RESTART IDENTITY, consumers take new events for duplicates. tidegate doctor prints the fix.")
 	}
 	if !g.id.Unique {
 		g.note("Column " + g.id.Name + " has no unique index, but events are identified by it.")

@@ -258,7 +258,9 @@ func (g *guess) routeByTopic(token string) {
 func (g *guess) wholeRow() {
 	var names []string
 	for _, c := range g.t.columns {
-		if !c.Generated && c.Name != g.mark.Column && c.Name != g.mark.At && among([]string{c.Name}, attemptNames) == nil {
+		if SecrecyOf(g.Table, c.Name, c.TypeOID) == Secret {
+			g.note("Column " + c.Name + " is left out of the body, because it looks like a secret.")
+		} else if !c.Generated && c.Name != g.mark.Column && c.Name != g.mark.At && among([]string{c.Name}, attemptNames) == nil {
 			names = append(names, c.Name)
 		}
 	}

@@ -146,6 +146,8 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 		return nil
 	case err != nil:
 		return err
+	case len(t.secretKey) > 0:
+		return omit("its key is in every message, and looks like a secret: "+strings.Join(t.secretKey, ", "), "if it is none, add --table "+shquote.Word(m.table()))
 	case t.conflict != "":
 		return omit("its replica identity would make UPDATE fail because of "+t.conflict,
 			"change that; a table without a geometry can have a primary key and REPLICA IDENTITY DEFAULT instead")

@@ -3,7 +3,6 @@ package detect
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -25,7 +24,8 @@ type Table struct {
 	// Full means that it has REPLICA IDENTITY FULL after the SQL of init --sql, and GetsFull that this SQL sets it.
 	Full, GetsFull bool
 
-	conflict string // what keeps it from getting the replica identity that it needs
+	secretKey []string // the columns of the key that look like secrets
+	conflict  string   // what keeps it from getting the replica identity that it needs
 }
 
 // Item returns the table as an item of the configuration's list.
@@ -113,8 +113,6 @@ func (p *Proposal) nameCollections() {
 	}
 }
 
-var secretName = regexp.MustCompile(`(?i)passw|passphrase|credential|(secret|token)(_|$)|(api|private|access|secret)_?key|card_?number|(^|_)(pwd|salt|t?otp|ssn|cvv)(_|$)`)
-
 func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, error) {
 	if strings.Contains(name, `"`) {
 		return Table{}, &slot.RefusedError{Check: "table " + name, Seen: "its name contains a double quote, which tables[].table does not allow", Fix: "rename it"}
@@ -146,9 +144,11 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 	if r.Column(geometry).NoSRID {
 		note("Geometries without an SRID are read as longitude and latitude, unless you set assume_srid. This column prescribes none", []string{geometry})
 	}
-	isSecret := func(a catalog.Attribute) bool { return secretName.MatchString(a.Name) }
+	isSecret := func(a catalog.Attribute) bool { return SecrecyOf(name, a.Name, a.Type) == Secret }
 	note("Left out, because they look like secrets", r.Names(func(a catalog.Attribute) bool { return isSecret(a) && !slices.Contains(key, a.Name) }))
-	note("The key is in every message, and looks like a secret", r.Names(func(a catalog.Attribute) bool { return isSecret(a) && slices.Contains(key, a.Name) }))
+	t.secretKey = r.Names(func(a catalog.Attribute) bool { return isSecret(a) && slices.Contains(key, a.Name) })
+	note("The key is in every message, and looks like a secret", t.secretKey)
+	note("Published, but check them for secrets", r.Names(func(a catalog.Attribute) bool { return !a.Unsent && SecrecyOf(name, a.Name, a.Type) == Doubtful }))
 	note("Left out, because the slot does not send these generated columns", r.Names(func(a catalog.Attribute) bool { return a.Unsent }))
 	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && !isSecret(a) })
 	t.Keys["columns"], t.Keys["geometry"] = append([]string{}, columns...), geometry

@@ -19,6 +19,11 @@ import (
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.bridge.Resources.Source.Tables {
 		all = append(all, f.changes(ctx, i, o).of(o.Changes.Table))
+		if o.Shape != nil && o.Shape.LackingValue() != "" {
+			finding := found(Warn, o.Shape.LackingValue(), step(Do, "correct tables[%d].only, unless a migration will add the value", i))
+			finding.Why = "the value selects no row; if it was renamed, the table is suspended"
+			all = append(all, finding.of(o.Changes.Table))
+		}
 		all = append(all, f.breaksOn18(ctx, o.Changes.Table, f.config.Slot.TablesPublication)...)
 	}
 	return all

@@ -171,7 +171,7 @@ func tableChecks() []check {
 	return []check{
 		{
 			"table", "whether each outbox is a table whose rows reach the WAL under its name", "rows of an unlogged table, or of one that inherits from the outbox, are never published",
-			"`ALTER TABLE … SET LOGGED`, `ALTER TABLE … NO INHERIT …`",
+			"`ALTER TABLE … SET LOGGED`, or `source.kind: poll`",
 			[]need{withSlot(), sql, server},
 			checkTables,
 		},
@@ -271,6 +271,12 @@ func tableChecks() []check {
 			"the SQL in the finding, or that of `tidegate init --sql`",
 			[]need{withSlot(), sql, server},
 			checkChanges,
+		},
+		{
+			"secrets", "whether published columns look like secrets", "every consumer can read them, and an event cannot be taken back",
+			"remove them from the configuration",
+			[]need{{met: sql.met}},
+			checkSecrets,
 		},
 		{
 			"uncaptured", "whether changes that [capture triggers](capture.md) could not write to the outbox wait in `tidegate.uncaptured`", "no event about them is published",

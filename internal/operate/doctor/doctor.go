@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 )
 
 // Level is the severity of a finding.
@@ -52,6 +53,8 @@ type Finding struct {
 	Seen   string `json:"seen"`
 	Why    string `json:"why,omitempty"`
 	Fix    []Step `json:"fix,omitempty"`
+	// Caution says what the SQL of Fix can do to the application.
+	Caution string `json:"caution,omitempty"`
 	// TimedOut is set if the level is unknown because a server did not answer in time.
 	TimedOut bool `json:"timed_out,omitempty"`
 
@@ -131,9 +134,12 @@ func (c check) made(ctx context.Context, f *Facts) []Finding {
 	}
 	for i := range found {
 		found[i].Check = c.name
+		var fix strings.Builder
 		for j := range found[i].Fix {
+			fix.WriteString(found[i].Fix[j].Text + ";\n")
 			f.escape(&found[i].Fix[j])
 		}
+		found[i].Caution = sqlcaution.Of(fix.String())
 		if found[i].Why == "" && found[i].Level != OK {
 			found[i].Why = c.why
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -236,9 +237,35 @@ func tableCases() []fixCase {
 			want: expected{check: "table", level: doctor.Fail, seen: "unlogged"},
 		},
 		{
-			name: "child tables", do: func(s *setup) { s.exec("CREATE TABLE eu () INHERITS (outbox); CREATE TABLE us () INHERITS (outbox)") },
-			want: expected{check: "table", level: doctor.Fail, seen: ".us"},
+			name: "child tables", do: func(s *setup) {
+				s.exec("CREATE TABLE eu () INHERITS (outbox); CREATE TABLE us () INHERITS (outbox); INSERT INTO us VALUES (1, 'a', 'b', 'c')")
+			},
+			want: expected{check: "table", level: doctor.Fail, seen: ".us", alsoFailing: []string{"start"}, byHand: func(s *setup) {
+				s.set("source.kind", "poll")
+				s.set("poll.published", "delete")
+			}},
 		},
+		{name: "polled beside its parent", do: func(s *setup) {
+			s.exec("CREATE TABLE eu () INHERITS (outbox)")
+			s.set("source.kind", "poll")
+			s.set("poll.published", "delete")
+			name := s.get("source.name")
+			s.set("outboxes", append(s.config["outboxes"].([]any), map[string]any{"table": name + ".eu", "subject": name + ".eu"}))
+		}, want: expected{check: "owner", level: doctor.Fail, seen: "inherits from outbox", byHand: func(s *setup) { s.set("outboxes", s.config["outboxes"].([]any)[:1]) }}},
+		{name: "child without an index", own: true, do: func(s *setup) {
+			s.exec("CREATE TABLE eu () INHERITS (outbox);" + strings.Replace(outboxsql.Index(s.get("source.name")+".outbox", "aggregate_id", "id", false), "CONCURRENTLY", "", 1))
+			s.set("source.kind", "poll")
+			s.set("poll.published", "delete")
+		}, want: expected{check: "polling", level: doctor.Warn, seen: "no index"}},
+		{name: "serial ids without a time", do: func(s *setup) {
+			s.exec("ALTER TABLE outbox DROP created_at")
+			s.insert()
+			s.set("slot.snapshot", "publish")
+			s.set("outboxes[0].columns.created_at", "")
+			s.Cleanup(func() {
+				s.admin("ALTER TABLE " + s.get("source.name") + ".outbox ADD CONSTRAINT keeps_its_message_id CHECK (created_at IS NULL)")
+			})
+		}, want: expected{check: "columns", level: doctor.Warn, seen: "no created_at"}},
 		{
 			name: "no table", own: true, do: func(s *setup) { s.set("outboxes[0].table", "public.outbox") },
 			want: expected{check: "table", level: doctor.Fail, seen: "does not exist", alsoFailing: []string{"start"}},

@@ -95,6 +95,9 @@ func (f Finding) printFix(out *screen.Screen) {
 		}
 		out.Exact(screen.Plain, "         fix: ", text)
 	}
+	if f.Caution != "" {
+		out.Labelled(screen.Plain, "     caution: ", f.Caution)
+	}
 }
 
 func (f Finding) isGeneral() bool {

@@ -368,10 +368,15 @@ func (s *setup) checkFix(want expected) {
 	if applied {
 		want.byHand(s)
 	}
+	checkApplication := func() {}
+	if slices.ContainsFunc(problem.Fix, func(step doctor.Step) bool { return step.Kind == doctor.SQL }) {
+		checkApplication = s.watchApplication(problem)
+	}
 	for _, step := range problem.Fix {
 		s.apply(step)
 		applied = applied || step.Kind != doctor.Do
 	}
+	checkApplication()
 	if !applied {
 		s.Fatalf("no step of the fix could be applied: %+v", problem.Fix)
 	}

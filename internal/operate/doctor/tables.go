@@ -94,11 +94,25 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	}
 	if !binding.IdentifiesRows() {
 		finding := found(Warn, fmt.Sprintf("column %s is not a uuid, and no created_at is mapped%s", t.outbox.IDName(), unnamed),
-			step(Config, "outboxes[%d].columns.created_at: <the column with the time of the insert>", i))
-		finding.Why = "if an id is reused, for example after TRUNCATE … RESTART IDENTITY, the new row may be dropped as a duplicate"
+			t.dateRows(i)...)
+		finding.Why = "if an id is reused, for example after a restore or TRUNCATE … RESTART IDENTITY, consumers ignore the new event as a duplicate"
 		return finding
 	}
 	return ok("%d columns, including all that are mapped%s", len(t.columns), unnamed)
+}
+
+// dateRows returns the fix for outbox i if its rows have no time. The default follows the column, so old rows stay NULL and keep their message ids.
+func (t *tableFacts) dateRows(i int) []Step {
+	if t.has("created_at") {
+		return []Step{step(Config, "outboxes[%d].columns.created_at: <the column with the time of the insert>", i)}
+	}
+	add := "ALTER TABLE " + t.outbox.Quoted() + " ADD created_at timestamptz, ALTER created_at SET DEFAULT now()"
+	if t.mapped() {
+		return []Step{step(Do, "set outboxes[%d].columns.created_at to a column with the time of the insert. If the application tolerates a new one: %s", i, add)}
+	}
+	return []Step{
+		step(SQL, "%s", add), step(Do, "if a bridge runs, let it publish the earlier rows first"), step(Config, "outboxes[%d].columns.created_at: created_at", i),
+	}
 }
 
 // mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -94,6 +95,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		}
 		if err == nil {
 			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
+			seen.Lacking = shape.LackingValue()
 			if parts := len(shape.Parts) - 1; parts > room {
 				seen.Signature.Shape = ""
 			} else {
@@ -105,7 +107,7 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 			m.remember(versions.Tables[i], shape, seen)
 		}
 		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
-			seen.OID, seen.Problem = versions.OIDs[i], refused.Seen+"; to fix it: "+refused.Fix
+			seen.OID, seen.Problem = versions.OIDs[i], refused.Seen+"; to fix it: "+sqlcaution.Append(refused.Fix)
 		} else if err != nil {
 			return s, err
 		}

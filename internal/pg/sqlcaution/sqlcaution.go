@@ -1,0 +1,50 @@
+// Package sqlcaution says what the SQL in a printed fix can do to the application.
+package sqlcaution
+
+import (
+	"regexp"
+	"strings"
+)
+
+// names matches quoted identifiers, which may look like keywords.
+var names = regexp.MustCompile(`"[^"]*"`)
+
+var effects = []struct {
+	statement *regexp.Regexp
+	effect    string
+}{
+	{
+		regexp.MustCompile(`ALTER TABLE [^;]*(SET LOGGED|AS IDENTITY| TYPE |ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL)`),
+		"it blocks reads and writes while it goes through the whole table",
+	},
+	{regexp.MustCompile(`CREATE INDEX (ON|"")`), "it blocks writes while it builds the index"},
+	{regexp.MustCompile(`ADD PRIMARY KEY|ADD UNIQUE|SET NOT NULL(;|$)`), "writes that break the new constraint will fail"},
+	{regexp.MustCompile(`ALTER TABLE [^;]* ADD (COLUMN |[a-z"])`), "SELECT * and COPY get one more column"},
+	{regexp.MustCompile(`ALTER COLUMN \S+ TYPE `), "the application gets the column in another type"},
+	{regexp.MustCompile(`\bREVOKE [A-Z]`), "an application that relies on this privilege loses it"},
+	{regexp.MustCompile(`ALTER ROLE .* BYPASSRLS`), "whoever uses this role then sees all rows, so the application must use another"},
+	{regexp.MustCompile(`SET synchronous_standby_names`), "commits wait while the named standbys are down"},
+}
+
+// Of returns the caution for a text with SQL in it, or "" if it needs none.
+func Of(fix string) string {
+	fix = names.ReplaceAllString(fix, `""`)
+	var all []string
+	for _, e := range effects {
+		if e.statement.MatchString(fix) {
+			all = append(all, e.effect)
+		}
+	}
+	if strings.Contains(fix, "ALTER TABLE ") && !strings.Contains(fix, "lock_timeout") {
+		all = append(all, "set lock_timeout first, or the application waits with it for open transactions")
+	}
+	return strings.Join(all, "; ")
+}
+
+// Append returns a text with its caution, as a comment of SQL.
+func Append(fix string) string {
+	if caution := Of(fix); caution != "" {
+		return fix + " -- caution: " + caution
+	}
+	return fix
+}
