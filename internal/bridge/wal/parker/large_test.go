@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -76,5 +77,39 @@ func TestRepairsOfAMovingRowLeaveNoAreaBehind(t *testing.T) {
 			want = mirror.Select(t, e.URL, "SELECT id AS key, ST_AsGeoJSON(geom)::json AS geometry, name FROM piers")
 		}
 		mirror.Await(t, time.Duration(0), area, want, func() []*mirror.Message { return messages }, nil)
+	}
+}
+
+// The duplicate window would hide a second message, so the test counts what is sent.
+func TestARepairDoesNotRepeatTheDepartureOfARefusedRetry(t *testing.T) {
+	t.Parallel()
+	e := newParkedChanges(t, `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, name text, geom geometry(Point, 4326));
+		ALTER TABLE piers REPLICA IDENTITY FULL; INSERT INTO piers VALUES (1, 'small', 'POINT(10 53)')`)
+	e.limitMessages(t, 3000)
+	defer inprocess.Start(t, e.Config).End(t)
+	e.next(t, "snapshot_begin $all", "existing 1", "snapshot_end $all")
+	testkit.Exec(t, e.URL, "UPDATE piers SET name = repeat('x', 3000), geom = 'POINT(-70 40)'; UPDATE piers SET name = 'short'")
+	e.WantStates("parked changed, waiting changed")
+	e.limitMessages(t, 8000)
+	testkit.Exec(t, e.URL, "INSERT INTO piers VALUES (2, repeat('x', 3000), 'POINT(10 53)')") // the bridge learns the higher limit
+	e.next(t, "created 2")
+	sent, err := e.JS.Conn().SubscribeSync("geo.>")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.limitMessages(t, 3000)
+	e.Request(parking.Retry, func(r *parking.Row) bool { return r.State == parking.Parked })
+	e.WantStates("")
+	if err := e.JS.Conn().Flush(); err != nil {
+		t.Fatal(err)
+	}
+	departures := 0
+	for n, _, _ := sent.Pending(); n > 0; n-- {
+		if m, err := sent.NextMsg(time.Minute); err == nil && strings.HasSuffix(m.Header.Get("Nats-Msg-Id"), event.LeftMark) {
+			departures++
+		}
+	}
+	if departures != 1 {
+		t.Errorf("the departure was sent %d times", departures)
 	}
 }

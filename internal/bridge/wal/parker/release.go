@@ -281,14 +281,22 @@ func (s *Parker) remove(kept *parkedRow) {
 func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
 	why, own := r.Unpublishable, s.ownQueue(r)
-	if why != nil && r.Pub.First != nil && r.Pub.Begun { // the next retry must not repeat the message for the previous place
+	hasLeft := why != nil && r.Pub.First != nil && r.Pub.Begun
+	if hasLeft { // the next retry must not repeat the message for the previous place
 		kept.Content.Columns, kept.Content.Values = r.Content()
 		kept.Late = r.Event.Late
 	}
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
 		kept.outgrown, q.blocked = true, true
-		s.cancelRelease(kept, nil, now)
+		if !hasLeft {
+			s.cancelRelease(kept, nil, now)
+			break
+		}
+		s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+			kept.Revision, kept.stateWrite = seq, nil
+			s.clearBusy(kept, now)
+		})
 	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
 		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
