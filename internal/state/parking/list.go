@@ -34,11 +34,12 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // ReadKeys reports that as a loss
 		return nil, err
 	}
+	entries, err := latestEntries(ctx, c, bucket, Rows(source))
+	if err != nil {
+		return nil, err
+	}
 	known := 0
-	for e, err := range bucket.ReadKeys(ctx, Rows(source)) {
-		if err != nil {
-			return nil, err
-		}
+	for _, e := range entries {
 		r, ok := Read(source, e)
 		if !ok || settled.IsRevived(r) {
 			continue
@@ -59,6 +60,30 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 	}
 	slices.SortFunc(rows, func(a, b *Row) int { return cmp.Compare(a.Queue, b.Queue) })
 	return rows, nil
+}
+
+// mostMoved bounds how long latestEntries follows a bridge that keeps writing.
+const mostMoved = 100
+
+// latestEntries returns the entries whose keys match a pattern, in the order in which they were written. A key that is written again during
+// the reading moves beyond its end, so the entries after that are read too.
+func latestEntries(ctx context.Context, c *publish.Conn, bucket *publish.Stream, pattern string) (all []*publish.Message, err error) {
+	var last uint64
+	for e, err := range bucket.ReadKeys(ctx, pattern) {
+		if err != nil {
+			return nil, err
+		}
+		all, last = append(all, e), e.Seq
+	}
+	for range mostMoved {
+		e, err := c.Next(ctx, pattern, last)
+		if e == nil {
+			return all, err
+		}
+		all = slices.DeleteFunc(all, func(old *publish.Message) bool { return old.Subject == e.Subject })
+		all, last, e.Data = append(all, e), e.Seq, nil
+	}
+	return all, nil
 }
 
 // CheckState returns an error if the row has a state of a newer format. Such a row must not count as resolved.
