@@ -156,6 +156,9 @@ func (s *system) settle() {
 	query := `SELECT (SELECT count(*) FROM ` + rows + `) || ' rows in the outbox, ' ||
 		(SELECT count(*) FROM ledger) - (SELECT count(DISTINCT id) FROM applied) || ' not applied'`
 	for end := time.Now().Add(patience); ; s.pass(500 * time.Millisecond) {
+		if len(s.instances) > 0 { // each new process refuses an event once more, and the pause after five attempts exceeds the patience
+			testkit.Exec(s.t, s.URL, "UPDATE tidegate_inbox.parked SET retry_at = now() WHERE attempts >= 4 AND retry_at > now()")
+		}
 		switch left := testkit.Value[string](s.t, s.URL, query); {
 		case left == "0 rows in the outbox, 0 not applied":
 			return
