@@ -162,8 +162,9 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 		return err
 	}
 	return &RefusedError{
-		Check: "table " + table, Fix: "read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead",
-		Seen: "tables inherit from it, and rows in them are not published: " + strings.Join(children, ", "),
+		Check: "table " + table,
+		Fix:   "read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead; or drop them if they are empty and unused",
+		Seen:  "tables inherit from it, and rows in them are not published: " + strings.Join(children, ", "),
 	}
 }
 

@@ -106,6 +106,9 @@ func (d *driftEnv) repairAndContinue(t *testing.T, err error) {
 	}
 	sql, _, _ = strings.Cut(sql, "; if the bridge still reports it missing")
 	sql, _, _ = strings.Cut(sql, "; a slot that is older")
+	if strings.Contains(sql, "drop them if they are empty") {
+		testkit.Exec(t, d.url, "DROP TABLE outbox_eu")
+	}
 	if regexp.MustCompile(`^(ALTER|CREATE)`).MatchString(sql) {
 		testkit.Exec(t, d.url, sql)
 	}

@@ -15,6 +15,7 @@ type usedTable struct {
 	Name, Columns, First string
 	Constraints, Indexes int
 	File                 uint32
+	Partition            bool
 }
 
 // watchApplication returns a function that fails the test if the application no longer reads and writes its tables as it does now, or if the
@@ -28,7 +29,8 @@ func (s *setup) watchApplication(problem doctor.Finding) (check func()) {
 		s.Helper()
 		after := s.usedTables()
 		for name, was := range before {
-			if got := s.use(was); got != uses[name] && !strings.Contains(uses[name], "ERROR") {
+			announced := was.Partition && strings.Contains(problem.Caution, "directly into a partition")
+			if got := s.use(was); got != uses[name] && !announced && !strings.Contains(uses[name], "ERROR") {
 				s.Errorf("%+v has changed %s from %s to %s", problem.Fix, name, uses[name], got)
 			}
 			is, concurrently := after[name], strings.Contains(fmt.Sprint(problem.Fix), "CONCURRENTLY")
@@ -60,9 +62,9 @@ func (s *setup) usedTables() map[string]usedTable {
 	all := map[string]usedTable{}
 	s.asApplication(func(ctx context.Context, conn *pgx.Conn) error {
 		rows, _ := conn.Query(ctx, `SELECT c.oid::regclass::text, string_agg(quote_ident(attname), ', ' ORDER BY attnum), min(quote_ident(attname)),
-			count(*) FILTER (WHERE attnotnull) + (SELECT count(*) FROM pg_constraint WHERE conrelid = c.oid), (SELECT count(*) FROM pg_index WHERE indrelid = c.oid), relfilenode
+			count(*) FILTER (WHERE attnotnull) + (SELECT count(*) FROM pg_constraint WHERE conrelid = c.oid), (SELECT count(*) FROM pg_index WHERE indrelid = c.oid), relfilenode, relispartition
 			FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
-			WHERE relkind IN ('r', 'p') AND relnamespace = to_regnamespace($1) GROUP BY c.oid, relfilenode`, s.get("source.name"))
+			WHERE relkind IN ('r', 'p') AND relnamespace = to_regnamespace($1) GROUP BY c.oid, relfilenode, relispartition`, s.get("source.name"))
 		tables, err := pgx.CollectRows(rows, pgx.RowToStructByPos[usedTable])
 		for _, t := range tables {
 			all[t.Name] = t
