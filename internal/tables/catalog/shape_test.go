@@ -41,7 +41,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{sql: parted + part + row + "ALTER TABLE @ ADD g geography, REPLICA IDENTITY FULL", seen: "part has a geometry"},
 		{sql: plain + "ALTER TABLE @ SET UNLOGGED", seen: "unlogged"},
 		{sql: parted + part + row + "ALTER TABLE part SET UNLOGGED", seen: "part is unlogged"},
-		{sql: plain + "CREATE TABLE child () INHERITS (@)", seen: "child inherits"},
+		{sql: plain + "CREATE TABLE child () INHERITS (@)", seen: "child inherits", advice: true},
 		{sql: plain + "REVOKE SELECT ON @ FROM shape_reader; GRANT SELECT (id) ON @ TO shape_reader", seen: "may not read column name"},
 		{sql: plain + "ALTER TABLE @ ENABLE ROW LEVEL SECURITY", seen: "row security"},
 		{sql: plain + "ALTER TABLE @ ADD state text", only: only, seen: "is filtered by a column outside its key"},

@@ -86,12 +86,16 @@ func TestARepairDoesNotRepeatTheDepartureOfARefusedRetry(t *testing.T) {
 	e := newParkedChanges(t, `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, name text, geom geometry(Point, 4326));
 		ALTER TABLE piers REPLICA IDENTITY FULL; INSERT INTO piers VALUES (1, 'small', 'POINT(10 53)')`)
 	e.limitMessages(t, 3000)
-	defer inprocess.Start(t, e.Config).End(t)
+	first := inprocess.Start(t, e.Config)
 	e.next(t, "snapshot_begin $all", "existing 1", "snapshot_end $all")
 	testkit.Exec(t, e.URL, "UPDATE piers SET name = repeat('x', 3000), geom = 'POINT(-70 40)'; UPDATE piers SET name = 'short'")
 	e.WantStates("parked changed, waiting changed")
+	if err := first.End(t); err != nil {
+		t.Fatal(err)
+	}
 	e.limitMessages(t, 8000)
-	testkit.Exec(t, e.URL, "INSERT INTO piers VALUES (2, repeat('x', 3000), 'POINT(10 53)')") // the bridge learns the higher limit
+	defer inprocess.Start(t, e.Config).End(t) // it knows only the higher limit
+	testkit.Exec(t, e.URL, "INSERT INTO piers VALUES (2, repeat('x', 3000), 'POINT(10 53)')")
 	e.next(t, "created 2")
 	sent, err := e.JS.Conn().SubscribeSync("geo.>")
 	if err != nil {
