@@ -47,7 +47,7 @@ type Row struct {
 	// Hash and RowIdentity are set by a polling source: see outboxsql.ColAggregate and outboxsql.ColRowIdentity.
 	Hash, RowIdentity int64
 	Remapped          uint64 // the revision since which only Hash and RowIdentity have changed; 0: none
-	HasLeft           bool   // set by a polling source: the message for the previous place is stored
+	HasLeft           bool   // the message for the previous place is stored
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
 	Name, ID, AggregateType, AggregateID, EventType string

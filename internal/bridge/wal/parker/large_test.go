@@ -86,34 +86,31 @@ func TestARepairDoesNotRepeatTheDepartureOfARefusedRetry(t *testing.T) {
 	e := newParkedChanges(t, `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE piers (id int PRIMARY KEY, name text, geom geometry(Point, 4326));
 		ALTER TABLE piers REPLICA IDENTITY FULL; INSERT INTO piers VALUES (1, 'small', 'POINT(10 53)')`)
 	e.limitMessages(t, 3000)
-	first := inprocess.Start(t, e.Config)
+	defer inprocess.Start(t, e.Config).End(t)
 	e.next(t, "snapshot_begin $all", "existing 1", "snapshot_end $all")
-	testkit.Exec(t, e.URL, "UPDATE piers SET name = repeat('x', 3000), geom = 'POINT(-70 40)'; UPDATE piers SET name = 'short'")
+	testkit.Exec(t, e.URL, "UPDATE piers SET name = repeat('x', 3000), geom = 'POINT(-70 40)'; UPDATE piers SET name = 'short', geom = 'POINT(100 10)'")
 	e.WantStates("parked changed, waiting changed")
-	if err := first.End(t); err != nil {
-		t.Fatal(err)
-	}
-	e.limitMessages(t, 8000)
-	defer inprocess.Start(t, e.Config).End(t) // it knows only the higher limit
-	testkit.Exec(t, e.URL, "INSERT INTO piers VALUES (2, repeat('x', 3000), 'POINT(10 53)')")
-	e.next(t, "created 2")
 	sent, err := e.JS.Conn().SubscribeSync("geo.>")
+	if err == nil { // the stream has room for the departure only
+		_, err = e.JS.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"table.>", "geo.>"}, MaxMsgs: 4, Discard: jetstream.DiscardNew})
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.limitMessages(t, 3000)
 	e.Request(parking.Retry, func(r *parking.Row) bool { return r.State == parking.Parked })
+	departure := e.next(t, "changed 1 parked")[0].Header.Get("Nats-Msg-Id")
+	e.limitMessages(t, 3000)
 	e.WantStates("")
 	if err := e.JS.Conn().Flush(); err != nil {
 		t.Fatal(err)
 	}
-	departures := 0
+	times := 0
 	for n, _, _ := sent.Pending(); n > 0; n-- {
-		if m, err := sent.NextMsg(time.Minute); err == nil && strings.HasSuffix(m.Header.Get("Nats-Msg-Id"), event.LeftMark) {
-			departures++
+		if m, err := sent.NextMsg(time.Minute); err == nil && m.Header.Get("Nats-Msg-Id") == departure {
+			times++
 		}
 	}
-	if departures != 1 {
-		t.Errorf("the departure was sent %d times", departures)
+	if times != 1 || !strings.HasSuffix(departure, event.LeftMark) {
+		t.Errorf("%s was sent %d times", departure, times)
 	}
 }

@@ -247,6 +247,7 @@ func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	p := bucket.EntryOf(s.session.Resources.Config.Source.Name, r, time.Now())
 	p.Position, p.Run, p.Late, p.State = r.Pub.Position, r.Event.Run, event.LateParked, parking.Waiting
+	p.HasLeft = r.Pub.First != nil && r.Pub.Begun
 	p.Marker, p.Content.CommittedAt = r.IsMarker(), r.Event.CommittedAt
 	if q.key != p.Name {
 		p.Aggregate = q.key

@@ -219,6 +219,9 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 
 // TakeOutOfOrder publishes or parks a late row: one from the bucket, or one that a command has requested.
 func (s *Parker) TakeOutOfOrder(r *inflight.Row, now time.Time) {
+	if kept, parked := r.Owner.(*parkedRow); parked && kept.HasLeft { // a repair may have made another departure, under the same id
+		r.Pub.Begun = r.Pub.First != nil
+	}
 	if r.Parked && !r.Pub.Done && s.parkAgain(r, now) {
 		return
 	}
@@ -284,7 +287,7 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	hasLeft := why != nil && r.Pub.First != nil && r.Pub.Begun
 	if hasLeft { // the next retry must not repeat the message for the previous place
 		kept.Content.Columns, kept.Content.Values = r.Content()
-		kept.Late = r.Event.Late
+		kept.Late, kept.HasLeft = r.Event.Late, true
 	}
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
