@@ -38,6 +38,8 @@ fail     publication public.outbox  publication tidegate: it does not publish pu
 | ` + "`fail`" + ` | the bridge would not start, would stop, or would harm the application |
 | ` + "`unknown`" + ` | it could not be checked. If a permission is missing, the fix grants it. "not checked" names the check that has to pass first |
 
+If a fix can lock a table, or change what the application sees, a line "caution" says so. In JSON, that is the member "caution".
+
 Advice that applies to nearly every new set-up gets one line, or none if it is unknown. Add ` + "`--all`" + ` to see it in full.
 
 The exit code is 3 if a check fails or times out, 2 if the configuration is invalid, and otherwise 0. A check times out if a server does not answer,
