@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -85,6 +86,9 @@ func simulate(t *testing.T, test func(*world)) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// nats.go pools its timers, and one of an earlier world would end the process. Two collections empty a pool.
+	runtime.GC()
+	runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, config: cfg, began: time.Now(), delay: time.Millisecond}
 		w.wal = &wal{confirmed: endOf(-1), onConfirm: w.checkConfirmed}
