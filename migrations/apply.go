@@ -17,18 +17,18 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 			r.Waiting = append(r.Waiting, m)
 			continue
 		}
-		applied, err := appliedAt(ctx, conn)
+		due, err := r.due(ctx, conn, m)
 		if err != nil {
 			return err
 		}
-		if _, done := applied[m.Version]; done {
+		if !due {
 			continue
 		}
 		sql, err := m.sql()
 		if err != nil {
 			return err
 		}
-		if _, err := conn.Exec(ctx, "SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+note(m.Version)); err != nil {
+		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+note(m.recordedAs())); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
 		if err := endStep(ctx, conn); err != nil {
@@ -37,6 +37,30 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 		r.Applied = append(r.Applied, m)
 	}
 	return nil
+}
+
+// due reports whether a migration is to run now. One whose objects exist is only recorded: they may belong to another role.
+func (r *Result) due(ctx context.Context, conn *pgx.Conn, m Migration) (bool, error) {
+	applied, err := appliedAt(ctx, conn)
+	if err != nil {
+		return false, err
+	}
+	if _, recorded := applied[m.Version]; recorded && !m.byDefinition() {
+		return false, nil
+	}
+	installed, err := m.holds(ctx, conn, m.installed())
+	switch {
+	case err != nil, installed && m.byDefinition():
+		return false, err
+	case installed:
+		if _, err := conn.Exec(ctx, note(m.Version)); err != nil {
+			return false, fmt.Errorf("record migration %s: %w", m.Name, err)
+		}
+		return false, nil
+	case m.Version == degreesVersion:
+		return r.mayReplacePlace(ctx, conn)
+	}
+	return true, nil
 }
 
 // endStep commits, and behind a pooler takes the lock again. Keeping the table locks of several steps could deadlock with the

@@ -59,6 +59,9 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 		if err != nil {
 			return err
 		}
+		if err := refuseClosedSchema(ctx, db); err != nil {
+			return err
+		}
 		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: strings.Join(s.warnings, "; ")}
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, lockTimeout+s.create(), pgx.QueryExecModeSimpleProtocol); err != nil {
@@ -230,6 +233,9 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if err := s.checkOutbox(needs); err != nil {
 		return nil, err
 	}
+	if s.writesPlaces() {
+		s.missing += t.ensurePlace()
+	}
 	return s, s.checkOthers(ctx, db)
 }
 
@@ -312,7 +318,7 @@ func missingObjects(ctx context.Context, db *pgx.Conn, features bool) (string, e
 	}
 	sql := ""
 	if !hasSchema {
-		sql += createSchema + "GRANT USAGE ON SCHEMA " + Schema + " TO PUBLIC;\n"
+		sql += createSchema + openSchema
 	}
 	for _, m := range All() {
 		if m.Name == "uncaptured" && !hasTable || m.Name == "previous_place" && features && !hasPlace {

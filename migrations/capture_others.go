@@ -18,12 +18,12 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	name, repeated := s.table.name, false
+	name, repeated, oldPlace := s.table.name, false, false
 	for _, c := range all {
 		if c.Table != name {
 			continue
 		}
-		repeated = c.Outbox == s.outbox.name
+		repeated, oldPlace = c.Outbox == s.outbox.name, c.OldPlace
 		if c.Features != s.features {
 			form := "with --columns"
 			if c.Features {
@@ -45,6 +45,10 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 			return refuse(hint, "%s", reason)
 		}
 		s.warnings = []string{reason + ": " + hint}
+	}
+	if oldPlace && s.writesPlaces() {
+		s.warnings = append(s.warnings, "a bridge of 0.3.0 or earlier cannot read the previous places that the new triggers write, so consumers of an area "+
+			"would keep lines and polygons that have left it. While such a bridge runs, or after going back to it, run its own tidegate migrate capture")
 	}
 	if w := s.table.warning(); w != "" {
 		s.warnings = append(s.warnings, w)

@@ -60,6 +60,10 @@ const (
 		"                     FROM {rows} AS r, LATERAL (SELECT {payload} AS payload OFFSET 0) AS p)"
 )
 
+func (s *captureScript) writesPlaces() bool {
+	return s.features && s.outbox.column("previous_place") != nil
+}
+
 // values returns what the triggers write.
 func (s *captureScript) values() []value {
 	var list []value
@@ -68,7 +72,7 @@ func (s *captureScript) values() []value {
 	}
 	if s.features {
 		list = append(list, value{"feature_id", "coalesce(n.key, o.key)"}, value{"feature_version", eventVersion}, value{"event_type", eventType})
-		if s.outbox.column("previous_place") != nil {
+		if s.writesPlaces() {
 			list = append(list, value{"previous_place", previousPlace})
 		}
 		return list

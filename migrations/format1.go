@@ -23,12 +23,6 @@ type format1Table struct {
 	kept             string // how it still differs from a new table
 }
 
-const (
-	outboxVersion   = 1
-	featuresVersion = 2
-	emitVersion     = 5
-)
-
 // format1Tables holds the outboxes by the version of the migration that creates them.
 var format1Tables = map[int64]format1Table{
 	outboxVersion: {
@@ -71,24 +65,15 @@ func (t format1Table) upgrade() string {
 
 // incomplete reports whether a table of format 1 lacks what the migration provides, even if its version is recorded.
 func (m Migration) incomplete(ctx context.Context, conn *pgx.Conn) (is bool, err error) {
-	var condition string
-	switch t, old := format1Tables[m.Version]; {
-	case old:
-		condition = t.outdated()
-	case m.Version == emitVersion: // it drops its function if it runs before the column is added
-		condition = format1Tables[outboxVersion].exists() +
-			" AND NOT EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('" + schema + "') AND proname = 'emit')"
-	default:
+	t, old := format1Tables[m.Version]
+	if !old {
 		return false, nil
 	}
-	if err := conn.QueryRow(ctx, "SELECT "+condition).Scan(&is); err != nil {
-		return false, fmt.Errorf("check migration %s: %w", m.Name, err)
-	}
-	return is, nil
+	return m.holds(ctx, conn, t.outdated())
 }
 
-// completeFormat1 adds the missing columns, and makes the migration of tidegate.emit pending if the function is missing. Each step is
-// one statement and depends only on the catalog, so the next run continues an interrupted one.
+// completeFormat1 adds the missing columns. Each step is one statement and depends only on the catalog, so the next
+// run continues an interrupted one.
 func (r *Result) completeFormat1(ctx context.Context, conn *pgx.Conn) error {
 	recorded, err := appliedAt(ctx, conn)
 	if err != nil {
@@ -100,10 +85,6 @@ func (r *Result) completeFormat1(ctx context.Context, conn *pgx.Conn) error {
 		case err != nil:
 			return err
 		case !incomplete:
-		case m.Version == emitVersion:
-			if _, err := conn.Exec(ctx, "DELETE FROM "+versionTable+" WHERE version_id = $1", m.Version); err != nil {
-				return fmt.Errorf("repeat migration %s: %w", m.Name, err)
-			}
 		default:
 			t := format1Tables[m.Version]
 			if _, err := conn.Exec(ctx, t.upgrade()); err != nil {

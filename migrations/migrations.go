@@ -89,11 +89,12 @@ type Options struct {
 type Result struct {
 	Applied []Migration
 	Waiting []Migration // skipped, because they need PostGIS
-	Kept    []string    // PostgreSQL's notices about tables and indexes that existed already and were not changed
+	Kept    []string    // notices about tables, indexes and functions that existed already and were not changed
 }
 
 // Up applies all pending migrations to the database of conn. It may run any number of times, and in several processes at once:
-// they run one after the other, and later ones find nothing to do. It returns ErrNewer for the database of a later release.
+// they run one after the other, and later ones find nothing to do. It creates again what a reset has dropped. It returns ErrNewer
+// for a database whose tables a later release has changed.
 func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	var r Result
 	config, err := parse(conn)
@@ -125,6 +126,9 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	}
 	before, err := outboxes(ctx, guard)
 	if err != nil {
+		return nil, err
+	}
+	if err := forgetUndone(ctx, guard, o.RequirePostGIS); err != nil {
 		return nil, err
 	}
 	err = r.completeFormat1(ctx, guard)
@@ -212,6 +216,9 @@ func prepareVersions(ctx context.Context, conn *pgx.Conn) error {
 		}
 	}
 	if !hasTable {
+		if err := refuseClosedSchema(ctx, conn); err != nil {
+			return err
+		}
 		if _, err := conn.Exec(ctx, createVersionTable+note(0)); err != nil {
 			return fmt.Errorf("create table %s: %w", versionTable, err)
 		}

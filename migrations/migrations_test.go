@@ -127,7 +127,7 @@ func TestConcurrentRunsApplyEachMigrationOnce(t *testing.T) {
 		t.Errorf("applied: %q", applied)
 	}
 	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 8 {
-		t.Errorf("%d rows in tidegate.schema_version, want versions 0, 1, 2, and 5 to 9", n)
+		t.Errorf("%d rows in tidegate.schema_version, want version 0 and one for each migration", n)
 	}
 }
 
@@ -225,8 +225,8 @@ func TestScriptWithoutPostGISAppliesTheOtherMigrations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := connect(t, url).Exec(t.Context(), script); err == nil {
-		t.Error("the spatial step did not fail")
+	if _, err := connect(t, url).Exec(t.Context(), script); err != nil {
+		t.Error(err)
 	}
 	if got := states(t, url); got != "outbox: applied, features: needs postgis, emit: applied, place: needs postgis, uncaptured: applied"+placesWait {
 		t.Errorf("status: %s", got)

@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	_ "embed" // for the SQL of functions
 	"fmt"
 	"regexp"
 	"slices"
@@ -43,22 +44,63 @@ func script(steps []Migration, createPostGIS bool) (string, error) {
 		if t, old := format1Tables[m.Version]; old {
 			fmt.Fprintf(&b, "-- If an earlier tidegate created %s, it lacks a column.\n%s%sCOMMIT;\n", t.name, begin, t.upgrade())
 		}
-		switch {
-		case m.PostGIS && createPostGIS:
+		if m.PostGIS && createPostGIS {
 			begin += "CREATE EXTENSION IF NOT EXISTS postgis;\n"
-		case m.PostGIS:
-			b.WriteString("-- This step needs PostGIS (CREATE EXTENSION postgis;). Without it, the step fails and changes nothing.\n")
 		}
-		fmt.Fprintf(&b, "%s%s%sCOMMIT;\n", begin, text, note(m.Version))
+		fmt.Fprintf(&b, "%s%sCOMMIT;\n", begin, m.guarded(text))
 	}
 	return b.String(), nil
 }
+
+// guarded returns the statements of a migration with its record, in a form that skips what Up would skip.
+func (m Migration) guarded(text string) string {
+	if m.Version >= placeVersion { // a capture, or a later release, may have created these objects
+		text = "IF NOT (" + m.installed() + ") THEN\n" + text + "END IF;\n"
+	} else if !m.PostGIS {
+		return text + note(m.Version)
+	}
+	if m.PostGIS {
+		text = withPostGIS + text
+	}
+	return "DO " + pgquote.Dollar("step", " BEGIN\n"+text+note(m.recordedAs())+"END ") + ";\n"
+}
+
+const withPostGIS = `PERFORM set_config('search_path', 'public, ' || extnamespace::regnamespace, true) FROM pg_extension WHERE extname = 'postgis';
+IF NOT FOUND THEN
+    RAISE NOTICE 'a step for map features is skipped, because PostGIS is not installed';
+    RETURN;
+END IF;
+`
+
+// PlainScript returns the SQL for public.outbox and tidegate.emit alone, as one migration for a tool such as goose, golang-migrate or
+// Flyway. It has no transaction control, and changes no setting. Up recognizes what it has created.
+func PlainScript() (string, error) {
+	table, err := Migration{Version: outboxVersion, Name: "outbox"}.sql()
+	if err != nil {
+		return "", err
+	}
+	emit, err := Migration{Version: emitVersion, Name: "emit"}.sql()
+	return "-- +goose Up\n-- +goose StatementBegin\n" + table + "\n" + createSchema + "\n" + emit + "-- +goose StatementEnd\n", err
+}
+
+var (
+	//go:embed place.sql
+	placeSQL string
+	//go:embed place_privileges.sql
+	placePrivilegesSQL string
+)
 
 // sql returns the statements of the migration, without goose's marks. Anonymous roles get no privileges on what they create.
 func (m Migration) sql() (string, error) {
 	text, err := files.ReadFile(m.path())
 	if err != nil {
 		return "", fmt.Errorf("read migration %s: %w", m.Name, err)
+	}
+	switch m.Version {
+	case previousPlaceVersion:
+		text = append(text, placePrivilegesSQL...)
+	case degreesVersion: // the file has the definition of 0.4.0, whose results are the same
+		return placeSQL, nil
 	}
 	return anonymous.RevokeNew(gooseMark.ReplaceAllString(string(text), "")), nil
 }

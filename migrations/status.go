@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -19,7 +20,7 @@ const (
 type Status struct {
 	Migration
 	State     string
-	AppliedAt time.Time // zero unless applied
+	AppliedAt time.Time // zero unless applied, and if a capture or another migration tool has applied it
 }
 
 // List returns the state of every migration, or ErrNewer. It changes nothing in the database.
@@ -52,7 +53,16 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		if err != nil {
 			return nil, err
 		}
-		if at, done := applied[m.Version]; done && !incomplete {
+		at := cmp.Or(applied[m.recordedAs()], applied[m.Version])
+		condition := m.installed()
+		if !at.IsZero() {
+			condition = "NOT (" + m.undone(false) + ")"
+		}
+		done, err := m.holds(ctx, db, condition)
+		if err != nil {
+			return nil, err
+		}
+		if done && !incomplete {
 			s.State, s.AppliedAt = Applied, at
 		} else if m.PostGIS && gis == "" {
 			s.State = NeedsPostGIS

@@ -88,7 +88,8 @@ func explainCapture(err error) error {
 	explained := explainMigration(err)
 	var pg *pgconn.PgError
 	var e *exitcode.Error
-	if errors.As(err, &pg) && pg.Code == "42501" && errors.As(explained, &e) {
+	denied := errors.As(err, &pg) && pg.Code == "42501" && !namesGrant(pg)
+	if denied && errors.As(explained, &e) {
 		e.Hint = "run it as the owner of the table, or let a DBA run what --sql prints"
 	}
 	return explained

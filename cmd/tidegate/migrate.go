@@ -117,9 +117,12 @@ func (m *migrateCmd) printApplied(cmd *cobra.Command, r *migrations.Result, asJS
 		return printJSON(cmd.OutOrStdout(), map[string]any{"applied": migrationNames(r.Applied), "waiting": migrationNames(r.Waiting), "kept": append([]string{}, r.Kept...)})
 	}
 	out := m.settings.out
-	if len(r.Applied) == 0 {
+	switch {
+	case len(r.Applied) == 0 && len(r.Kept) > 0:
+		out.Verdict(screen.Doubtful, "", "Nothing was changed.")
+	case len(r.Applied) == 0:
 		out.Verdict(screen.Good, "", "Nothing to do: the outbox is up to date.")
-	} else if complete {
+	case complete:
 		out.Verdict(screen.Good, "", "The outbox is ready.")
 	}
 	var facts screen.Facts
@@ -225,14 +228,24 @@ func appliedAt(s migrations.Status) string {
 func (m *migrateCmd) newSQLCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sql",
-		Short: "Print the migrations as SQL for a DBA",
-		Long:  "Prints the migrations as SQL for psql. The script is safe to repeat. The command connects to no database.",
-		Args:  noArgs,
+		Short: "Print the migrations as SQL, for a DBA or for your migration tool",
+		Long: "Prints the migrations as SQL for psql. The script is safe to repeat. The command connects to no database.\n\n" +
+			"With --plain, it prints only the table public.outbox and the function tidegate.emit, without BEGIN and COMMIT. That is one migration\n" +
+			"for goose, golang-migrate, Flyway or a similar tool. A later tidegate migrate up recognizes it.",
+		Example: "  tidegate migrate sql | psql \"$DATABASE_URL\"\n  tidegate migrate sql --plain > migrations/00002_outbox.sql",
+		Args:    noArgs,
 	}
 	postgis := cmd.Flags().Bool("postgis", false, "also create the extension PostGIS")
+	plain := cmd.Flags().Bool("plain", false, "only the plain outbox, for your own migration tool")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *plain && *postgis {
+			return usage("migrate sql: --plain has no tables that need PostGIS", "leave out --plain or --postgis")
+		}
 		script, err := migrations.Script(*postgis)
+		if *plain {
+			script, err = migrations.PlainScript()
+		}
 		if err != nil {
 			return err
 		}
@@ -268,6 +281,8 @@ func explainMigration(err error) error {
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
 	case pg != nil && pg.Code == "42501" && strings.Contains(err.Error(), "create extension postgis"):
 		e.Hint = installPostGIS
+	case namesGrant(pg):
+		e.Hint = pg.Hint
 	case pg != nil && pg.Code == "42501" && !errors.As(err, &connect):
 		e.Hint = "run it as the owner of the database, with --url, or let a DBA run what tidegate migrate sql prints"
 	case pg != nil && pg.Code == "55P03":
@@ -276,6 +291,11 @@ func explainMigration(err error) error {
 		e.Hint = connectHint(err, "postgres.url (or --url)")
 	}
 	return e
+}
+
+// namesGrant reports whether a migration was refused with the missing grant as its hint.
+func namesGrant(pg *pgconn.PgError) bool {
+	return pg != nil && pg.Code == "42501" && pg.SchemaName == migrations.Schema
 }
 
 // connectHint returns a hint for an error of the server or of the connection to it, or "" if there is none. url is the

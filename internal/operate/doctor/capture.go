@@ -17,7 +17,7 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 	if err != nil {
 		return one(unseen("capture triggers", err))
 	}
-	var all []Finding
+	all := olderPlace(ctx, f)
 	for _, fault := range faults {
 		all = append(all, found(Fail, fault.Why, step(Do, "%s", fault.Fix)).of(fault.Table))
 	}
@@ -34,4 +34,20 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 		return one(ok("no capture into the configured outboxes has ended"))
 	}
 	return all
+}
+
+// olderPlace reports a tidegate.place that an earlier release has installed, or put back.
+func olderPlace(ctx context.Context, f *Facts) []Finding {
+	var unprojected, indirect bool
+	err := f.sql.QueryRow(ctx, "SELECT "+capture.UnprojectedPlace+", "+capture.IndirectPlace).Scan(&unprojected, &indirect)
+	update := step(Do, "run tidegate migrate up --url … as the owner of the function")
+	switch {
+	case err != nil:
+		return one(unseen("the function tidegate.place", err))
+	case unprojected:
+		return one(found(Warn, "tidegate.place is of 0.3.0 or earlier: outside EPSG:4326, consumers of an area may not be told that a feature has left", update))
+	case indirect:
+		return one(found(Warn, "tidegate.place is of 0.4.0: it is slow for large shapes, and fails for roles that may not call tidegate.previous_place", update))
+	}
+	return nil
 }

@@ -1,0 +1,113 @@
+package migrations
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
+)
+
+// The version table is not the whole truth. A capture or another migration tool creates objects without recording them, a reset drops
+// recorded ones, and an earlier release puts its own functions back. So the catalog is asked too.
+
+const (
+	outboxVersion        = 1
+	featuresVersion      = 2
+	emitVersion          = 5
+	placeVersion         = 6
+	uncapturedVersion    = 7
+	previousPlaceVersion = 8
+	degreesVersion       = 9
+)
+
+// byDefinition reports whether the migration only defines a function, and so must not lock earlier releases out.
+func (m Migration) byDefinition() bool {
+	return m.Version == previousPlaceVersion || m.Version == degreesVersion
+}
+
+// recordedAs returns the number under which the time of the migration is recorded. Earlier releases refuse a database with a higher
+// number than they know, but ignore negative ones.
+func (m Migration) recordedAs() int64 {
+	if m.byDefinition() {
+		return -m.Version
+	}
+	return m.Version
+}
+
+func hasFunction(name string) string {
+	return "EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('" + schema + "') AND proname = '" + name + "')"
+}
+
+// Conditions in SQL.
+const (
+	noOutbox        = "to_regclass('public.outbox') IS NULL"
+	noFeatureOutbox = "to_regclass('public.feature_outbox') IS NULL"
+	ownOutbox       = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attribute WHERE attrelid = to_regclass('public.outbox')) @>
+		'{id uuid, seq bigint, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint, payload jsonb, headers jsonb, traceparent text}'`
+)
+
+// installed returns the SQL condition that the migration has nothing to create. An unknown definition of tidegate.place is that of a
+// later release or of an administrator, and stays.
+func (m Migration) installed() string {
+	switch m.Version {
+	case outboxVersion:
+		return ownOutbox
+	case emitVersion:
+		return hasFunction("emit")
+	case placeVersion:
+		return hasFunction("place")
+	case uncapturedVersion:
+		return "to_regclass('" + uncaptured + "') IS NOT NULL"
+	case previousPlaceVersion:
+		return hasFunction("previous_place")
+	case degreesVersion:
+		return hasFunction("place") + "\n    AND NOT " + capture.UnprojectedPlace + "\n    AND NOT " + capture.IndirectPlace
+	}
+	return "false"
+}
+
+// undone returns the SQL condition that the migration has to run even if it is recorded.
+func (m Migration) undone(needsFeatures bool) string {
+	switch {
+	case m.Version == outboxVersion:
+		return noOutbox
+	case m.Version == featuresVersion && needsFeatures:
+		return noFeatureOutbox
+	case m.Version == featuresVersion: // whoever has dropped just the two optional tables does not want them
+		return noFeatureOutbox + " AND (" + noOutbox + " OR to_regclass('public.features_geom_idx') IS NOT NULL)"
+	case m.Version == emitVersion: // it drops its function if the outbox does not fit
+		return "NOT " + hasFunction("emit") + " AND (" + noOutbox + " OR " + ownOutbox + " OR " + format1Tables[outboxVersion].exists() + ")"
+	}
+	return "NOT (" + m.installed() + ")"
+}
+
+// holds evaluates an SQL condition about the migration.
+func (m Migration) holds(ctx context.Context, conn *pgx.Conn, condition string) (is bool, err error) {
+	if err := conn.QueryRow(ctx, "SELECT "+condition).Scan(&is); err != nil {
+		return false, fmt.Errorf("check migration %s: %w", m.Name, err)
+	}
+	return is, nil
+}
+
+// forgetUndone deletes the records of migrations whose objects are gone. They then stay pending, also while they wait for PostGIS.
+func forgetUndone(ctx context.Context, conn *pgx.Conn, needsFeatures bool) error {
+	recorded, err := appliedAt(ctx, conn)
+	if err != nil {
+		return err
+	}
+	for _, m := range All() {
+		if recorded[m.Version].IsZero() || m.byDefinition() {
+			continue
+		}
+		undone, err := m.holds(ctx, conn, m.undone(needsFeatures))
+		if undone {
+			_, err = conn.Exec(ctx, "DELETE FROM "+versionTable+" WHERE version_id = $1", m.Version)
+		}
+		if err != nil {
+			return fmt.Errorf("repeat migration %s: %w", m.Name, err)
+		}
+	}
+	return nil
+}
