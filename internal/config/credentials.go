@@ -225,3 +225,20 @@ func (l *loader) checkPassword(p *Postgres) {
 		l.require(err == nil, passwordCommand, "does not begin with a program that this user can run", form)
 	}
 }
+
+// warnOfReplacedPassword reports a URL from a flag or variable whose own password a weaker source replaces.
+func (l *loader) warnOfReplacedPassword(p Postgres) {
+	key, variable := "postgres.password", "TIDEGATE_POSTGRES_PASSWORD"
+	if len(p.PasswordCommand) > 0 {
+		key = passwordCommand
+	}
+	url, replacement := l.values["postgres.url"], l.values[key]
+	bare, _ := WithoutPasswords(p.URL)
+	replaced := key == passwordCommand || p.Password != "" && p.Password != parsed(p.URL).Password
+	if replaced && bare != p.URL && url.source > replacement.source {
+		l.warnings = append(l.warnings, Problem{
+			Key: "postgres.url", Origin: url.origin, Reason: "has a password, but " + key + " (" + replacement.origin + ") replaces it",
+			Hint: "to log in with another password, pass it in " + variable + " or " + variable + "_FILE",
+		})
+	}
+}

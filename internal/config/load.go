@@ -69,6 +69,7 @@ func Load(o Options) (*Config, *Origins, error) {
 	}
 	l.warnOfVariables()
 	l.warnOfPunctuation()
+	l.warnOfReplacedPassword(cfg.Postgres)
 	return cfg, &Origins{l.values, warnings, l.warnings}, nil
 }
 
