@@ -20,6 +20,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -32,6 +34,7 @@ type Bridge struct {
 	log           *slog.Logger
 	running       atomic.Bool
 	routes        atomic.Pointer[http.Handler]
+	metrics       atomic.Pointer[prometheus.Registry] // nil while Run is not running
 }
 
 // New checks a configuration, and returns its bridge. It connects to no server. Its error is an *Error of KindConfiguration.
@@ -97,6 +100,8 @@ func (b *Bridge) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	b.serve(r.Routes(ctx))
+	b.metrics.Store(r.Resources.Metrics.Registry)
+	defer b.metrics.Store(nil)
 	return cfg.Supervise(ctx, r.Publish)
 }
 

@@ -5,14 +5,13 @@ import (
 	"runtime/debug"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// NewRegistry returns a registry with the metrics that every tidegate process exports, bridge and monitor alike: build
-// information, Go runtime and process.
+// NewRegistry returns a registry for tidegate's own metrics, with the build information. Routes adds those of the process, which an
+// application that embeds the bridge has already.
 func NewRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	r.MustRegister(buildInfo(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(buildInfo())
 	return r
 }
 
