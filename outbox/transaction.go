@@ -30,7 +30,7 @@ type sqlTx interface {
 }
 
 func transactionOf(tx any) (transaction, error) {
-	switch tx := tx.(type) {
+	switch tx := unwrap(tx).(type) {
 	case pgx.Tx:
 		return viaPgx{tx}, nil
 	case sqlTx:
