@@ -35,7 +35,7 @@ func newRootCmd() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: cmd.CommandPath() + " --help lists the flags"}
 	})
-	addGroup(root, "Set up", newDemoCmd(runBridge), newInitCmd(s), newMigrateCmd(s), newDoctorCmd(s), newConfigCmd(s))
+	addGroup(root, "Set up", newDemoCmd(runBridge), newInitCmd(s), newMigrateCmd(s), newDoctorCmd(s), newConfigCmd(s), newRemoveCmd(s))
 	addGroup(root, "Publish", newRunCmd(s), newMaintainCmd(s))
 	addGroup(root, "Monitor", newStatusCmd(s), newMonitorCmd(s), newConsoleCmd(s))
 	addGroup(root, "Find and repair", newRecoverCmd(s), newExplainCmd(s), newVerifyCmd(s), newParkedCmd(s), newReplayCmd(s), newSnapshotCmd(s), newAcceptCmd(s))

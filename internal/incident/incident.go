@@ -2,6 +2,8 @@
 // and carries out the Plan. Errors and reports that have seen one incident take their advice from here.
 package incident
 
+import "slices"
+
 // Kind is a kind of incident.
 type Kind string
 
@@ -50,8 +52,15 @@ func (k Kind) Headline() string { return headlines[k] }
 
 // Advice returns the hint for an error or a report that has found this incident. It is the same whatever else has happened.
 func (k Kind) Advice() string {
-	return k.Headline() + ": " + Command + " shows what can be restored, and with --yes restores it"
+	advice := k.Headline() + ": " + Command + " shows what can be restored, and with --yes restores it"
+	if slices.Contains([]Kind{SlotMissing, CheckpointLost, OtherDatabase, HistoryDiverged, PublicationAltered, StreamLost, BucketLost}, k) {
+		advice += AfterReset
+	}
+	return advice
 }
+
+// AfterReset follows the advice for an incident that a reset of a server looks like.
+const AfterReset = ". To start afresh after a reset in development, use tidegate remove"
 
 // Incident is something that has happened.
 type Incident struct {

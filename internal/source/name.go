@@ -22,7 +22,8 @@ func (e *SourceNameError) Error() string {
 
 // Hint returns what to configure.
 func (e *SourceNameError) Hint() string {
-	return fmt.Sprintf("if the database was renamed, set source: {name: %s}; if it is a copy of that database, set another slot.name", e.Former)
+	return fmt.Sprintf("if the database was renamed, set source: {name: %s}; if it is a copy of that database, set another slot.name. "+
+		"To go on with other message ids, first run tidegate remove with the former name", e.Former)
 }
 
 // CheckName returns an *exitcode.Error with a *SourceNameError if the slot was published under another source name.

@@ -174,4 +174,4 @@ func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error
 }
 
 // wipedHint is for a slot that exists although NATS has no checkpoint of it.
-const wipedHint = "If NATS has lost its data, " + incident.Command + " shows what can be restored, and with --yes restores it"
+const wipedHint = "If NATS has lost its data, " + incident.Command + " shows what can be restored, and with --yes restores it" + incident.AfterReset

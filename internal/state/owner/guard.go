@@ -234,3 +234,20 @@ func revisionOf(m *publish.Message) uint64 {
 	}
 	return m.Seq
 }
+
+// Silence returns for how much longer a claim of the server has to stay unchanged before no bridge counts as running. After a clean stop,
+// only another instance could renew it.
+func (s *Server) Silence(claimedAt time.Time, polls bool) time.Duration {
+	lease := slotLease
+	if polls {
+		lease = pollLease
+	}
+	age := max(0, time.Since(claimedAt))
+	switch {
+	case age > lease+clockDoubt:
+		return 0
+	case s.Stopped:
+		return RenewEvery * 3 / 2
+	}
+	return max(lease-age, RenewEvery*3/2)
+}

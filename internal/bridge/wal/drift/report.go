@@ -47,7 +47,7 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
 			err, strings.Join(tables, ", "), lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
-		Hint: slot.Explain(err) + "; to publish the missing rows, run " + incident.Command + ", and then with --yes. " + m.missingRows(tables, lastGood.At),
+		Hint: slot.Explain(err) + "; to publish the missing rows, run " + incident.Command + ", and then with --yes" + incident.AfterReset + ". " + m.missingRows(tables, lastGood.At),
 	}
 }
 

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/remove"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+func newRemoveCmd(s *settings) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "remove [SOURCE]",
+		Short: "Remove a source's slot and records, to uninstall or to start afresh",
+		Long: "Removes the slot, the publications, and the source's records in NATS. Tables, rows and functions stay, and so do streams that --stream\n" +
+			"does not name. Use it to uninstall tidegate, or after you have reset a development server. After an incident, use tidegate recover:\n" +
+			"it needs the records that this command deletes.\n\n" +
+			"Without --yes it prints the plan. --yes needs the name of the source. It refuses while a bridge of the source runs. If it is interrupted,\n" +
+			"run it again. What the role or the NATS user may not do, it prints for you to run, and the exit code is then 3.\n\n" +
+			"If the plan has risks, nothing is removed without --force, and the exit code is 2. A server that was reset looks like a copy of a stopped\n" +
+			"production, so that is always a risk. Before you force it, check that the plan names your own servers.",
+		Example: "  tidegate remove\n  tidegate remove --yes app\n  tidegate remove --yes app --stream OUTBOX",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return usage("remove: want at most the name of the source", "name a stream with --stream")
+			}
+			return nil
+		},
+	}
+	s.addFlags(cmd)
+	yes := cmd.Flags().Bool("yes", false, "carry out the plan; needs the name of the source")
+	force := cmd.Flags().Bool("force", false, "accept the risks that the plan lists")
+	streams := cmd.Flags().StringArray("stream", nil, "also delete this stream; may be repeated")
+	addJSON(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		cfg, _, err := s.load(cmd)
+		switch {
+		case err != nil:
+			return err
+		case len(args) > 0 && args[0] != cfg.Source.Name:
+			return usage(fmt.Sprintf("remove: the configuration is that of source %s, not %q", cfg.Source.Name, args[0]), "check the name, and --config")
+		case len(args) == 0 && *yes:
+			return usage("remove: --yes needs the name of the source", "tidegate remove shows the plan, and the name")
+		}
+		stop := s.working("reading what the source has, and checking that no bridge runs")
+		r, err := remove.Read(cmd.Context(), cfg, s.logger(cmd, cfg.Log), *streams)
+		stop()
+		if err != nil {
+			return err
+		}
+		defer r.Close(cmd.Context())
+		acts := *yes && (*force || len(r.Risks) == 0)
+		if acts {
+			err = r.Apply(cmd.Context(), func(step *remove.Step) { s.out.Done("Removed %s", step.What) })
+		}
+		if s.json {
+			return cmp.Or(printJSON(cmd.OutOrStdout(), r.Plan), err, judgeRemoval(&r.Plan, *yes, acts))
+		}
+		if err != nil {
+			return err
+		}
+		printRemoval(s.out, &r.Plan, acts)
+		if !*yes && len(r.Steps) > 0 {
+			s.out.Next(nextOfRemoval(&r.Plan))
+		}
+		return s.conclude(judgeRemoval(&r.Plan, *yes, acts))
+	}
+	return cmd
+}
+
+func nextOfRemoval(p *remove.Plan) string {
+	if len(p.Risks) > 0 {
+		return "if this is production, or events matter, use tidegate recover. Otherwise tidegate remove --help says how to accept the risks"
+	}
+	return "repeat this command with --yes " + p.Source
+}
+
+// judgeRemoval returns the error that carries the exit code.
+func judgeRemoval(p *remove.Plan, yes, acted bool) error {
+	switch {
+	case yes && !acted:
+		return usage("remove: nothing was removed, because the plan has risks", nextOfRemoval(p))
+	case acted && slices.ContainsFunc(p.Steps, func(s remove.Step) bool { return s.ByHand }):
+		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("remove: a step needs you"), Hint: `do the steps marked "you" as an administrator`}
+	}
+	return nil
+}
+
+func printRemoval(out *screen.Screen, p *remove.Plan, acted bool) {
+	open := slices.DeleteFunc(slices.Clone(p.Steps), func(s remove.Step) bool { return s.Done })
+	risky := !acted && len(p.Risks) > 0
+	switch {
+	case len(p.Steps) == 0:
+		out.Verdict(screen.Good, "", "Nothing to remove: source "+p.Source+" has no slot and no records.")
+	case len(open) == 0:
+		out.Verdict(screen.Good, "", "Source "+p.Source+" is removed.")
+	case acted:
+		out.Heading("Still to remove, with more rights than the bridge has:")
+	default:
+		out.Verdict(screen.Plain, "", "Nothing was changed. This is the plan for source "+p.Source+".")
+		printList(out, "Risks:", p.Risks)
+		out.Heading("To remove:")
+	}
+	for _, step := range open {
+		switch {
+		case !step.ByHand || risky: // a command to copy would bypass --force
+			out.Item("-", step.What)
+		case step.SQL != "":
+			out.Item("-", "you: "+step.What)
+			out.Exact(screen.Plain, "      ", pgquote.Printable(step.SQL)+";")
+		default:
+			out.Item("-", "you: "+step.What)
+			out.Exact(screen.Plain, "      ", step.Command)
+		}
+	}
+	printList(out, "Kept:", p.Kept)
+	if !acted {
+		printList(out, "At a new start:", p.NextStart)
+		return
+	}
+	printList(out, "To start afresh:", append([]string{"run the output of tidegate init --sql, and then tidegate run"}, p.NextStart...))
+	if len(p.Uninstall) > 0 {
+		out.Heading("To uninstall, also drop the role:")
+	}
+	for _, sql := range p.Uninstall {
+		out.Exact(screen.Plain, "      ", pgquote.Printable(sql)+";")
+	}
+}
+
+func printList(out *screen.Screen, heading string, items []string) {
+	if len(items) > 0 {
+		out.Heading(heading)
+	}
+	for _, item := range items {
+		out.Item("-", item)
+	}
+}

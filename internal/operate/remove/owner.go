@@ -1,0 +1,121 @@
+package remove
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+)
+
+// readOwner reads whose the source is. Only the start time of the running server tells a database from its copies.
+func (r *Removal) readOwner(ctx context.Context) (err error) {
+	if r.here, err = owner.Read(ctx, r.sql); err != nil {
+		return err
+	}
+	if err := r.source.Records(r.conn).CheckPolledFormat(ctx); err != nil {
+		return err
+	}
+	if r.checkpoint, err = r.conn.ReadCheckpoint(ctx, r.Source); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if r.last, r.claimedAt, err = r.readClaim(ctx); err != nil {
+		return err
+	}
+	const unknown = ". A database that was reset, restarted or restored cannot be told from a copy of production"
+	switch relation := history.Relate(r.checkpoint, history.Named(r.server, r.source.Slot.Slot)); {
+	case relation == history.OtherSlot && r.checkpoint.Identity.Slot != r.source.Slot.Slot:
+		return refusal("to remove that source, set slot.name: "+r.checkpoint.Identity.Slot,
+			"source %s has slot %s, and the configuration names slot %s", r.Source, r.checkpoint.Identity.Slot, r.source.Slot.Slot)
+	case r.last.Is(&r.here) && relation != history.OtherDatabase:
+	case !r.last.Started.IsZero():
+		r.unproven = fmt.Sprintf("source %s belongs to %s, which last used it at %s. This is another database: %q at %q (started %s)%s", r.Source, &r.last,
+			r.claimedAt.UTC().Format(time.RFC3339), r.here.Database, r.here.Address, r.here.Started.Format(time.RFC3339), unknown)
+	case r.checkpoint != nil:
+		r.unproven = fmt.Sprintf("source %s belongs to %s, on a server that an earlier release has not recorded%s", r.Source, r.checkpoint.Identity, unknown)
+	default:
+		r.unproven = fmt.Sprintf("NATS has no record that source %s belongs to database %q at %q. Unless NATS was reset, these things may be another environment's",
+			r.Source, r.here.Database, r.here.Address)
+	}
+	r.others, err = r.readOthers(ctx)
+	return err
+}
+
+// readClaim returns the server that a bridge has last named in the checkpoint or in the record of polling, and when. Both may be zero.
+func (r *Removal) readClaim(ctx context.Context) (server owner.Server, at time.Time, err error) {
+	checkpoint, err := r.checkpointEntry(ctx, r.Source, 0)
+	if err != nil {
+		return server, at, err
+	}
+	if checkpoint != nil && len(checkpoint.Data) > 0 {
+		var stored struct{ Server owner.Server }
+		err = json.Unmarshal(checkpoint.Data, &stored)
+		return stored.Server, checkpoint.Time, err
+	}
+	claim, err := r.nextRecord(ctx, parking.OwnerKey(r.Source), 0)
+	if claim == nil || len(claim.Data) == 0 {
+		return server, at, err
+	}
+	err = json.Unmarshal(claim.Data, &server)
+	return server, claim.At, err
+}
+
+// refuseRunning looks for a bridge in every way, because one that has lost a server shows only on the other one, or at its port.
+func (r *Removal) refuseRunning(ctx context.Context) error {
+	if r.ownsSlot() && r.server.Slot.ActivePID != 0 {
+		return r.running("process %d of PostgreSQL reads its slot %s", r.server.Slot.ActivePID, r.source.Slot.Slot)
+	}
+	if _, err := status.Ask(ctx, r.source.Config, r.source.Config.HTTP.Listen); err == nil {
+		return r.running("it answers at %s", r.source.Config.HTTP.Listen)
+	}
+	if r.source.Polls() {
+		if err := r.refusePollers(ctx); err != nil {
+			return err
+		}
+	}
+	slotIsFree := r.checkpoint != nil && r.unproven == ""
+	if slotIsFree {
+		return nil
+	}
+	for end := time.Now().Add(r.last.Silence(r.claimedAt, r.checkpoint == nil)); time.Now().Before(end); {
+		if err := cmp.Or(retry.Sleep(ctx, owner.RenewEvery/8), r.refuseRenewed(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Removal) refusePollers(ctx context.Context) error {
+	me, err := r.source.Records(r.conn).AsPoller(ctx)
+	if err != nil {
+		return err
+	}
+	peers, err := me.Ask(ctx, r.sql, time.Second)
+	for _, peer := range peers {
+		if peer.SameRows && strings.HasPrefix(r.Source, peer.Source) { // PostgreSQL may have cut the name short
+			return r.running("it polls %s (%s)", peer.Table, peer.Session)
+		}
+	}
+	return err
+}
+
+func (r *Removal) refuseRenewed(ctx context.Context) error {
+	server, at, err := r.readClaim(ctx)
+	if err == nil && at.After(r.claimedAt) {
+		return r.running("it publishes from %s", &server)
+	}
+	return err
+}
+
+func (r *Removal) running(format string, args ...any) error {
+	return refusal("if it is yours, stop all its instances first. If this is a second environment, "+owner.Separate,
+		"a bridge of source %s is running: %s", r.Source, fmt.Sprintf(format, args...))
+}

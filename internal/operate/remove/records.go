@@ -1,0 +1,132 @@
+package remove
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const checkpoints = "KV_" + publish.Bucket
+
+// planRecords plans the removal of the source's keys from both buckets.
+func (r *Removal) planRecords(ctx context.Context) error {
+	if err := r.judgeRecords(ctx); err != nil {
+		return err
+	}
+	names := map[string]string{"row": "parked rows", "part": "parts of parked rows", "request": "requests", "answer": "records about its tables", "poll": "records of polling"}
+	for _, prefix := range parking.Prefixes(r.Source) { // that of polling is the last
+		found, err := r.nextRecord(ctx, prefix+".>", 0)
+		if err != nil {
+			return err
+		}
+		if found != nil {
+			kind, _, _ := strings.Cut(prefix, ".")
+			r.Steps = append(r.Steps, r.purge("the source's "+names[kind]+" in NATS", publish.ParkedBucket, prefix+".>"))
+		}
+	}
+	if r.checkpoint != nil {
+		r.Steps = append(r.Steps, r.deleteCheckpoint())
+	}
+	return nil
+}
+
+func (r *Removal) judgeRecords(ctx context.Context) error {
+	rows, err := parking.List(ctx, r.conn, r.Source)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	rows = slices.DeleteFunc(rows, func(row *parking.Row) bool { return !row.State.Unresolved() })
+	if len(rows) > 0 {
+		r.risk("parked rows are not published, and may exist nowhere else. tidegate parked list shows all %d", len(rows))
+	}
+	gap, err := r.source.Records(r.conn).ReadGap(ctx)
+	if gap != nil {
+		r.risk("a gap is open, and would be forgotten: %s; %s", gap, source.GapHint)
+	}
+	return err
+}
+
+func (r *Removal) purge(what, bucket, keys string) Step {
+	subject, call := "$KV."+bucket+"."+keys, "STREAM.PURGE.KV_"+bucket
+	return Step{
+		What: what, ByHand: !r.may(r.api() + call), Command: r.command("stream", "purge", "KV_"+bucket, "--subject", subject),
+		run: func(ctx context.Context) error {
+			return r.call(ctx, call, jetstream.StreamPurgeRequest{Subject: subject}, &struct{}{})
+		},
+	}
+}
+
+// deleteCheckpoint writes the marker of a deleted key, which is all that a bridge's user may do. Others also purge the marker.
+func (r *Removal) deleteCheckpoint() Step {
+	marker := &nats.Msg{Subject: "$KV." + publish.Bucket + "." + r.Source, Header: nats.Header{"KV-Operation": {"DEL"}}}
+	if r.source.Config.NATS.JetStreamDomain != "" {
+		marker.Subject = r.api() + marker.Subject
+	}
+	purge := r.purge("", publish.Bucket, r.Source)
+	return Step{
+		What: "the source's checkpoint in NATS", ByHand: !r.may(marker.Subject), Command: r.command("kv", "del", publish.Bucket, r.Source),
+		run: func(ctx context.Context) error {
+			_, err := r.conn.JetStream().PublishMsg(ctx, marker)
+			if err != nil || purge.ByHand || r.grants == nil {
+				return errorpolicy.FromNATS(err)
+			}
+			return purge.run(ctx)
+		},
+	}
+}
+
+// other is what the checkpoint, or the record of polling, says of another source.
+type other struct {
+	Source   string
+	Identity publish.Identity
+	Streams  map[string]json.RawMessage
+}
+
+// mayRead reports whether the source may be one of the database with that OID.
+func (o *other) mayRead(database uint32) bool {
+	return o.Identity.DatabaseOID == 0 || o.Identity.DatabaseOID == database
+}
+
+func (r *Removal) readOthers(ctx context.Context) (all []other, err error) {
+	e, err := r.checkpointEntry(ctx, ">", 0)
+	for ; e != nil; e, err = r.checkpointEntry(ctx, ">", e.Seq) {
+		var o other
+		if json.Unmarshal(e.Data, &o) == nil && o.Source != r.Source {
+			all = append(all, o)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	polled, err := r.othersWith(ctx, parking.PolledKey("*"))
+	for _, name := range polled {
+		server, _, err := owner.PolledFrom(ctx, r.conn, name)
+		if err != nil {
+			return nil, errorpolicy.FromNATS(err)
+		}
+		all = append(all, other{Source: name, Identity: publish.Identity{DatabaseOID: server.OID}})
+	}
+	return all, err
+}
+
+// othersWith returns the other sources that have a key. The pattern has a star in place of the source.
+func (r *Removal) othersWith(ctx context.Context, pattern string) (names []string, err error) {
+	m, err := r.nextRecord(ctx, pattern, 0)
+	for ; m != nil; m, err = r.nextRecord(ctx, pattern, m.Seq) {
+		name := strings.Split(m.Key(), ".")[1]
+		if name != r.Source && m.Header.Get("KV-Operation") == "" {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}

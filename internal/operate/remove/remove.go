@@ -1,0 +1,162 @@
+// Package remove is tidegate remove. It deletes what a source has in PostgreSQL and NATS. A database that was reset looks like a copy of a
+// stopped production, so whatever is not proven to be harmless is a risk, which only the user can accept.
+package remove
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Plan is what a removal does, and what it leaves.
+type Plan struct {
+	Source string   `json:"source"`
+	Steps  []Step   `json:"steps"`
+	Risks  []string `json:"risks"` // each needs --force
+	Kept   []string `json:"kept"`
+	// Uninstall drops the roles that serve only this source. A new start needs them, so it is never run.
+	Uninstall []string `json:"uninstall_sql"`
+	NextStart []string `json:"next_start"` // what a new start of the source will find
+}
+
+// Step removes one thing. It has either SQL or a command with the same effect.
+type Step struct {
+	What    string `json:"what"`
+	SQL     string `json:"sql,omitempty"`
+	Command string `json:"command,omitempty"`
+	ByHand  bool   `json:"by_hand"` // the configured role or NATS user may not do it
+	Done    bool   `json:"done"`
+
+	run func(context.Context) error
+}
+
+// Removal is a plan with the connections that carry it out.
+type Removal struct {
+	Plan
+
+	source *source.Source
+	sql    *pgx.Conn
+	conn   *publish.Conn
+	grants *publish.Grants // nil if the server does not tell
+
+	server     *slot.Server
+	here       owner.Server
+	checkpoint *publish.Checkpoint
+	last       owner.Server // from which the source was published; zero if that is not recorded
+	claimedAt  time.Time    // when a bridge last wrote the checkpoint or its claim
+	others     []other      // the other sources in this NATS account
+	otherSlot  string       // a logical slot of the database that stays
+	streams    []string     // to delete
+	unproven   string       // why slot and records may be another environment's; "" if they are this server's
+}
+
+// Read plans the removal of a source, and of the named streams. It changes nothing. It fails while a bridge of the source runs.
+func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []string) (*Removal, error) {
+	src, err := source.New(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	r := &Removal{source: src, streams: streams}
+	r.Plan = Plan{Source: cfg.Source.Name, Steps: []Step{}, Risks: []string{}, Uninstall: []string{}, NextStart: []string{}}
+	// The steps are carried out in the order in which they are planned. The records prove whose the others are, so they go last.
+	for _, read := range []func(context.Context) error{
+		r.checkNamedStreams, r.connect, r.readOwner, r.refuseRunning, r.planSlot, r.planStreams, r.planRecords, r.planRoles,
+	} {
+		if err := read(ctx); err != nil {
+			r.Close(ctx)
+			return nil, errorpolicy.ToExit(err)
+		}
+	}
+	if r.unproven != "" && r.needsProof() {
+		r.Risks = slices.Insert(r.Risks, 0, r.unproven)
+	}
+	return r, nil
+}
+
+// needsProof reports whether a step could harm another environment. A publication that no slot reads, and that is left to its owner, cannot.
+func (r *Removal) needsProof() bool {
+	return slices.ContainsFunc(r.Steps, func(s Step) bool { return !s.ByHand || !strings.HasPrefix(s.SQL, dropPublication) })
+}
+
+func (r *Removal) connect(ctx context.Context) (err error) {
+	if r.sql, err = slot.ConnectSQL(ctx, r.source.Slot, "remove"); err != nil {
+		return explainLogin(err)
+	}
+	if r.server, err = slot.Inspect(ctx, r.sql, r.source.Slot); err != nil {
+		return err
+	}
+	if r.conn, err = r.source.DialNATS(ctx, publish.Hooks{}); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	r.grants, _ = r.conn.Grants(ctx) // without them, each step is tried
+	return nil
+}
+
+// explainLogin adds the advice for a server that was reset, and has lost the role.
+func explainLogin(err error) error {
+	pg, refused := errors.AsType[*pgconn.PgError](pgsession.Decisive(err))
+	if !refused || !strings.HasPrefix(pg.Code, "28") {
+		return err
+	}
+	return &exitcode.Error{
+		Code: exitcode.Postgres, Err: pg,
+		Hint: "if PostgreSQL was reset, first create the tables, and then the role with the output of tidegate init --sql; otherwise check postgres.url and its password",
+	}
+}
+
+// Apply carries out the steps that are not ByHand, and calls done after each. If it is interrupted, a new plan has the remaining ones.
+func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
+	if err := r.refuseRenewed(ctx); err != nil { // reading a stream can take long
+		return errorpolicy.ToExit(err)
+	}
+	for i := range r.Steps {
+		step := &r.Steps[i]
+		if step.ByHand {
+			continue
+		}
+		if err := step.run(ctx); err != nil {
+			err = errorpolicy.ToExit(fmt.Errorf("remove %s: %w", step.What, err))
+			return &exitcode.Error{Code: exitcode.Code(err), Err: err, Hint: "run this command again; it continues with this step"}
+		}
+		step.Done = true
+		done(step)
+	}
+	return nil
+}
+
+// Close closes the connections.
+func (r *Removal) Close(ctx context.Context) {
+	if r.sql != nil {
+		source.CloseSQL(ctx, r.sql)
+	}
+	if r.conn != nil {
+		r.conn.Close()
+	}
+}
+
+func (r *Removal) risk(format string, args ...any) {
+	r.Risks = append(r.Risks, fmt.Sprintf(format, args...))
+}
+func (r *Removal) keep(format string, args ...any) {
+	r.Kept = append(r.Kept, fmt.Sprintf(format, args...))
+}
+
+func refusal(hint, format string, args ...any) error {
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("remove: "+format, args...), Hint: hint}
+}

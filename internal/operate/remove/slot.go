@@ -1,0 +1,134 @@
+package remove
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+const dropPublication = "DROP PUBLICATION IF EXISTS "
+
+// usesSlot reports whether slot.name and the publications mean anything. For a source that only polls, they may be another one's.
+func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.checkpoint != nil }
+
+// slotsSource returns the other source whose checkpoint names the slot, or "".
+func (r *Removal) slotsSource() string {
+	here := history.Named(r.server, r.source.Slot.Slot)
+	if history.Relate(r.checkpoint, here).OfSlot() && r.unproven == "" {
+		return ""
+	}
+	for _, o := range r.others {
+		if history.Relate(&publish.Checkpoint{Identity: o.Identity}, here).OfSlot() {
+			return o.Source
+		}
+	}
+	return ""
+}
+
+func (r *Removal) ownsSlot() bool {
+	inDatabase := r.server.Slot != nil && r.server.Slot.Database == r.server.Database
+	return r.usesSlot() && inDatabase && r.slotsSource() == ""
+}
+
+func (r *Removal) planSlot(ctx context.Context) error {
+	if !r.usesSlot() {
+		return nil
+	}
+	c, dropped := r.source.Config.Slot, ""
+	rows, _ := r.sql.Query(ctx, "SELECT pubname, pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = ANY($1) ORDER BY 1",
+		[]string{c.Publication, c.FeaturesPublication, c.TablesPublication}) // CollectRows returns the error
+	publications, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publication])
+	if err != nil {
+		return fmt.Errorf("read the publications: %w", err)
+	}
+	switch {
+	case r.ownsSlot():
+		dropped = c.Name
+		if err := r.planDrop(ctx); err != nil {
+			return err
+		}
+		r.judgeUnread(ctx, publications)
+	case r.server.Slot == nil:
+	case r.slotsSource() != "":
+		r.keep("slot %s, which belongs to source %s", c.Name, r.slotsSource())
+	default:
+		r.keep("slot %s, which is not of this database", c.Name)
+	}
+	err = r.sql.QueryRow(ctx, "SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE database = current_database() AND slot_name <> $1", dropped).Scan(&r.otherSlot)
+	if err != nil {
+		return fmt.Errorf("look for other slots: %w", err)
+	}
+	for _, p := range publications {
+		if r.otherSlot != "" {
+			r.keep("publication %s, because slot %s may read it", p.Name, r.otherSlot)
+			continue
+		}
+		r.addSQL("publication "+p.Name, dropPublication+pgquote.Ident(p.Name), p.Owned)
+	}
+	return nil
+}
+
+type publication struct {
+	Name  string
+	Owned bool
+}
+
+func (r *Removal) planDrop(ctx context.Context) error {
+	const query = `SELECT bool_or(rolname = current_user AND (rolreplication OR rolsuper) OR rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')) FROM pg_roles`
+	var may bool
+	if err := r.sql.QueryRow(ctx, query).Scan(&may); err != nil {
+		return fmt.Errorf("read the rights of the role: %w", err)
+	}
+	r.addSQL("slot "+r.source.Slot.Slot, "SELECT pg_drop_replication_slot("+pgquote.Literal(r.source.Slot.Slot)+")", may)
+	return nil
+}
+
+func (r *Removal) addSQL(what, sql string, may bool) {
+	r.Steps = append(r.Steps, Step{What: what, SQL: sql, ByHand: !may, run: func(ctx context.Context) error {
+		return pgx.BeginFunc(ctx, r.sql, func(tx pgx.Tx) error {
+			_, err := tx.Exec(ctx, "SET TRANSACTION READ WRITE; "+sql, pgx.QueryExecModeSimpleProtocol)
+			return err
+		})
+	}})
+}
+
+// judgeUnread says what becomes of the changes that the slot has not delivered.
+func (r *Removal) judgeUnread(ctx context.Context, publications []publication) {
+	if r.unproven == "" && r.isDrained(ctx, publications) { // another environment's slot is not even read
+		return
+	}
+	fleeting := slices.Concat(r.source.LeftOut(), r.source.TableNames())
+	if len(fleeting) > 0 {
+		r.risk("slot %s may hold events of %s that exist nowhere else. To publish them, run the bridge until it has caught up", r.source.Slot.Slot, strings.Join(fleeting, ", "))
+	} else {
+		r.keep("the outbox rows that were written since the bridge stopped, which are not published")
+	}
+}
+
+// isDrained reports whether the slot certainly holds no change of a row.
+func (r *Removal) isDrained(ctx context.Context, publications []publication) (drained bool) {
+	const query = `SELECT count(*) < 100000 AND count(*) FILTER (WHERE chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')) = 0
+		FROM pg_logical_slot_peek_binary_changes($1, NULL, 100000, 'proto_version', '1', 'publication_names', $2)`
+	var names []string
+	for _, p := range publications {
+		names = append(names, p.Name)
+	}
+	complete := slices.Contains(names, r.source.Slot.Publication) && (len(r.source.Tables) == 0 || slices.Contains(names, r.source.Config.Slot.TablesPublication))
+	if !complete {
+		return false
+	}
+	err := pgx.BeginFunc(ctx, r.sql, func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = '10s'"); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, query, r.source.Slot.Slot, pgquote.Idents(names...)).Scan(&drained)
+	})
+	return err == nil && drained
+}

@@ -1,0 +1,160 @@
+package remove
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+)
+
+func (r *Removal) checkNamedStreams(context.Context) error {
+	configured := r.source.Config.Streams
+	for _, name := range r.streams {
+		i := slices.IndexFunc(configured, func(s config.Stream) bool { return s.Name == name })
+		if i < 0 {
+			return refusal("without --stream, the plan lists the source's streams", "the configuration has no stream %q", name)
+		}
+		if !configured[i].Create {
+			return refusal("leave out --stream "+shquote.Word(name), "stream %s has create: false, so someone else manages it", name)
+		}
+	}
+	return nil
+}
+
+func (r *Removal) planStreams(ctx context.Context) error {
+	for _, s := range r.source.Config.Streams {
+		found, err := r.conn.JetStream().Stream(ctx, s.Name)
+		switch {
+		case errors.Is(err, jetstream.ErrStreamNotFound):
+			err = r.foreseeMarks(ctx, s.Name)
+		case err != nil:
+			err = errorpolicy.FromNATS(fmt.Errorf("read stream %s: %w", s.Name, err))
+		case slices.Contains(r.streams, s.Name):
+			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foreseeMarks(ctx, s.Name))
+		default:
+			err = r.keepStream(ctx, s, found.CachedInfo())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Removal) planDelete(ctx context.Context, info *jetstream.StreamInfo) error {
+	name := info.Config.Name
+	writer, err := r.otherWriter(ctx, info)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if writer != "" {
+		return refusal("leave out --stream "+shquote.Word(name), "stream %s is not only this source's: %s", name, writer)
+	}
+	if info.State.Msgs > 0 { // a stopped inbox keeps its position in its own database, so NATS cannot show that everyone has read them
+		r.risk("stream %s holds messages (%d), which a consumer may not have read yet", name, info.State.Msgs)
+	}
+	r.Steps = append(r.Steps, Step{
+		What: "stream " + name + ", with its messages and consumers", Command: r.command("stream", "rm", name), ByHand: !r.may(r.api() + "STREAM.DELETE." + name),
+		run: func(ctx context.Context) error {
+			return errorpolicy.FromNATS(r.conn.JetStream().DeleteStream(ctx, name))
+		},
+	})
+	return nil
+}
+
+// otherWriter returns the sign that something else writes to a stream, or "".
+func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (string, error) {
+	name := info.Config.Name
+	if info.Config.Mirror != nil || len(info.Config.Sources) > 0 {
+		return "it copies other streams", nil
+	}
+	writers, err := r.othersWith(ctx, parking.StreamRecordKey("*", name))
+	if err != nil {
+		return "", err
+	}
+	for _, o := range r.others {
+		if o.Streams[name] != nil {
+			writers = append(writers, o.Source)
+		}
+	}
+	if len(writers) > 0 {
+		return "source " + writers[0] + " publishes to it", nil
+	}
+	stream, err := r.conn.OpenStream(ctx, name, nil)
+	if err != nil {
+		return "", err
+	}
+	for m, err := range stream.Read(ctx, max(info.State.FirstSeq, 1)-1, info.State.LastSeq) {
+		if err != nil {
+			return "", err
+		}
+		if !strings.HasPrefix(m.MsgID(), r.Source+"/") {
+			return fmt.Sprintf("message %d, on %s, is another publisher's", m.Seq, m.Subject), nil
+		}
+	}
+	for _, subject := range info.Config.Subjects {
+		if !slices.Contains(r.source.Subjects(name), subject) {
+			r.risk("stream %s also takes subject %s, to which another publisher may write", name, subject)
+		}
+	}
+	return "", nil
+}
+
+const closeGap = incident.Command + " --yes closes it, and publishes the rows that the stream lacks; with --dismiss it leaves them out"
+
+func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstream.StreamInfo) error {
+	how := ""
+	if s.Create {
+		how = "; --stream " + shquote.Word(s.Name) + " deletes it too"
+	}
+	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
+	last, err := r.conn.LastEvent(ctx, s.Name, r.source.Subjects(s.Name), r.Source)
+	copies := r.source.Config.Slot.Snapshot != "skip"
+	switch {
+	case last == nil && err == nil && info.State.FirstSeq <= 1:
+		return r.foreseeMarks(ctx, s.Name)
+	case last == nil, r.source.Polls():
+	case !copies || len(r.source.LeftOut()) > 0:
+		r.NextStart = append(r.NextStart, "a gap opens, because stream "+s.Name+" still has events of the source. "+closeGap)
+	default:
+		r.NextStart = append(r.NextStart, "with slot.snapshot: publish, the rows that are still in the outboxes are published, unless stream "+s.Name+" still has their messages")
+	}
+	return errorpolicy.FromNATS(err)
+}
+
+// foreseeMarks says what polling will make of marked rows, if their stream has no event. See Records.FindWiped.
+func (r *Removal) foreseeMarks(ctx context.Context, stream string) error {
+	for _, o := range r.source.Kept() {
+		if !r.source.Polls() || o.StreamName != stream || !r.hasOwnMarks(ctx, o) {
+			continue
+		}
+		r.NextStart = append(r.NextStart, "a gap opens, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+" lacks them. "+closeGap)
+	}
+	return ctx.Err()
+}
+
+// hasOwnMarks is false also for a table that cannot be read, as after a reset.
+func (r *Removal) hasOwnMarks(ctx context.Context, o *source.Outbox) (marked bool) {
+	t, _ := o.Fitting(ctx, r.sql)
+	if t == nil || !t.Has(t.MarkColumn()) {
+		return false
+	}
+	own, _ := outboxsql.MadeByMigrate(ctx, r.sql, t.Name)
+	readable, _ := t.MayRead(ctx, r.sql)
+	if own && readable {
+		_ = r.sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
+	}
+	return marked
+}
