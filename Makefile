@@ -120,6 +120,7 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
 	$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
 	$(MAKE) --no-print-directory -o programs test-nocgo FORM=-short || status=1; \
+	go -C test/goapi test -count=1 $(FLAGS) . || status=1; \
 	wait $$plain || status=1; \
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
@@ -210,6 +211,7 @@ lint: setup $(LINT) ## check the format, the lint rules and go.mod
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...
+	for module in test/goapi test/tools examples/application; do (cd $$module && go mod tidy -diff && $(CURDIR)/$(LINT) run --allow-parallel-runners ./...) || exit 1; done
 
 fmt: $(LINT) ## format the code
 	$(LINT) fmt ./...

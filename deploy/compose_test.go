@@ -4,39 +4,49 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/compose-spec/compose-go/v2/loader"
-	"github.com/compose-spec/compose-go/v2/types"
 	natsserver "github.com/nats-io/nats-server/v2/server"
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
+type composeProject struct{ Services map[string]composeService }
+
+type composeService struct {
+	Image               string
+	Command, Entrypoint []string
+	Environment         map[string]*string
+	Build               *struct{ Dockerfile string }
+	HealthCheck         *struct{ Test []string }
+	Volumes             []struct{ Type, Source string }
+	Ports               []struct {
+		HostIP string `json:"host_ip"`
+		Target int
+	}
+}
+
 // project loads docker-compose.yml as docker compose does, with all profiles and an empty environment.
-func project(t *testing.T) *types.Project {
+func project(t *testing.T) composeProject {
 	t.Helper()
-	p, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
-		WorkingDir:  "..",
-		ConfigFiles: []types.ConfigFile{{Filename: "../docker-compose.yml"}},
-		Environment: types.Mapping{},
-	}, func(o *loader.Options) { o.Profiles = []string{"*"} })
+	file, err := filepath.Abs("../docker-compose.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return p
+	return testkit.Tool[composeProject](t, "compose", file)
 }
 
 func TestComposeMountsPortsAndVersionsAreCorrect(t *testing.T) {
 	p := project(t)
 	for name, service := range p.Services {
 		for _, v := range service.Volumes {
-			if v.Type != types.VolumeTypeBind {
+			if v.Type != "bind" {
 				continue
 			}
 			if _, err := os.Stat(v.Source); err != nil {
@@ -151,7 +161,7 @@ func startCompose(t *testing.T) *composeSetup {
 }
 
 // settings returns the PostgreSQL settings in a service's command.
-func settings(s types.ServiceConfig) []testkit.PGOption {
+func settings(s composeService) []testkit.PGOption {
 	var options []testkit.PGOption
 	for _, arg := range s.Command {
 		if name, value, ok := strings.Cut(arg, "="); ok {

@@ -37,7 +37,7 @@ func TestDeployedCommandsAreAccepted(t *testing.T) {
 			commands = append(commands, service.Command)
 		}
 		if h := service.HealthCheck; h != nil && h.Test[1] == "/usr/local/bin/tidegate" {
-			commands = append(commands, []string(h.Test[2:]))
+			commands = append(commands, h.Test[2:])
 		}
 	}
 	for _, file := range deployments {

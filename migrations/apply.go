@@ -28,7 +28,7 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+note(m.recordedAs())); err != nil {
+		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+m.record()); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
 		if err := endStep(ctx, conn); err != nil {

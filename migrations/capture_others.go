@@ -48,7 +48,7 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 	}
 	if oldPlace && s.writesPlaces() {
 		s.warnings = append(s.warnings, "a bridge of 0.3.0 or earlier cannot read the previous places that the new triggers write, so consumers of an area "+
-			"would keep lines and polygons that have left it. While such a bridge runs, or after going back to it, run its own tidegate migrate capture")
+			"would keep lines and polygons that have left it. Replace such a bridge now, or repeat this command with its program")
 	}
 	if w := s.table.warning(); w != "" {
 		s.warnings = append(s.warnings, w)

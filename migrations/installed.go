@@ -27,13 +27,12 @@ func (m Migration) byDefinition() bool {
 	return m.Version == previousPlaceVersion || m.Version == degreesVersion
 }
 
-// recordedAs returns the number under which the time of the migration is recorded. Earlier releases refuse a database with a higher
-// number than they know, but ignore negative ones.
-func (m Migration) recordedAs() int64 {
+// record returns the statement that records the migration, or "". Earlier releases refuse a database with a version that they do not know.
+func (m Migration) record() string {
 	if m.byDefinition() {
-		return -m.Version
+		return ""
 	}
-	return m.Version
+	return note(m.Version)
 }
 
 func hasFunction(name string) string {

@@ -126,8 +126,8 @@ func TestConcurrentRunsApplyEachMigrationOnce(t *testing.T) {
 	if !slices.Equal(applied, []string{"outbox features emit place uncaptured previous_place place_in_degrees"}) {
 		t.Errorf("applied: %q", applied)
 	}
-	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 8 {
-		t.Errorf("%d rows in tidegate.schema_version, want version 0 and one for each migration", n)
+	if n := query[int](t, connect(t, url), "SELECT count(*) FROM tidegate.schema_version"); n != 6 {
+		t.Errorf("%d rows in tidegate.schema_version, want versions 0, 1, 2, and 5 to 7: a higher one locks 0.3.0 out", n)
 	}
 }
 

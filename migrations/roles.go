@@ -30,10 +30,10 @@ func refuseClosedSchema(ctx context.Context, conn *pgx.Conn) error {
 // mayReplacePlace reports whether this role can replace tidegate.place. Otherwise the earlier definition goes on working, and an
 // application that migrates at its start is not stopped.
 func (r *Result) mayReplacePlace(ctx context.Context, conn *pgx.Conn) (may bool, err error) {
-	const query = `SELECT pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE') AND has_table_privilege($2, 'INSERT'),
+	const query = `SELECT pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'),
 		proowner::regrole::text FROM pg_proc WHERE pronamespace = to_regnamespace($1) AND proname = 'place' ORDER BY oid LIMIT 1`
 	var owner string
-	if err := conn.QueryRow(ctx, query, schema, versionTable).Scan(&may, &owner); err != nil {
+	if err := conn.QueryRow(ctx, query, schema).Scan(&may, &owner); err != nil {
 		return false, fmt.Errorf("read the owner of tidegate.place: %w", err)
 	}
 	if !may {

@@ -62,7 +62,7 @@ func (m Migration) guarded(text string) string {
 	if m.PostGIS {
 		text = withPostGIS + text
 	}
-	return "DO " + pgquote.Dollar("step", " BEGIN\n"+text+note(m.recordedAs())+"END ") + ";\n"
+	return "DO " + pgquote.Dollar("step", " BEGIN\n"+text+m.record()+"END ") + ";\n"
 }
 
 const withPostGIS = `PERFORM set_config('search_path', 'public, ' || extnamespace::regnamespace, true) FROM pg_extension WHERE extname = 'postgis';

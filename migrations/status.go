@@ -19,8 +19,10 @@ const (
 // Status is the state of a migration in a database.
 type Status struct {
 	Migration
-	State     string
-	AppliedAt time.Time // zero unless applied, and if a capture or another migration tool has applied it
+	State string
+	// AppliedAt is zero unless the migration is applied and recorded. Those that only define functions for places are not recorded, and
+	// have the time of the migration "place".
+	AppliedAt time.Time
 }
 
 // List returns the state of every migration, or ErrNewer. It changes nothing in the database.
@@ -53,7 +55,10 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		if err != nil {
 			return nil, err
 		}
-		at := cmp.Or(applied[m.recordedAs()], applied[m.Version])
+		at := applied[m.Version]
+		if m.byDefinition() {
+			at = cmp.Or(at, applied[placeVersion])
+		}
 		condition := m.installed()
 		if !at.IsZero() {
 			condition = "NOT (" + m.undone(false) + ")"

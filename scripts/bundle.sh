@@ -11,7 +11,8 @@ tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 cp -R go.mod go.sum decoder event publish "$tree"
 rm -f "$tree/$file" "$tree/publish/deprecated_lanes.go"
-code=$(go -C "$tree/publish" tool bundle -prefix ordered ./ordered)
+bundle=$(go -C test/tools tool -n bundle)
+code=$(cd "$tree/publish" && "$bundle" -prefix ordered ./ordered)
 
 if [[ ${1:-} != check ]]; then
 	printf '%s\n' "$code" >"$file"

@@ -2,13 +2,12 @@ package acceptance_test
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/cloudevents/sdk-go/v2/binding/spec"
-	cloud "github.com/cloudevents/sdk-go/v2/event"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -43,38 +42,23 @@ func TestCloudEventsAreValidForTheSDKAndReadByTheInbox(t *testing.T) {
 		"/app/public.outbox|event|%C3%A4%201|text/plain;charset=utf-8|",
 		"/app/public.outbox|odd|%C3%A4%201||",
 	} {
-		e := cloudEvent(t, stored[i])
-		var data struct{ Action string }
-		if err := e.DataAs(&data); err != nil {
-			t.Error(err)
-		}
-		got := strings.Join([]string{e.Source(), e.Type(), e.Subject(), e.DataContentType(), data.Action}, "|")
-		if got != want || e.ID() != stored[i].Header.Get(event.HeaderMsgID) || e.Time().IsZero() {
+		e := testkit.Tool[cloudEvent](t, "cloudevent", string(must(json.Marshal(map[string]any{"Header": stored[i].Header, "Data": stored[i].Data}))))
+		got := strings.Join([]string{e.Source, e.Type, e.Subject, e.ContentType, e.Body.Action}, "|")
+		if got != want || e.ID != stored[i].Header.Get(event.HeaderMsgID) || e.Time.IsZero() {
 			t.Errorf("got %s, want %s, in %v", got, want, e)
 		}
-		if in := read[e.ID()]; in == nil || in.AggregateID != stored[i].header("ce-subject") || string(in.Data) != string(e.Data()) {
-			t.Errorf("the inbox reads %s as %+v", e.ID(), in)
+		if in := read[e.ID]; in == nil || in.AggregateID != stored[i].header("ce-subject") || string(in.Data) != string(e.Data) {
+			t.Errorf("the inbox reads %s as %+v", e.ID, in)
 		}
 	}
 }
 
-// cloudEvent lets the SDK parse and validate a message in binary mode.
-func cloudEvent(t *testing.T, m message) cloud.Event {
-	t.Helper()
-	version := spec.WithPrefix("ce-").Version(m.Header.Get("ce-specversion"))
-	if version == nil {
-		t.Fatalf("no CloudEvent: %v", m.Header)
-	}
-	e := cloud.Event{Context: version.NewContext(), DataEncoded: m.Data}
-	for name, values := range m.Header {
-		if err := version.SetAttribute(e.Context, name, values[0]); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if err := e.Validate(); err != nil {
-		t.Errorf("%v: %v", m.Header, err)
-	}
-	return e
+// cloudEvent is what the SDK reads from a valid message.
+type cloudEvent struct {
+	ID, Source, Type, Subject, ContentType string
+	Time                                   time.Time
+	Data                                   []byte
+	Body                                   struct{ Action string }
 }
 
 // readInbox returns n events of a stream by their ids, as package inbox reads them.

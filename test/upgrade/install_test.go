@@ -103,7 +103,6 @@ type installation struct {
 	kind       string   // source.kind
 	events     []string // the outboxes of kind event
 	old, today *testkit.Program
-	back       bool // old and today have swapped roles: the release refuses to migrate a database that a later one has migrated
 }
 
 // install lets a release create its tables, and the least privileges for its bridge in PostgreSQL and NATS.

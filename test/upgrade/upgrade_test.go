@@ -73,7 +73,7 @@ func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
 	})
 }
 
-// The programs swap roles: today's writes all state, and the release continues with it. Migrations and triggers stay.
+// The programs swap roles: today's writes all state, and the release continues with it.
 func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 	t.Parallel()
 	consumer := testkit.Build(t, "/test/upgrade/consumer")
@@ -81,7 +81,7 @@ func TestGoingBackToFormat3LosesNothing(t *testing.T) {
 		s := install(t, to, kind)
 		s.migrate(s.today, "up")
 		s.grant(s.today)
-		s.old, s.today, s.back = s.today, s.old, true
+		s.old, s.today = s.today, s.old
 		s.replaceUnderLoad(consumer, to.program(t, "consumer"))
 	})
 }
@@ -107,9 +107,7 @@ func (s *installation) replaceUnderLoad(oldConsumer, newConsumer *testkit.Progra
 	s.exec("ALTER TABLE applied DROP CONSTRAINT fails")
 	s.consume(newConsumer, s.from.subjects...)
 	s.upgrade()
-	if !s.back {
-		capture(s.today)
-	}
+	capture(s.today)
 	s.awaitProgress()
 	end()
 	s.finish()
@@ -183,9 +181,7 @@ func (s *installation) upgrade() {
 	s.killFirstStarts()
 	s.awaitDuplicateWindow()
 	s.run(s.today)
-	if !s.back {
-		s.migrate(s.today, "up")
-	}
+	s.migrate(s.today, "up")
 	s.awaitProgress()
 
 	checkListed()

@@ -1,0 +1,35 @@
+//go:build upgrade
+
+package upgrade_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+// An application that migrates at each start is updated and rolled back.
+func TestReleasesTakeTurnsInMigrating(t *testing.T) {
+	t.Parallel()
+	for _, from := range append([]release{format2}, ofFormat3...) {
+		t.Run(from.commit, func(t *testing.T) {
+			s := install(t, from, "poll")
+			for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
+				s.migrate(p, "up")
+				s.migrate(p, "status")
+				code, out := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "capture", "public.features", "--url", s.url}})
+				warns := p == s.today && from.commit != release040.commit
+				if code != 0 || strings.Contains(out, "0.3.0") != warns {
+					t.Fatalf("%s: exit code %d:\n%s", p.Path(), code, out)
+				}
+				_, script := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "sql"}})
+				s.exec(script)
+				_, out = s.today.Run(t, timeout, testkit.Call{Args: []string{"doctor"}, Config: s.config})
+				if strings.Contains(out, "tidegate.place is of") != (p == s.old) {
+					t.Errorf("doctor after %s:\n%s", p.Path(), out)
+				}
+			}
+		})
+	}
+}
