@@ -43,7 +43,8 @@ type Outbox struct {
 }
 
 // Write inserts events into public.outbox, in the given order and in one round trip. tx is the transaction in which the application
-// changes its data: a pgx.Tx, a *sql.Tx, or a type that embeds one of them. The trace context of ctx is stored with the events.
+// changes its data: a pgx.Tx, a *sql.Tx, a type that embeds one of them, or the *gorm.DB of a transaction.
+// The trace context of ctx is stored with the events.
 //
 // An event that could never be published is refused before anything is sent to the database. The transaction can then continue.
 func Write(ctx context.Context, tx any, events ...Event) error {

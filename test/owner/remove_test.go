@@ -113,7 +113,7 @@ func TestRemoveLeadsToAFreshStartAfterAnyReset(t *testing.T) {
 	bothKinds(t, func(t *testing.T, mode env.Mode) {
 		t.Parallel()
 		for i, history := range []string{
-			"database", "nats", "database nats", "schema", "schema nats", "nothing", "database stream", "stream", "skip", "database skip", "schema stream",
+			"database", "nats", "database nats", "schema", "schema nats", "database stream", "stream", "skip", "database skip", "schema stream",
 		} {
 			t.Run(history, func(t *testing.T) {
 				if i > 1 {

@@ -37,8 +37,12 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 			"source %s has slot %s, and the configuration names slot %s", r.Source, r.checkpoint.Identity.Slot, r.source.Slot.Slot)
 	case r.last.Is(&r.here) && relation != history.OtherDatabase:
 	case !r.last.Started.IsZero():
-		r.unproven = fmt.Sprintf("source %s belongs to %s, which last used it at %s. This is another database: %q at %q (started %s)%s", r.Source, &r.last,
-			r.claimedAt.UTC().Format(time.RFC3339), r.here.Database, r.here.Address, r.here.Started.Format(time.RFC3339), unknown)
+		differs := "whose server was started at " + r.here.Started.Format(time.RFC3339)
+		if r.last.Started.Equal(r.here.Started) {
+			differs = "which is a new or second database of that server"
+		}
+		r.unproven = fmt.Sprintf("source %s belongs to %s, which last used it at %s. This is database %q at %q, %s%s", r.Source, &r.last,
+			r.claimedAt.UTC().Format(time.RFC3339), r.here.Database, r.here.Address, differs, unknown)
 	case r.checkpoint != nil:
 		r.unproven = fmt.Sprintf("source %s belongs to %s, on a server that an earlier release has not recorded%s", r.Source, r.checkpoint.Identity, unknown)
 	default:

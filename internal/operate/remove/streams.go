@@ -129,7 +129,8 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 	case !copies || len(r.source.LeftOut()) > 0:
 		r.NextStart = append(r.NextStart, "a gap opens, because stream "+s.Name+" still has events of the source. "+closeGap)
 	default:
-		r.NextStart = append(r.NextStart, "with slot.snapshot: publish, the rows that are still in the outboxes are published, unless stream "+s.Name+" still has their messages")
+		r.NextStart = append(r.NextStart, "slot.snapshot: publish stores the rows that are still in the outboxes again, beside their messages in stream "+s.Name+
+			". To avoid that, set slot.snapshot: skip, start the bridge, and run "+incident.Command+" --yes")
 	}
 	return errorpolicy.FromNATS(err)
 }
