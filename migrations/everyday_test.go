@@ -57,8 +57,10 @@ func TestUpRepairsAnyHistory(t *testing.T) {
 }
 
 func TestAResetOfTheSchemaIsRepairedAlsoIfPostGISReturnsLater(t *testing.T) {
-	c := newCaptureTest(t, "DROP TABLE features, feature_outbox")
-	c.want(names(up(t, c.url, migrations.Options{}).Applied), "")
+	c := newCaptureTest(t, "DROP TABLE features, feature_outbox; ALTER TABLE outbox RENAME TO events")
+	if r := up(t, c.url, migrations.Options{}); len(r.Applied) > 0 || len(r.Kept) != 1 {
+		t.Errorf("what was dropped or renamed on purpose: %+v", r)
+	}
 	c.exec("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
 	c.want(names(up(t, c.url, migrations.Options{}).Applied), "outbox")
 	c.want(names(up(t, c.url, migrations.Options{CreatePostGIS: true}).Applied), "features place previous_place place_in_degrees")

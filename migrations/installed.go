@@ -39,13 +39,16 @@ func hasFunction(name string) string {
 	return "EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('" + schema + "') AND proname = '" + name + "')"
 }
 
-// Conditions in SQL.
-const (
-	noOutbox        = "to_regclass('public.outbox') IS NULL"
-	noFeatureOutbox = "to_regclass('public.feature_outbox') IS NULL"
-	ownOutbox       = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attribute WHERE attrelid = to_regclass('public.outbox')) @>
+// ownOutbox is the SQL condition that public.outbox has the columns of the migration.
+const ownOutbox = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attribute WHERE attrelid = to_regclass('public.outbox')) @>
 		'{id uuid, seq bigint, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint, payload jsonb, headers jsonb, traceparent text}'`
-)
+
+// dropped returns the SQL condition that an outbox is gone. One that was renamed or moved still has its index and its sequence. A new table
+// in its place would take events that nobody publishes.
+func dropped(table string) string {
+	return fmt.Sprintf("coalesce(to_regclass('public.%[1]s'), to_regclass('public.%[1]s_pkey')) IS NULL"+
+		" AND NOT EXISTS (SELECT FROM pg_class WHERE relname = '%[1]s_seq_seq')", table)
+}
 
 // installed returns the SQL condition that the migration has nothing to create. An unknown definition of tidegate.place is that of a
 // later release or of an administrator, and stays.
@@ -69,6 +72,7 @@ func (m Migration) installed() string {
 
 // undone returns the SQL condition that the migration has to run even if it is recorded.
 func (m Migration) undone(needsFeatures bool) string {
+	noOutbox, noFeatureOutbox := dropped("outbox"), dropped("feature_outbox")
 	switch {
 	case m.Version == outboxVersion:
 		return noOutbox

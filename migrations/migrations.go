@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -135,6 +136,11 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	applying = true
 	if err == nil {
 		err = r.apply(ctx, guard, gis)
+	}
+	_, found := before["outbox"]
+	created := slices.ContainsFunc(r.Applied, func(m Migration) bool { return m.Version == outboxVersion })
+	if err == nil && !found && !created {
+		r.Kept = append(r.Kept, "there is no table public.outbox, which seems to have been renamed or moved; tidegate migrate sql --plain prints a new one")
 	}
 	if err == nil && o.Partition != "" {
 		err = r.partition(ctx, guard, o.Partition, before)

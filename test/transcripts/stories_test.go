@@ -169,6 +169,18 @@ func TestAlteredPublication(t *testing.T) {
 	})
 }
 
+func TestRemoval(t *testing.T) {
+	tell(t, "removal", func(s *session) {
+		bridge := s.publishing("")
+		s.do("tidegate remove")
+		env.Stop(s.t, bridge)
+		s.do("tidegate remove")
+		s.do("tidegate remove --yes shop --stream OUTBOX")
+		s.do("tidegate remove --yes shop --stream OUTBOX --force")
+		s.do("tidegate remove")
+	})
+}
+
 func TestServersAreDown(t *testing.T) {
 	tell(t, "servers-down", func(s *session) {
 		s.publishing("")
@@ -214,6 +226,7 @@ func TestTables(t *testing.T) {
 		s.await(`"last_copy".*`)
 		s.do("tidegate snapshot products")
 		s.do("tidegate snapshot visits")
+		s.await(`"last_copy".*tidegate snapshot`)
 		s.look("tidegate status")
 		s.do("tidegate explain public.products:1")
 		s.quietly("tidegate migrate up" + atDatabase)

@@ -89,6 +89,7 @@ func (r *Removal) deleteCheckpoint() Step {
 type other struct {
 	Source   string
 	Identity publish.Identity
+	Server   owner.Server
 	Streams  map[string]json.RawMessage
 }
 

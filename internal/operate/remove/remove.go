@@ -153,6 +153,7 @@ func (r *Removal) Close(ctx context.Context) {
 func (r *Removal) risk(format string, args ...any) {
 	r.Risks = append(r.Risks, fmt.Sprintf(format, args...))
 }
+
 func (r *Removal) keep(format string, args ...any) {
 	r.Kept = append(r.Kept, fmt.Sprintf(format, args...))
 }

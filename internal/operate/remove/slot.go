@@ -21,11 +21,10 @@ func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.checkpoint != 
 // slotsSource returns the other source whose checkpoint names the slot, or "".
 func (r *Removal) slotsSource() string {
 	here := history.Named(r.server, r.source.Slot.Slot)
-	if history.Relate(r.checkpoint, here).OfSlot() && r.unproven == "" {
-		return ""
-	}
+	named := history.Relate(r.checkpoint, here).OfSlot()
 	for _, o := range r.others {
-		if history.Relate(&publish.Checkpoint{Identity: o.Identity}, here).OfSlot() {
+		outranks := !named || r.unproven != "" && o.Server.Is(&r.here) // the source of a clone names the same slot
+		if outranks && history.Relate(&publish.Checkpoint{Identity: o.Identity}, here).OfSlot() {
 			return o.Source
 		}
 	}
@@ -38,10 +37,14 @@ func (r *Removal) ownsSlot() bool {
 }
 
 func (r *Removal) planSlot(ctx context.Context) error {
+	const others = "SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE database = current_database() AND NOT (slot_name = $1 AND $2)"
+	c := r.source.Config.Slot
+	if err := r.sql.QueryRow(ctx, others, c.Name, r.ownsSlot()).Scan(&r.otherSlot); err != nil {
+		return fmt.Errorf("look for other slots: %w", err)
+	}
 	if !r.usesSlot() {
 		return nil
 	}
-	c, dropped := r.source.Config.Slot, ""
 	rows, _ := r.sql.Query(ctx, "SELECT pubname, pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = ANY($1) ORDER BY 1",
 		[]string{c.Publication, c.FeaturesPublication, c.TablesPublication}) // CollectRows returns the error
 	publications, err := pgx.CollectRows(rows, pgx.RowToStructByPos[publication])
@@ -50,7 +53,6 @@ func (r *Removal) planSlot(ctx context.Context) error {
 	}
 	switch {
 	case r.ownsSlot():
-		dropped = c.Name
 		if err := r.planDrop(ctx); err != nil {
 			return err
 		}
@@ -60,10 +62,6 @@ func (r *Removal) planSlot(ctx context.Context) error {
 		r.keep("slot %s, which belongs to source %s", c.Name, r.slotsSource())
 	default:
 		r.keep("slot %s, which is not of this database", c.Name)
-	}
-	err = r.sql.QueryRow(ctx, "SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE database = current_database() AND slot_name <> $1", dropped).Scan(&r.otherSlot)
-	if err != nil {
-		return fmt.Errorf("look for other slots: %w", err)
 	}
 	for _, p := range publications {
 		if r.otherSlot != "" {

@@ -34,6 +34,9 @@ func (r *Removal) checkNamedStreams(context.Context) error {
 }
 
 func (r *Removal) planStreams(ctx context.Context) error {
+	if !r.source.Polls() && r.source.Config.Slot.Snapshot == "" {
+		r.NextStart = append(r.NextStart, "if the tables have rows, first set slot.snapshot to publish or to skip")
+	}
 	for _, s := range r.source.Config.Streams {
 		found, err := r.conn.JetStream().Stream(ctx, s.Name)
 		switch {
@@ -121,11 +124,13 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
 	last, err := r.conn.LastEvent(ctx, s.Name, r.source.Subjects(s.Name), r.Source)
-	copies := r.source.Config.Slot.Snapshot != "skip"
+	copies := r.source.Config.Slot.Snapshot == "publish"
 	switch {
 	case last == nil && err == nil && info.State.FirstSeq <= 1:
 		return r.foreseeMarks(ctx, s.Name)
 	case last == nil, r.source.Polls():
+	case r.source.Config.Slot.Snapshot == "":
+		r.NextStart = append(r.NextStart, "stream "+s.Name+" still has events of the source: publish would store their rows again, and skip opens a gap. "+closeGap)
 	case !copies || len(r.source.LeftOut()) > 0:
 		r.NextStart = append(r.NextStart, "a gap opens, because stream "+s.Name+" still has events of the source. "+closeGap)
 	default:
