@@ -202,12 +202,13 @@ chaos: setup ## let seeded faults overlap, with a slot and with polling, and run
 	$(if $(filter own hosted mapped shared due tables patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
 		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
-lint: setup $(LINT) ## check the format, the lint rules and go.mod
+lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format, the lint rules and go.mod
 	go mod tidy -diff
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
 	shellcheck bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
+	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.tsx
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...

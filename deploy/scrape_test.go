@@ -35,6 +35,9 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	for _, name := range []string{"tidegate_table_state", "tidegate_table_copy_rows", "tidegate_table_copy_estimated_rows"} {
 		delete(missing, name) // one series for each published table, and this set-up has none
 	}
+	maps.DeleteFunc(missing, func(name string, _ bool) bool { // this set-up has no consumer: see test/consumers
+		return strings.HasPrefix(name, "tidegate_consumer") || strings.HasPrefix(name, "tidegate_inbox")
+	})
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows
 	testkit.Eventually(t, time.Minute, func() bool { return in.removeExported(t, missing) }, "every metric is exported; missing: %v", missing)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
 )
 
 // A service writes an invoice for each order. docs/consumers.md shows the same code.
@@ -64,7 +65,7 @@ func ExampleSQL() {
 	// Output: order 4711: {"city": "Lima"}
 }
 
-// This example exports numbers to Prometheus. Alert when inbox_parked_events is not 0, and when inbox_lag_messages grows.
+// Package inboxprom exports these numbers to Prometheus.
 func ExampleConsumer_Stats() {
 	_, pool, js, end := application()
 	defer end()
@@ -72,34 +73,9 @@ func ExampleConsumer_Stats() {
 	if err != nil {
 		log.Fatal(err)
 	}
-
-	registry := prometheus.NewRegistry() // or prometheus.DefaultRegisterer
-	gauge := func(name, help string, value func(inbox.Stats) float64) {
-		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(billing.Stats()) }))
-	}
-	gauge("inbox_lag_messages", "Messages in the stream that are not applied.", func(s inbox.Stats) float64 { return float64(s.Lag) })
-	gauge("inbox_parked_events", "Events that failed.", func(s inbox.Stats) float64 { return float64(s.Parked) })
-	gauge("inbox_problem", "1 while this instance can neither apply events nor take over.", func(s inbox.Stats) float64 {
-		if s.Problem != "" {
-			return 1
-		}
-		return 0
-	})
-	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "inbox_handled_total", Help: "Events that were applied."},
-		func() float64 { return float64(billing.Stats().Handled) }))
-
-	families, err := registry.Gather()
-	if err != nil {
-		log.Fatal(err)
-	}
-	for _, family := range families {
-		fmt.Println(family.GetName())
-	}
-	// Output:
-	// inbox_handled_total
-	// inbox_lag_messages
-	// inbox_parked_events
-	// inbox_problem
+	prometheus.NewRegistry().MustRegister(inboxprom.NewCollector(billing))
+	fmt.Println(billing.Stats().Active)
+	// Output: false
 }
 
 // Many invoices are written in one transaction. docs/consumers.md shows the same code.

@@ -49,6 +49,7 @@ func (c *Consumer) session(ctx context.Context) error {
 
 // serve applies events under a lease, and saves the position at the end.
 func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (err error) {
+	c.stats.readUntil.Store(0)
 	c.stats.active.Store(true)
 	defer c.stats.active.Store(false)
 

@@ -43,5 +43,6 @@ type stats struct {
 	active, disconnected                         atomic.Bool
 	handled, duplicates, stale, failures, missed atomic.Uint64
 	parked, waiting, delay, stalled, partitions  atomic.Int64
+	readUntil, maxAge                            atomic.Int64
 	lag, contested                               atomic.Uint64
 }

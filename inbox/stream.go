@@ -350,6 +350,7 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
 	s.stats.lag.Store(s.share.part(consumer.NumPending+onTheWay) + uint64(s.queue.length()))
+	s.noteProgress(stream, consumer.NumPending+onTheWay)
 	if onTheWay == 0 { // a purge moves Delivered.Stream too
 		s.missed(r.reached.Load(), dropped(stream))
 	} else if len(s.cfg.Subjects) > 0 {

@@ -210,3 +210,8 @@ const (
 	HeaderBatchSequence = "Nats-Batch-Sequence"
 	HeaderBatchCommit   = "Nats-Batch-Commit"
 )
+
+// NextMessage returns the first message after a stream sequence whose subject matches a pattern, nil if there is none.
+func (c *Conn) NextMessage(ctx context.Context, stream, pattern string, after uint64) (*Message, error) {
+	return c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: pattern})
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -15,7 +16,7 @@ func newConsoleCmd(s *settings) *cobra.Command {
 		Use:   "console",
 		Short: "Serve a page that shows events, parked rows and problems",
 		Long: "Serves a page for a browser, prints its address, and runs until Ctrl-C. The page shows whether events are published and what to do\n" +
-			"if not, events as they arrive, features on a map, parked rows, and the checks of tidegate doctor. It works whether or not\n" +
+			"if not, events as they arrive, features on a map, parked rows, consumers, and the checks of tidegate doctor. It works whether or not\n" +
 			"PostgreSQL, NATS and the bridge can be reached, and uses the credentials of the configuration.\n\n" +
 			"The printed address contains a token: who has it can see events, and retry or discard parked rows. It is valid until the\n" +
 			"console is stopped. The page is served on loopback only. Another --listen address needs --host, the name in the browser's address.\n" +
@@ -34,14 +35,16 @@ func newConsoleCmd(s *settings) *cobra.Command {
 	flags.StringVar(&o.Bridge, "bridge", "", "address of the bridge's HTTP server (default http.listen)")
 	flags.BoolVar(&o.ReadOnly, "read-only", false, "do not retry or discard parked rows")
 	flags.BoolVar(&o.NoPayloads, "no-payloads", false, "do not show bodies of events, places of features (but subjects) and values of parked rows")
+	inboxes := addInboxURLs(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !console.Built() {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("console: this program was built without the page"), Hint: "build it with: make build"}
 		}
 		cfg, _, err := s.load(cmd)
-		if err != nil {
+		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}
+		o.Inboxes = *inboxes
 		server, err := console.New(cfg, o)
 		if err != nil {
 			return err

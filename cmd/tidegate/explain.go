@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,9 +19,10 @@ import (
 func newExplainCmd(s *settings) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain ID",
-		Short: "Show the message of an outbox row, and whether it was published",
+		Short: "Show the message of an outbox row, and whether it was published and consumed",
 		Long: "Shows what happened to one outbox row: its message (subject, headers and body), and whether it is published (with its stream\n" +
-			"sequence), parked, waiting behind a parked row, not published yet, sent by an earlier relay, or removed from the stream.\n" +
+			"sequence), parked, waiting behind a parked row, not published yet, sent by an earlier relay, or removed from the stream. For each consumer,\n" +
+			"it says whether that is done with the event, still waits for it, has parked it, or is not subscribed to it.\n" +
 			"\n" +
 			"ID is the id of the outbox row, not of its aggregate or feature. If several outboxes have the id, write schema.table:id.\n" +
 			"For a row of a published table write schema.table:key: it lists the last ten messages about that key, and a parked change.\n" +
@@ -33,11 +35,12 @@ func newExplainCmd(s *settings) *cobra.Command {
 	}
 	s.addFlags(cmd)
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long the search may take")
-	full := cmd.Flags().Bool("full", false, "print the whole body")
+	full := cmd.Flags().Bool("full", false, "print the whole body, and all consumers")
+	inboxes := addInboxURLs(cmd)
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, _, err := s.load(cmd)
-		if err != nil {
+		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}
 		src, err := source.New(cfg, slog.New(slog.DiscardHandler)) // problems are in the returned error
@@ -47,7 +50,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
 		end := s.working("searching the table, the stream and the parked rows")
-		x, err := explain.Row(ctx, src, args[0])
+		x, err := explain.Row(ctx, src, args[0], *inboxes...)
 		end()
 		switch {
 		case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
@@ -63,6 +66,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 			err = printJSON(cmd.OutOrStdout(), render.Explained(x))
 		} else {
 			printExplained(s.out, x, shown)
+			printFates(s.out, x, *full, *inboxes)
 		}
 		if err == nil && x.State == explain.StateNowhere {
 			err = s.conclude(&exitcode.Error{

@@ -3,10 +3,12 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -84,4 +86,26 @@ func bodyText(body []byte, shown int) string {
 		return text
 	}
 	return fmt.Sprintf("%s (%d bytes: --full prints them all)", cut(text, shown), len(body))
+}
+
+// shownFates is how many consumers explain prints without --full.
+const shownFates = 20
+
+func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes []string) {
+	var table [][]string
+	for _, f := range x.Consumers {
+		if full || len(table) < shownFates {
+			table = append(table, []string{f.Name, f.Kind, strings.ReplaceAll(f.State, "_", " "), cmp.Or(f.Error, f.Detail)})
+		}
+	}
+	if len(table) > 0 {
+		out.Table([]string{"CONSUMER", "KIND", "EVENT", "DETAIL"}, table)
+	}
+	if more := len(x.Consumers) - len(table); more > 0 {
+		out.Say("--full shows %d more.", more)
+	}
+	printUnseen(out, x.Unseen)
+	if i := slices.IndexFunc(x.Consumers, func(f consumers.Fate) bool { return f.ParkedID != 0 }); i >= 0 {
+		out.Next(consumersCommand("show", x.Consumers[i].Name, inboxes))
+	}
 }

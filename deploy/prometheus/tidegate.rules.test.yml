@@ -915,3 +915,86 @@ tests:
         expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="TidegateRowsParked",namespace="parked"}', value: 1}
+
+  - name: consumers of a stream with a max_age of 40 minutes
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="tidegate",stream="S",consumer="stuck"}'
+        values: '_ 60x60'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="stuck"}'
+        values: '2400x60'
+      - series: 'tidegate_consumer_failing_events{job="tidegate",stream="S",consumer="stuck"}'
+        values: '1x60'
+      # It has stopped, but the bridge sees that it has read everything.
+      - series: 'tidegate_consumer_behind_events{job="tidegate",stream="S",consumer="idle",kind="inbox"}'
+        values: '0x60'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="idle"}'
+        values: '2400x60'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="idle"}'
+        values: '0 60 0 stale'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="idle"}'
+        values: '0 2400 0 stale'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="gone"}'
+        values: '0 60 0 stale'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="gone"}'
+        values: '0 2400 0 stale'
+      # A new pod has replaced the first.
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="fine",instance="a"}'
+        values: '0 60 stale'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="fine",instance="b"}'
+        values: '0+60x60'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="fine",instance="b"}'
+        values: '2400x60'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: TidegateConsumerStalled
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: TidegateConsumerStalled
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
+            exp_annotations:
+              summary: 'Consumer stuck of S is not moving on'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+          - exp_labels: {job: app, stream: S, consumer: gone, severity: warning}
+            exp_annotations:
+              summary: 'Consumer gone of S is not moving on'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+      - eval_time: 14m
+        alertname: TidegateConsumerFailing
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: TidegateConsumerFailing
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
+            exp_annotations:
+              summary: 'Consumer stuck of S fails on events'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+      - eval_time: 20m
+        alertname: TidegateUnreadEventsAgeing
+        exp_alerts: []
+      - eval_time: 22m
+        alertname: TidegateUnreadEventsAgeing
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: warning}
+            exp_annotations:
+              summary: 'Consumer stuck of S is behind by half of max_age'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+          - exp_labels: {job: app, stream: S, consumer: gone, severity: warning}
+            exp_annotations:
+              summary: 'Consumer gone of S is behind by half of max_age'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+      - eval_time: 32m
+        alertname: TidegateUnreadEventsExpiring
+        exp_alerts: []
+      - eval_time: 34m
+        alertname: TidegateUnreadEventsExpiring
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: critical}
+            exp_annotations:
+              summary: 'Consumer stuck of S is about to lose unread events'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+          - exp_labels: {job: app, stream: S, consumer: gone, severity: critical}
+            exp_annotations:
+              summary: 'Consumer gone of S is about to lose unread events'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring

@@ -300,3 +300,56 @@ spec:
           annotations:
             summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times in 15 minutes: its last log line says why'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestarting
+
+    - name: tidegate-consumers
+      rules:
+        # Up to when a consumer has read. An inbox that no bridge sees reports that itself, and its last value counts when it has stopped.
+        - record: tidegate:consumer_read_until:timestamp
+          expr: |
+            min by (namespace, job, stream, consumer) (tidegate_consumer_oldest_unread_timestamp_seconds)
+              or (
+                min by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
+                  or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
+              ) unless ignoring (job) group by (namespace, job, stream, consumer) (tidegate_consumer_behind_events{kind="inbox"})
+
+        - record: tidegate:consumer_max_age_used:ratio
+          expr: |
+            (time() - tidegate:consumer_read_until:timestamp) / ((
+              max by (namespace, job, stream, consumer) (tidegate_consumer_max_age_seconds)
+                or max by (namespace, job, stream, consumer) (tidegate_inbox_max_age_seconds and tidegate_inbox_read_until_timestamp_seconds > 0)
+                or min by (namespace, job, stream, consumer) (last_over_time(tidegate_inbox_max_age_seconds[14d]) > 0)
+                or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_max_age_seconds[14d]))
+            ) > 0)
+
+        - alert: TidegateConsumerStalled
+          expr: |
+            time() - tidegate:consumer_read_until:timestamp > 900
+              and tidegate:consumer_read_until:timestamp == tidegate:consumer_read_until:timestamp offset 10m
+          labels: {severity: warning}
+          annotations:
+            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is not moving on'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+
+        - alert: TidegateConsumerFailing
+          expr: |
+            max by (namespace, job, stream, consumer) (tidegate_consumer_failing_events) > 0
+              or ignoring (job) max by (namespace, job, stream, consumer) (tidegate_inbox_parked_events) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} fails on events'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
+
+        - alert: TidegateUnreadEventsAgeing
+          expr: tidegate:consumer_max_age_used:ratio > 0.5
+          labels: {severity: warning}
+          annotations:
+            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is behind by half of max_age'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+
+        - alert: TidegateUnreadEventsExpiring
+          expr: tidegate:consumer_max_age_used:ratio > 0.8
+          labels: {severity: critical}
+          annotations:
+            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events'
+            runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring

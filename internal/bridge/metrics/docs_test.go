@@ -8,11 +8,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -61,9 +65,9 @@ func TestSlotMetricsNameTheSlot(t *testing.T) {
 	}
 }
 
-// TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type, which is capped.
+// TestEveryLabelHasFewValues allows labels whose values are few and fixed, and event_type and consumer, which are capped.
 func TestEveryLabelHasFewValues(t *testing.T) {
-	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name"}
+	bounded := []string{"slot", "status", "side", "reason", "version", "commit", "go", "event_type", "level", "cause", "kind", "table", "state", "name", "stream", "consumer"}
 	for _, f := range families(t) {
 		for _, l := range labels(f) {
 			if !slices.Contains(bounded, l) {
@@ -99,6 +103,8 @@ func sampled() *Metrics {
 	}
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
+	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now()}}})
+	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
 	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
@@ -154,11 +160,12 @@ const metricsHead = `<!-- Generated from internal/bridge/metrics/metrics.go by "
 
 | Served by | At | Metrics |
 |---|---|---|
-| ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…`" + ` |
+| ` + "`tidegate run` | `/metrics` of `http.listen` | all except `tidegate_maintain_…` and `tidegate_inbox_…`" + ` |
 | ` + "`tidegate monitor` | `/metrics` of `--monitor-listen` | `tidegate_slot_…` of every slot of the server, `outbox_unpublished_rows`, `outbox_oldest_unpublished_age_seconds`, `tidegate_guard_last_look_timestamp_seconds`, `tidegate_build_info`" + ` |
 | ` + "`tidegate maintain --every` | `/metrics` of `http.listen` | `tidegate_maintain_…`" + ` |
+| ` + "A Go consumer | its own registry, with `inboxprom` | `tidegate_inbox_…`" + ` |
 
-Times are in seconds, sizes in bytes, LSNs in bytes of WAL. All three also serve the usual ` + "`go_…` and `process_…`" + ` metrics.
+Times are in seconds, sizes in bytes, LSNs in bytes of WAL. The commands also serve the usual ` + "`go_…` and `process_…`" + ` metrics.
 
 | Name | Type | Labels | Meaning |
 |---|---|---|---|

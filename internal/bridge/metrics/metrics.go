@@ -47,8 +47,9 @@ type Metrics struct {
 	parkedRows   prometheus.Gauge
 	parkedOldest atomic.Int64 // when the oldest row was parked, in Unix nanoseconds; 0 if none is
 
-	Tables Tables
-	Unsent Unsent
+	Tables    Tables
+	Unsent    Unsent
+	Consumers Consumers
 
 	Slot              *slotmonitor.Metrics
 	Heartbeat         *slotmonitor.Heartbeat
@@ -89,7 +90,7 @@ func New(slot string) *Metrics {
 	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
-	m.Registry.MustRegister(&m.Tables, &m.Unsent)
+	m.Registry.MustRegister(&m.Tables, &m.Unsent, &m.Consumers)
 	m.Slot = slotmonitor.NewMetrics(m.Registry, true)
 	m.Heartbeat = slotmonitor.NewHeartbeat()
 	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -120,6 +120,7 @@ func (b *Relay) Publish(ctx context.Context) error {
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
 	watching.Go(func() { b.watchUnsent(ctx) })
+	watching.Go(func() { b.watchConsumers(ctx) })
 	return b.RunSessions(ctx)
 }
 

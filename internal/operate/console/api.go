@@ -163,9 +163,12 @@ func headers(m *publish.Message) [][2]string {
 
 // explain returns what happened to an outbox row.
 func (s *Server) explain(r *http.Request) (any, error) {
-	x, err := explain.Row(r.Context(), s.src, r.FormValue("id"))
+	x, err := explain.Row(r.Context(), s.src, r.FormValue("id"), s.Inboxes...)
 	if err != nil {
 		return nil, err
+	}
+	for i := range x.Consumers {
+		s.hideError(&x.Consumers[i].Error)
 	}
 	out := render.Explained(x)
 	out.Message = nil // the page loads it when it is opened

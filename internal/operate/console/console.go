@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -32,13 +33,14 @@ import (
 
 // Options are the settings of a console.
 type Options struct {
-	Listen     string // address of the page; port 0 chooses a free one
-	Host       string // a name, besides the address and localhost, by which browsers reach the page; required if Listen is not loopback
-	Prefix     string // path of the page behind a proxy, such as /tidegate
-	Bridge     string // address of the bridge's HTTP server; "": http.listen
-	Version    string // of the program
-	ReadOnly   bool   // parked rows cannot be retried or discarded
-	NoPayloads bool   // bodies of events and values of rows are not shown
+	Listen     string   // address of the page; port 0 chooses a free one
+	Host       string   // a name, besides the address and localhost, by which browsers reach the page; required if Listen is not loopback
+	Prefix     string   // path of the page behind a proxy, such as /tidegate
+	Bridge     string   // address of the bridge's HTTP server; "": http.listen
+	Version    string   // of the program
+	Inboxes    []string // URLs of consumers' databases
+	ReadOnly   bool     // parked rows cannot be retried or discarded
+	NoPayloads bool     // bodies of events and values of rows are not shown
 }
 
 // Server serves the page.
@@ -51,6 +53,7 @@ type Server struct {
 	token    string
 	nats     link
 	pages    pages
+	readers  consumerReport
 	work     sync.WaitGroup
 }
 
@@ -69,6 +72,7 @@ func New(cfg *config.Config, o Options) (*Server, error) {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("listen for the console: %w", err), Hint: "choose another address with --listen"}
 	}
 	s := &Server{Options: o, config: cfg, src: src, listener: l, token: rand.Text(), nats: link{src: src}}
+	s.readers.reader = consumers.Reader{Source: src, URLs: o.Inboxes}
 	_, s.port, _ = net.SplitHostPort(l.Addr().String()) // a listener's address is valid
 	if at, ok := l.Addr().(*net.TCPAddr); !(ok && at.IP.IsLoopback()) && o.Host == "" {
 		l.Close()
@@ -121,6 +125,7 @@ func (s *Server) routes() http.Handler {
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
 		"GET /api/event":       s.event,
 		"GET /api/explain":     s.explain,
+		"GET /api/consumers":   s.consumers,
 		"GET /api/parked":      s.parked,
 		"GET /api/parked/{id}": s.parkedRow,
 		"POST /api/parked":     s.resolve,

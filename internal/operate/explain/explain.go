@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -44,6 +45,9 @@ type Explanation struct {
 	Copies  []*publish.Message
 	Parked  *parking.Row // regardless of State: a row that was published may have been discarded before
 	Notes   []string     // what could not be checked
+
+	Consumers []consumers.Fate // of a row that was published
+	Unseen    []consumers.Unseen
 }
 
 // The states of rows that are not parked.
@@ -78,8 +82,8 @@ type explaining struct {
 // Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if
 // several outboxes have the id, or "schema.table:key" for a published table.
 // It writes nothing, and works whether or not a bridge is running. Errors are *exitcode.Error.
-// A row that is found nowhere is not an error.
-func Row(ctx context.Context, src *source.Source, ref string) (*Explanation, error) {
+// A row that is found nowhere is not an error. inboxes are the URLs of consumers' databases.
+func Row(ctx context.Context, src *source.Source, ref string, inboxes ...string) (*Explanation, error) {
 	sql, err := connect(ctx, src)
 	if err != nil {
 		return nil, err
@@ -98,6 +102,9 @@ func Row(ctx context.Context, src *source.Source, ref string) (*Explanation, err
 		all = append(all, x)
 	}
 	out, err := choose(ctx, all)
+	if err == nil {
+		out.follow(ctx, &consumers.Reader{Source: src, URLs: inboxes}, conn)
+	}
 	return out, errorpolicy.ToExit(err)
 }
 

@@ -81,6 +81,7 @@ func operator(c *config.Config, api string) User {
 		u.publish(api+"STREAM.MSG.GET."+s.Name, "tidegate console: shows events")
 		u.publish(api+"CONSUMER.CREATE."+s.Name+".>", "tidegate explain: searches the stream for a row")
 		u.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
+		u.publish(api+"CONSUMER.LIST."+s.Name, optional+"tidegate consumers")
 	}
 	u.publish(api+"STREAM.MSG.GET.KV_"+publish.Bucket, "tidegate explain: reads the checkpoint")
 	u.optional(c, api)
@@ -166,7 +167,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 	p.publish(api+"STREAM.MSG.GET."+s.Name, "checks that acknowledged messages still exist")
 	p.publish(api+"CONSUMER.CREATE."+s.Name+".>", "reads the last messages after a restart or an outage, with an ephemeral consumer")
 	p.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
-	p.publish(api+"CONSUMER.LIST."+s.Name, optional+"with retention interest, checks that a consumer takes each subject")
+	p.publish(api+"CONSUMER.LIST."+s.Name, optional+"reports how far consumers are; with retention interest, checks that a consumer takes each subject")
 	if s.Create {
 		p.publish(api+"STREAM.CREATE."+s.Name, "streams[].create: creates the stream")
 		p.publish(api+"STREAM.UPDATE."+s.Name, "streams[].create: adds missing subjects")

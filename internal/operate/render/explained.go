@@ -2,6 +2,7 @@ package render
 
 import (
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 )
 
@@ -44,13 +45,16 @@ type Explanation struct {
 	Stored  []Copy   `json:"stored"`
 	Parked  *Row     `json:"parked"`
 	Notes   []string `json:"notes,omitempty"`
+
+	Consumers []consumers.Fate   `json:"consumers,omitempty"`
+	Unseen    []consumers.Unseen `json:"consumers_unseen,omitempty"`
 }
 
 // Explained returns the JSON of an explanation.
 func Explained(x *explain.Explanation) *Explanation {
 	out := &Explanation{
 		Table: x.Table, ID: x.ID, MsgID: x.MsgID, Stream: x.Stream, State: x.State, Detail: x.Detail, InTable: x.InTable, Left: x.Left, Refused: x.Refused,
-		Stored: []Copy{}, Notes: x.Notes,
+		Stored: []Copy{}, Notes: x.Notes, Consumers: x.Consumers, Unseen: x.Unseen,
 	}
 	for _, c := range x.Copies {
 		out.Stored = append(out.Stored, Copy{c.Stream, c.Seq, Time(c.At), c.Subject, c.Header.Get(event.HeaderPosition), c.Header.Get(event.HeaderLate)})

@@ -1,5 +1,6 @@
 // Details of one event, and what happened to one row.
 import { get } from "./api.js";
+import { Fates } from "./consumers.tsx";
 import { bytes, millis } from "./format.js";
 import { live } from "./live.js";
 import { Copy, Failure, Fields, Level, Time, useLoad } from "./parts.jsx";
@@ -157,6 +158,7 @@ export function Explain({ id, brief }) {
           Reason: {x.parked.reason} <a href={link("parked", { row: x.parked.id })}>Show the parked row</a>
         </p>
       )}
+      <Fates fates={x.consumers} unseen={x.consumers_unseen} />
       {!brief && (
         <Fields
           rows={[

@@ -2,6 +2,7 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Checks } from "./checks.jsx";
+import { Consumers } from "./consumers.tsx";
 import { Events } from "./events.jsx";
 import { time } from "./format.js";
 import { live, onNews, start, useLive } from "./live.js";
@@ -15,6 +16,7 @@ const views = [
   ["map", "Map", MapLoader],
   ["parked", "Parked", Parked],
   ["checks", "Checks", Checks],
+  ["consumers", "Consumers", Consumers],
 ];
 
 // MapLoader loads the map, its libraries and the outlines of the countries when the map is first opened.
@@ -120,7 +122,7 @@ function App() {
   );
 }
 
-// Keys: 1 to 5 switch the views, / focuses the search, Esc closes.
+// Keys: 1 to 6 switch the views, / focuses the search, Esc closes.
 addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
   const typing = event.target.matches("input, textarea, select");

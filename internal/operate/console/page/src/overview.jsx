@@ -1,6 +1,7 @@
 // Overview answers: are events being published, and if not, what is to be done?
 import { useMemo } from "preact/hooks";
 import { Chart } from "./chart.jsx";
+import { ConsumersStop } from "./consumers.tsx";
 import { bytes, count, duration, millis, plural, rate, time, unknown } from "./format.js";
 import { useLive } from "./live.js";
 import { Fixes, Level, Time } from "./parts.jsx";
@@ -120,6 +121,8 @@ function Path({ status }) {
         ))}
         {streams.length > 2 && <Fact value={`+${streams.length - 2}`} label="streams" />}
       </Stop>
+      <Arrow />
+      <ConsumersStop />
     </section>
   );
 }

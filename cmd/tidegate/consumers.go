@@ -1,0 +1,175 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+func newConsumersCmd(s *settings) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "consumers",
+		Short: "Show how far each consumer is, and retry the events that it has failed on",
+		Long: "Lists who reads the source's streams: how many events each is behind, the age of the oldest, how many fail, and when unread events\n" +
+			"begin to expire. It covers durable JetStream consumers, and those of the Go package inbox, also while they are stopped. It finds an\n" +
+			"inbox in the source's database, or in one that --inbox-url names. It changes no consumer.\n\n" +
+			"Exit code 0: the level is ok, warn or unknown. 3: it is critical, because unread events are past 80 % of max_age, or were dropped.\n" +
+			"5 or 6: no consumer is listed, because PostgreSQL or NATS could not be read.",
+		Example: "  tidegate consumers\n  tidegate consumers --inbox-url postgres://billing@127.0.0.1/billing --json",
+		Args:    knownCommand,
+	}
+	s.addFlags(cmd)
+	urls := addInboxURLs(cmd)
+	addJSON(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		reader, err := s.consumerReader(cmd, *urls)
+		if err != nil {
+			return err
+		}
+		defer s.working("reading the consumers")()
+		conn, err := reader.Source.DialNATS(cmd.Context(), publish.Hooks{})
+		if err != nil {
+			return errorpolicy.ToExit(errorpolicy.FromNATS(err))
+		}
+		defer conn.Close()
+		report := reader.Read(cmd.Context(), conn)
+		if err := cmd.Context().Err(); err != nil {
+			return err
+		}
+		if s.json {
+			err = printJSON(cmd.OutOrStdout(), report)
+		}
+		printConsumers(s.out, report, *urls)
+		return cmp.Or(err, judgeConsumers(report))
+	}
+	cmd.AddCommand(newInboxCmds(s, urls)...)
+	return cmd
+}
+
+func addInboxURLs(cmd *cobra.Command) *[]string {
+	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database of a consumer that uses the package inbox; may be repeated")
+}
+
+func checkInboxURLs(urls []string) error {
+	for i := range urls {
+		urls[i] = config.CleanPostgresURL(urls[i])
+		if err := config.CheckPostgresURL(urls[i]); err != nil {
+			return usage("--inbox-url "+err.Error(), config.PostgresForm)
+		}
+	}
+	return nil
+}
+
+func (s *settings) consumerReader(cmd *cobra.Command, urls []string) (*consumers.Reader, error) {
+	cfg, _, err := s.load(cmd)
+	if err := cmp.Or(err, checkInboxURLs(urls)); err != nil {
+		return nil, err
+	}
+	cfg.AwaitPassword(cmd.Context())
+	cfg.NATS.InboxPrefix = grants.OperatorInbox(cfg.NATS.InboxPrefix)
+	src, err := source.New(cfg, s.logger(cmd, cfg.Log))
+	return &consumers.Reader{Source: src, URLs: urls}, err
+}
+
+// judgeConsumers returns the error that carries the exit code.
+func judgeConsumers(r *consumers.Report) error {
+	switch {
+	case r.Level == consumers.Critical:
+		return &exitcode.Error{Code: exitcode.Found, Err: errReported}
+	case len(r.Consumers) > 0 || len(r.Unseen) == 0:
+		return nil
+	case r.Unseen[0].Kind == consumers.Inbox:
+		return &exitcode.Error{Code: exitcode.Postgres, Err: errReported}
+	}
+	return &exitcode.Error{Code: exitcode.NATS, Err: errReported}
+}
+
+func printConsumers(out *screen.Screen, r *consumers.Report, urls []string) {
+	tone := screen.Doubtful
+	switch r.Level {
+	case consumers.OK:
+		tone = screen.Good
+	case consumers.Critical:
+		tone = screen.Bad
+	case consumers.Warn, consumers.Unknown:
+	}
+	out.Verdict(tone, strings.ToUpper(string(r.Level)), screen.InLine(r.Summary))
+	var table [][]string
+	for _, c := range r.Consumers {
+		table = append(table, consumerRow(c, r.At, len(urls) > 1))
+	}
+	if len(table) > 0 {
+		out.Table([]string{"CONSUMER", "KIND", "STREAM", "STATE", "BEHIND", "OLDEST", "EXPIRES IN", "FAILING", "PROBLEM"}, table)
+	}
+	printUnseen(out, r.Unseen)
+	failing := slices.IndexFunc(r.Consumers, func(c *consumers.Consumer) bool { return c.Kind == consumers.Inbox && c.Failing > 0 })
+	switch {
+	case r.Level == consumers.Critical:
+		out.Next("raise the stream's max_age, and start or repair the consumer. tidegate replay --redeliver publishes expired events again")
+	case failing >= 0:
+		out.Next(consumersCommand("show", r.Consumers[failing].Name, urls))
+	case len(urls) == 0 && len(r.Unseen) == 0:
+		out.Next("if a Go consumer has its inbox in another database, name that with --inbox-url")
+	}
+}
+
+func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []string {
+	bound := func(words string, applies bool) string { return map[bool]string{true: words}[applies] }
+	behind, oldest, expires, failing := "unknown", "-", "-", fmt.Sprint(c.Failing)
+	if c.Behind != nil {
+		behind = bound("at most ", c.BehindAtMost) + fmt.Sprint(*c.Behind)
+	}
+	if !c.Oldest.IsZero() {
+		oldest = bound("at most ", c.OldestAtMost) + age(now.Sub(c.Oldest))
+	}
+	if !c.ExpiresAt.IsZero() {
+		expires = bound("at least ", c.OldestAtMost) + age(c.ExpiresAt.Sub(now))
+	}
+	if c.Waiting > 0 {
+		failing += fmt.Sprintf(" (%d waiting)", c.Waiting)
+	}
+	kind, problem := c.Kind, c.Problem
+	if withDatabase && c.Database != "" {
+		kind += " in " + c.Database
+	}
+	if c.Error != "" {
+		problem += ": " + cut(c.Error, 200)
+	}
+	return []string{c.Name, kind, c.Stream, c.State, behind, oldest, expires, failing, problem}
+}
+
+func printUnseen(out *screen.Screen, all []consumers.Unseen) {
+	if len(all) > 0 {
+		out.Heading("Not seen:")
+	}
+	for _, u := range all {
+		out.Item("-", u.What)
+		if u.Hint != "" {
+			out.Exact(screen.Plain, "    what to do: ", u.Hint)
+		}
+	}
+}
+
+// consumersCommand returns a subcommand for an inbox, with the databases that the user has named.
+func consumersCommand(verb, name string, urls []string, more ...string) string {
+	words := append([]string{"tidegate consumers", verb, shquote.Word(name)}, more...)
+	for _, url := range urls {
+		bare, _ := config.WithoutPasswords(url)
+		words = append(words, "--inbox-url", shquote.Word(bare))
+	}
+	return screen.InLine(strings.Join(words, " "))
+}

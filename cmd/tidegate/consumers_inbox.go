@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
+	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+// inboxCmd holds what the subcommands of consumers share.
+type inboxCmd struct {
+	settings *settings
+	urls     *[]string
+	all, yes bool
+	timeout  time.Duration
+
+	inbox  *inboxes.Inbox
+	ids    []int64
+	events []inboxes.Event
+}
+
+func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
+	c := &inboxCmd{settings: s, urls: urls}
+	show := &cobra.Command{
+		Use: "show NAME [ID...]", Short: "Show the events that an inbox has parked", RunE: c.run(c.show),
+		Long: "Lists the events on which the handler of an inbox has failed. With an ID from that list, it prints the whole error and the payload.",
+	}
+	retry := &cobra.Command{
+		Use: "retry NAME ID... | NAME --all", Short: "Let an inbox try parked events again", RunE: c.run(c.retry),
+		Long: "Lets an inbox try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
+			"next start. Exit code 3: an event has failed again, or was not tried in time.",
+	}
+	discard := &cobra.Command{
+		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of an inbox: they are never applied", RunE: c.run(c.discard),
+		Long: "Deletes parked events of an inbox. They are never applied, and those that wait behind them are. Without --yes it only prints them.",
+	}
+	retry.Flags().DurationVar(&c.timeout, "timeout", 30*time.Second, "how long to wait for the outcome; 0 does not wait")
+	discard.Flags().BoolVar(&c.yes, "yes", false, "discard the events")
+	all := []*cobra.Command{show, retry, discard}
+	for _, cmd := range all {
+		addJSON(cmd)
+		cmd.Args = c.parse
+		if cmd != show {
+			cmd.Flags().BoolVar(&c.all, "all", false, "all failed events of the inbox")
+		}
+	}
+	return all
+}
+
+func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return usage(cmd.CommandPath()+": needs the name of a consumer", "tidegate consumers lists them")
+	}
+	list := consumersCommand("show", args[0], *c.urls) + " lists the events"
+	for _, arg := range args[1:] {
+		id, err := strconv.ParseInt(arg, 10, 64)
+		if err != nil {
+			return usage(fmt.Sprintf("%s: %q is no number of a parked event", cmd.CommandPath(), arg), list)
+		}
+		c.ids = append(c.ids, id)
+	}
+	if cmd.Name() != "show" && c.all == (len(c.ids) > 0) {
+		return usage(cmd.CommandPath()+": needs a name, and then either the numbers of events or --all", list)
+	}
+	return nil
+}
+
+// run returns a function that reads the chosen events, and calls do if there are any.
+func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		reader, err := c.settings.consumerReader(cmd, *c.urls)
+		if err != nil {
+			return err
+		}
+		defer c.settings.working("waiting for the consumer and its database")()
+		if c.inbox, err = inboxes.Open(cmd.Context(), reader, args[0]); err != nil {
+			return err
+		}
+		defer c.inbox.Close()
+		if c.events, err = c.inbox.Parked(cmd.Context(), c.ids...); err != nil {
+			return err
+		}
+		if len(c.events) == 0 {
+			c.settings.out.Verdict(screen.Good, "", "No event of "+screen.InLine(args[0])+" is parked.")
+		} else {
+			err = do(cmd.Context())
+		}
+		if c.settings.json {
+			err = cmp.Or(printJSON(cmd.OutOrStdout(), c.events), err)
+		}
+		return err
+	}
+}
+
+func (c *inboxCmd) show(ctx context.Context) error {
+	out, first := c.settings.out, fmt.Sprint(c.events[0].ID)
+	next := "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, *c.urls, first)
+	if len(c.ids) == 0 {
+		printInboxEvents(out, c.events)
+		out.Next("add an ID to see its payload; " + next)
+		return nil
+	}
+	for i := range c.events {
+		e := &c.events[i]
+		if err := c.inbox.ReadBody(ctx, e); err != nil {
+			return err
+		}
+		var facts screen.Facts
+		facts.Add("id", "%d", e.ID)
+		facts.AddValue("event", e.Event)
+		facts.AddValue("subject", e.Subject)
+		facts.Add("parked", "since %s, after %s; next attempt: %s", render.Time(e.ParkedAt), count(e.Attempts, "attempt", "attempts"), nextAttempt(e))
+		facts.Add("waiting", "%s of its aggregate", count(e.Waiting, "later event", "later events"))
+		facts.AddValue("error", e.Error)
+		facts.AddValue("body", bodyText(e.Body, 0))
+		out.Facts("", facts)
+	}
+	out.Next(next)
+	return nil
+}
+
+func nextAttempt(e *inboxes.Event) string {
+	if e.RetryAt == nil {
+		return "on retry"
+	}
+	return "in " + age(time.Until(*e.RetryAt))
+}
+
+func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
+	var table [][]string
+	for _, e := range events {
+		parts := strings.SplitN(e.Aggregate, "/", 3) // source, table, and the aggregate
+		table = append(table, []string{
+			fmt.Sprint(e.ID), cut(parts[len(parts)-1], 60), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), cut(e.Error, 200),
+		})
+	}
+	out.Table([]string{"ID", "AGGREGATE", "AGE", "ATTEMPTS", "NEXT", "WAITING", "ERROR"}, table)
+}
+
+func (c *inboxCmd) with(outcome string) []inboxes.Event {
+	return slices.DeleteFunc(slices.Clone(c.events), func(e inboxes.Event) bool { return e.Outcome != outcome })
+}
+
+func (c *inboxCmd) retry(ctx context.Context) error {
+	if err := c.inbox.Retry(ctx, c.events, c.timeout); err != nil {
+		return err
+	}
+	out, failed, open := c.settings.out, c.with(inboxes.Failed), len(c.with(inboxes.Requested))
+	if n := len(c.with(inboxes.Finished)); n > 0 {
+		out.Verdict(screen.Good, "", count(n, "event is", "events are")+" no longer parked.")
+	}
+	if open > 0 {
+		out.Verdict(screen.Doubtful, "", count(open, "event is", "events are")+" due, but not tried yet.")
+	}
+	found := &exitcode.Error{Code: exitcode.Found, Err: errors.New("consumers retry: events are still parked")}
+	switch {
+	case len(failed) > 0:
+		out.Verdict(screen.Bad, "", count(len(failed), "event has", "events have")+" failed again.")
+		printInboxEvents(out, failed)
+		found.Hint = "fix the cause and retry, or give the event up: " + consumersCommand("discard", c.inbox.Name, *c.urls, fmt.Sprint(failed[0].ID))
+	case open == 0 || c.timeout == 0:
+		return nil
+	case c.inbox.Running:
+		found.Hint = consumersCommand("show", c.inbox.Name, *c.urls) + " shows the outcome later"
+	default:
+		found.Hint = "start the consumer, which is not running"
+	}
+	return c.settings.conclude(found)
+}
+
+func (c *inboxCmd) discard(ctx context.Context) error {
+	if !c.yes {
+		printInboxEvents(c.settings.out, c.events)
+		return usage("consumers discard: nothing was changed", "if these events are never to be applied, repeat the command with --yes")
+	}
+	if err := c.inbox.Discard(ctx, c.events); err != nil {
+		return err
+	}
+	c.settings.out.Verdict(screen.Good, "", "Discarded "+count(len(c.with(inboxes.Discarded)), "event", "events")+".")
+	return nil
+}

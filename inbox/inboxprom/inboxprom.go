@@ -1,0 +1,55 @@
+// Package inboxprom exports the numbers of an inbox.Consumer to Prometheus, under the names that tidegate's alert rules use:
+//
+//	prometheus.MustRegister(inboxprom.NewCollector(billing))
+package inboxprom
+
+import (
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidegate-cdc/tidegate/inbox"
+)
+
+// NewCollector returns the metrics of a consumer, with the labels consumer and stream. A scrape asks no server.
+func NewCollector(c *inbox.Consumer) prometheus.Collector { return collector{c} }
+
+type collector struct{ consumer *inbox.Consumer }
+
+// Describe sends the descriptions of all metrics.
+func (c collector) Describe(out chan<- *prometheus.Desc) {
+	c.each(func(d *prometheus.Desc, _ prometheus.ValueType, _ float64) { out <- d })
+}
+
+// Collect sends the present values.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	c.each(func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
+		out <- prometheus.MustNewConstMetric(d, kind, value)
+	})
+}
+
+func (c collector) each(send func(*prometheus.Desc, prometheus.ValueType, float64)) {
+	s, p := c.consumer.Stats(), c.consumer.Progress()
+	add := func(name string, value float64, help string) {
+		kind := prometheus.GaugeValue
+		if strings.HasSuffix(name, "_total") {
+			kind = prometheus.CounterValue
+		}
+		send(prometheus.NewDesc("tidegate_inbox_"+name, help, nil, prometheus.Labels{"consumer": p.Name, "stream": p.Stream}), kind, value)
+	}
+	one := map[bool]float64{true: 1}
+	add("active", one[s.Active], "1 unless this instance stands by.")
+	add("problem", one[s.Problem != ""], "1 while it can neither apply events nor take over.")
+	add("handled_total", float64(s.Handled), "Events that were applied.")
+	add("skipped_total", float64(s.Duplicates+s.Stale), "Duplicates and stale events.")
+	add("failures_total", float64(s.Failures), "Failed attempts.")
+	add("missed_total", float64(s.Missed), "Messages that the stream dropped before they were read; with subjects an upper bound.")
+	add("contested_total", float64(s.Contested), "Refused instances that read another stream.")
+	add("parked_events", float64(s.Parked), "Events that have failed.")
+	add("waiting_events", float64(s.Waiting), "Events behind parked ones.")
+	add("behind_events", float64(s.Lag), "Messages that are neither applied nor parked; with partitions an estimate.")
+	add("stalled_handlers", float64(s.Stalled), "Handlers that run beyond their timeout.")
+	add("delay_seconds", s.Delay.Seconds(), "From the producer's commit of the last event to the consumer's.")
+	add("read_until_timestamp_seconds", float64(max(p.ReadUntil.UnixMilli(), 0))/1000, "Every event stored before this time is finished; 0 unless the instance is active.")
+	add("max_age_seconds", p.MaxAge.Seconds(), "`max_age` of the stream; 0 without a limit.")
+}

@@ -1,0 +1,49 @@
+package inbox
+
+import (
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// Progress says how long an instance has until the stream removes events that it has not read: until ReadUntil plus MaxAge.
+type Progress struct {
+	Name, Stream string // as in Config
+	// ReadUntil is a time before which every stored event is applied or parked. It moves on also while no event arrives. It is zero unless
+	// the instance has been active for a few seconds. With partitions, it covers those of this instance.
+	ReadUntil time.Time
+	MaxAge    time.Duration // of the stream; 0: no limit, or not known yet
+}
+
+// Progress returns how far this instance has read.
+func (c *Consumer) Progress() Progress {
+	p := Progress{Name: c.cfg.Name, Stream: c.cfg.Stream, MaxAge: time.Duration(c.stats.maxAge.Load())}
+	if until := c.stats.readUntil.Load(); until > 0 && c.stats.active.Load() {
+		p.ReadUntil = time.Unix(0, until)
+	}
+	return p
+}
+
+// noteProgress updates the Progress. unread is how many messages were not in the queue yet, after the stream was looked at.
+func (s *session) noteProgress(stream *jetstream.StreamInfo, unread uint64) {
+	until, queued := s.queue.oldest()
+	switch {
+	case queued:
+	case unread == 0 || stream.State.Msgs == 0:
+		until = time.Now().UnixNano()
+	default:
+		until = max(until, s.stats.readUntil.Load(), stream.State.FirstTime.UnixNano())
+	}
+	s.stats.maxAge.Store(int64(stream.Config.MaxAge))
+	s.stats.readUntil.Store(until)
+}
+
+// oldest returns when the first unfinished event was stored or, if none is queued, the last finished one.
+func (q *queue) oldest() (stored int64, queued bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.unsaved) > 0 {
+		return q.unsaved[0].stored, true
+	}
+	return q.done.stored, false
+}

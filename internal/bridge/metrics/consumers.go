@@ -1,0 +1,76 @@
+package metrics
+
+import (
+	"strconv"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+)
+
+// Consumers holds the last report on the consumers, and exports it. It is safe for concurrent use.
+type Consumers struct {
+	report atomic.Pointer[consumers.Report]
+}
+
+// maxConsumers is how many consumers have series of their own.
+const maxConsumers = 100
+
+func consumerDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("tidegate_consumer_"+name, help, []string{"stream", "consumer", "kind"}, nil)
+}
+
+var (
+	consumerLevels  = prometheus.NewDesc("tidegate_consumers", "Consumers by level. Only the 100 worst have `tidegate_consumer_…` series.", []string{"level"}, nil)
+	consumersUnseen = prometheus.NewDesc("tidegate_consumers_unseen", "Streams and databases whose consumers cannot be listed; `tidegate consumers` says why.", nil, nil)
+	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound.")
+	consumerFailing = consumerDesc("failing_events", "Events that an inbox has parked, or that NATS has delivered again.")
+	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")
+	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
+)
+
+// Set replaces the report. With nil, nothing is exported.
+func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
+
+// Describe sends the descriptions of the metrics.
+func (c *Consumers) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerOldest, consumerMaxAge} {
+		out <- d
+	}
+}
+
+// Collect sends the totals, and the series of the worst consumers.
+func (c *Consumers) Collect(out chan<- prometheus.Metric) {
+	r := c.report.Load()
+	if r == nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	levels := map[consumers.Level]float64{}
+	for i, one := range r.Consumers {
+		levels[one.Level]++
+		if i >= maxConsumers {
+			continue
+		}
+		labels := []string{one.Stream, one.Name, one.Kind}
+		if !utf8.ValidString(one.Name) {
+			labels[1] = strconv.Quote(one.Name)
+		}
+		gauge(consumerFailing, float64(one.Failing), labels...)
+		gauge(consumerMaxAge, one.MaxAge.Seconds(), labels...)
+		if one.Behind != nil {
+			gauge(consumerBehind, float64(*one.Behind), labels...)
+		}
+		if !one.Oldest.IsZero() {
+			gauge(consumerOldest, float64(one.Oldest.UnixMilli())/1000, labels...)
+		}
+	}
+	for _, level := range consumers.Levels() {
+		gauge(consumerLevels, levels[level], string(level))
+	}
+	gauge(consumersUnseen, float64(len(r.Unseen)))
+}

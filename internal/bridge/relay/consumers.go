@@ -1,0 +1,50 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+const (
+	consumersInterval = 30 * time.Second
+	// consumersShare: a short max_age shortens the interval to this part of it, unless reading would then take more than this part of the time.
+	consumersShare = 20
+)
+
+// watchConsumers exports how far the consumers are, while this instance is active and until ctx ends. It affects nothing else.
+func (b *Relay) watchConsumers(ctx context.Context) {
+	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
+	if err != nil {
+		return
+	}
+	reader := consumers.Reader{Source: src, Background: true}
+	logged := map[string]bool{}
+	for pause := 2 * time.Second; retry.Sleep(ctx, pause) == nil; {
+		conn := b.unsent.conn.Load()
+		active := b.Resources.Health.Readiness().Role == health.RoleActive
+		if !active || conn == nil || !conn.Connected() {
+			b.Resources.Metrics.Consumers.Set(nil)
+			pause = time.Second
+			continue
+		}
+		began := time.Now()
+		round, cancel := context.WithTimeout(ctx, time.Minute)
+		report := reader.Read(round, conn)
+		cancel()
+		b.Resources.Metrics.Consumers.Set(report)
+		for _, u := range report.Unseen {
+			if u.Hint != "" && !logged[u.Hint] { // the session reports a server that is down
+				logged[u.Hint] = true
+				b.Resources.Log.Info("some consumers have no metrics", "reason", u.What, "hint", "tidegate consumers shows what to do")
+			}
+		}
+		pause = max(cmp.Or(report.MaxAge/consumersShare, consumersInterval), time.Since(began)*consumersShare, time.Second)
+		pause = min(pause, consumersInterval)
+	}
+}

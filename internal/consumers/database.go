@@ -1,0 +1,110 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// Database is a connection to a database that has the tables of package inbox.
+type Database struct {
+	Name  string // for a person
+	Conn  *pgx.Conn
+	Named bool // by one of Reader.URLs
+
+	identity, role string
+	found          bool // it has the tables
+	readable       bool
+	readsIDs       bool // of the table processed
+}
+
+// inspectSQL raises no error for a missing table or privilege, which would fill the server's log.
+const inspectSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || current_database(), current_user, count(*) > 0,
+		count(*) FILTER (WHERE may AND relname <> 'processed') = 2, count(*) FILTER (WHERE may) = 3
+	FROM (SELECT relname, has_schema_privilege(relnamespace, 'USAGE') AND has_any_column_privilege(oid, 'SELECT') AS may
+		FROM pg_class WHERE relnamespace = to_regnamespace('tidegate_inbox') AND relname IN ('reader', 'parked', 'processed')) AS tables`
+
+// Connect opens the databases of URLs and that of the source, as far as they have an inbox that can be read. A database is opened once, so
+// a URL can name the source's with another role.
+func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen) {
+	var configs []slot.Config
+	for _, url := range r.URLs {
+		configs = append(configs, slot.Config{URL: url, Slot: r.Source.Slot.Slot, Logger: r.Source.Log})
+	}
+	unseen = []Unseen{}
+	for i, c := range append(configs, r.Source.Slot) {
+		db, err := connect(ctx, c)
+		db.Named = i < len(r.URLs)
+		switch {
+		case err != nil:
+			unseen = append(unseen, unreadable(db.Name, err))
+		case slices.ContainsFunc(open, func(other *Database) bool { return other.identity == db.identity }):
+		case db.readable:
+			open = append(open, db)
+			continue
+		case db.found:
+			unseen = append(unseen, unreadable(db.Name, db.denied()))
+		case db.Named:
+			unseen = append(unseen, Unseen{Inbox, "database " + db.Name + " has no schema tidegate_inbox", "name the database to which the consumer's handler writes"})
+		}
+		Close(ctx, []*Database{db})
+	}
+	return open, unseen
+}
+
+func connect(ctx context.Context, c slot.Config) (db *Database, err error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	db = &Database{Name: config.Address(c.URL)}
+	if at, err := pgconn.ParseConfig(c.URL); err == nil {
+		db.Name = fmt.Sprintf("%s at %s:%d", cmp.Or(at.Database, at.User), at.Host, at.Port)
+	}
+	if db.Conn, err = slot.ConnectSQL(ctx, c, "consumers"); err != nil {
+		return db, err
+	}
+	err = db.Conn.QueryRow(ctx, inspectSQL).Scan(&db.identity, &db.role, &db.found, &db.readable, &db.readsIDs)
+	return db, err
+}
+
+// Close closes databases.
+func Close(ctx context.Context, all []*Database) {
+	for _, db := range all {
+		if db.Conn != nil {
+			source.CloseSQL(ctx, db.Conn)
+		}
+	}
+}
+
+func (db *Database) denied() error {
+	return &exitcode.Error{
+		Err:  fmt.Errorf("role %s may not read tidegate_inbox", db.role),
+		Hint: fmt.Sprintf("pass the consumer's own database URL with --inbox-url, or run: GRANT USAGE ON SCHEMA tidegate_inbox TO %[1]s; GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO %[1]s;", pgquote.Ident(db.role)),
+	}
+}
+
+func unreadable(database string, err error) Unseen {
+	return Unseen{Inbox, "the inboxes of database " + database + ": " + screen.Cause(err.Error()), exitcode.Hint(err)}
+}
+
+// storedForms returns the texts under which an inbox may have stored a message id: itself, and its hash.
+func storedForms(id string) []string {
+	hash := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(id)))
+	if !utf8.ValidString(id) || strings.Contains(id, "\x00") {
+		return []string{hash}
+	}
+	return []string{hash, id}
+}

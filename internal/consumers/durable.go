@@ -1,0 +1,180 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+const (
+	// A consumer without a durable name is temporary if NATS removes it sooner than this.
+	lastingFrom = time.Hour
+	// activeWithin is how long after a delivery a client counts as running.
+	activeWithin = 30 * time.Second
+	// retryDenied is the pause before a denied list is asked for again in the background. Each refusal is an error in the server's log.
+	retryDenied = 10 * time.Minute
+	// A page of the list has up to pageSize consumers, of roughly entrySize bytes.
+	pageSize  = 256
+	entrySize = 2 << 10
+)
+
+// page is an answer of CONSUMER.LIST. The client of nats.go leaves out Missing.
+type page struct {
+	Error        *jetstream.APIError
+	Total, Limit int
+	Consumers    []*jetstream.ConsumerInfo
+	Missing      []string
+	Offline      map[string]string
+}
+
+func (s *survey) listDurables(ctx context.Context, name string) error {
+	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	stream, err := s.conn.JetStream().Stream(bounded, name)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return &exitcode.Error{Err: errors.New("the stream does not exist"), Hint: "tidegate status shows whether the bridge has started"}
+	}
+	if err != nil {
+		return err
+	}
+	info := stream.CachedInfo()
+	s.streams[name] = info
+	if age := info.Config.MaxAge; age > 0 {
+		s.MaxAge = min(age, cmp.Or(s.MaxAge, age))
+	}
+	if info.State.Consumers == 0 && info.Config.Replicas <= 1 { // with replicas, the number may leave out those of other servers
+		return nil
+	}
+	if s.conn.BehindLeaf() && min(info.State.Consumers, pageSize)*entrySize > s.conn.MaxPayload() {
+		return &exitcode.Error{Err: errors.New("the list may exceed max_payload, which would close the leaf node's connection"), Hint: "connect to a server that has the stream"}
+	}
+	seen := map[string]bool{}
+	for offset := 0; ; {
+		p, err := s.readPage(ctx, name, offset)
+		if err != nil {
+			return err
+		}
+		for _, c := range p.consumers(info) {
+			if !seen[c.Name] {
+				seen[c.Name], s.Consumers = true, append(s.Consumers, c)
+			}
+		}
+		if p.Limit == 0 || offset+p.Limit >= p.Total {
+			return nil
+		}
+		offset += p.Limit - p.Limit/8 // the pages overlap, because each temporary consumer that ends moves the later ones up
+	}
+}
+
+func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
+	named := func(name string) *Consumer {
+		c := &Consumer{Identity: Identity{Name: name, Kind: Durable, Stream: stream.Config.Name}, State: string(Unknown), MaxAge: stream.Config.MaxAge}
+		all = append(all, c)
+		return c
+	}
+	for _, info := range p.Consumers {
+		threshold := info.Config.InactiveThreshold
+		if info.Config.Durable != "" || threshold == 0 || threshold >= lastingFrom {
+			named(info.Name).setDurable(info)
+		}
+	}
+	for _, name := range slices.Concat(p.Missing, slices.Sorted(maps.Keys(p.Offline))) {
+		named(name).unknown = cmp.Or(p.Offline[name], "the NATS server that has it does not answer")
+	}
+	return all
+}
+
+func (c *Consumer) setDurable(info *jetstream.ConsumerInfo) {
+	c.durable, c.Subjects = info, info.Config.FilterSubjects
+	if info.Config.FilterSubject != "" {
+		c.Subjects = []string{info.Config.FilterSubject}
+	}
+	c.Behind, c.Failing = new(info.NumPending+uint64(info.NumAckPending)), int64(info.NumRedelivered)
+	c.after = info.Delivered.Stream
+	if info.NumAckPending > 0 {
+		c.after = max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)
+		// Until its first acknowledgement, NATS does not show where such a consumer has begun.
+		c.OldestAtMost = c.after == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy
+	}
+	c.OldestAtMost = c.OldestAtMost || info.Config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy
+	delivering := info.Delivered.Last != nil && time.Since(*info.Delivered.Last) < activeWithin
+	switch {
+	case info.Paused:
+		c.State = Paused
+	case info.PushBound || info.NumWaiting > 0 || delivering:
+		c.State = Running
+	default:
+		c.State = Silent
+	}
+}
+
+// begins returns the time before which a durable consumer gets no message, or zero.
+func (c *Consumer) begins() time.Time {
+	switch {
+	case c.durable == nil:
+	case c.durable.Config.DeliverPolicy == jetstream.DeliverNewPolicy:
+		return c.durable.Created
+	case c.durable.Config.OptStartTime != nil:
+		return *c.durable.Config.OptStartTime
+	}
+	return time.Time{}
+}
+
+func (s *survey) readPage(ctx context.Context, stream string, offset int) (p page, err error) {
+	subject := "$JS.API.CONSUMER.LIST." + stream
+	if domain := s.reader.Source.Config.NATS.JetStreamDomain; domain != "" {
+		subject = "$JS." + domain + ".API.CONSUMER.LIST." + stream
+	}
+	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: "allow it to publish to " + subject + ", as tidegate init --nats does"}
+	if s.reader.Background && time.Since(s.reader.deniedAt[stream]) < retryDenied {
+		return p, denied
+	}
+	m, err := request(ctx, s.conn.NATS(), subject, fmt.Appendf(nil, `{"offset":%d}`, offset))
+	if errors.Is(err, nats.ErrPermissionViolation) {
+		if s.reader.deniedAt == nil {
+			s.reader.deniedAt = map[string]time.Time{}
+		}
+		s.reader.deniedAt[stream] = time.Now()
+		return p, denied
+	}
+	if err == nil {
+		err = json.Unmarshal(m.Data, &p)
+	}
+	if p.Error != nil {
+		return p, p.Error
+	}
+	return p, err
+}
+
+// request returns early if the server denies the subject, which it reports to the connection and not to the request.
+func request(ctx context.Context, nc *nats.Conn, subject string, body []byte) (*nats.Msg, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	before, reply := nc.LastError(), nc.NewInbox()
+	answers, err := nc.SubscribeSync(reply)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = answers.Unsubscribe() }()
+	if err := cmp.Or(nc.PublishRequest(subject, reply, body), nc.FlushWithContext(ctx)); err != nil {
+		return nil, err
+	}
+	last := nc.LastError()
+	denied := errors.Is(last, nats.ErrPermissionViolation) && !errors.Is(last, before)
+	if denied && strings.Contains(last.Error(), "CONSUMER.LIST.") {
+		return nil, last
+	}
+	return answers.NextMsgWithContext(ctx)
+}

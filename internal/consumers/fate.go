@@ -1,0 +1,126 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Event is a message that was published. Seq is 0 if its stream no longer has it.
+type Event struct {
+	Stream, Subject, ID string
+	Seq                 uint64
+	At                  time.Time
+}
+
+// What a consumer has made of an event.
+const (
+	Parked        = "parked"
+	Waiting       = "waiting"
+	Done          = "done"
+	NotSubscribed = "not_subscribed"
+	undecided     = string(Unknown)
+)
+
+// Fate is what one consumer has made of an event.
+type Fate struct {
+	Identity
+	State    string `json:"state"`
+	Detail   string `json:"detail"`
+	Error    string `json:"error,omitempty"`
+	ParkedID int64  `json:"parked_id,omitempty"`
+}
+
+// Follow returns what each consumer of its stream has made of an event. Those that are not done with it come first.
+func (r *Reader) Follow(ctx context.Context, conn *publish.Conn, e Event) ([]Fate, []Unseen) {
+	s := r.list(ctx, conn, e.Stream)
+	defer Close(ctx, s.databases)
+	fates := make([]Fate, len(s.Consumers))
+	for i, c := range s.Consumers {
+		f := &fates[i]
+		f.Identity = c.Identity
+		if c.Kind == Inbox {
+			c.db.recall(ctx, f, e.ID)
+		}
+		if f.State == "" {
+			f.State, f.Detail = c.byPosition(e)
+		}
+	}
+	order := []string{Parked, Waiting, undecided, Done, NotSubscribed}
+	slices.SortStableFunc(fates, func(a, b Fate) int {
+		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), cmp.Compare(a.Name, b.Name))
+	})
+	return fates, s.Unseen
+}
+
+// recall sets the state of an event if an inbox has a record of it, or if its records cannot be read.
+func (db *Database) recall(ctx context.Context, f *Fate, id string) {
+	if !db.readsIDs {
+		f.State, f.Detail = undecided, "role "+db.role+" needs SELECT on tidegate_inbox.processed"
+		return
+	}
+	const query = `SELECT at, id, left(error, 1000) FROM (SELECT min(at) AS at FROM tidegate_inbox.processed WHERE consumer = $1 AND msg_id = ANY($2)) AS processed
+		LEFT JOIN tidegate_inbox.parked ON consumer = $1 AND msg_id = ANY($2)`
+	var (
+		at      *time.Time
+		parked  *int64
+		failure *string
+	)
+	forms := storedForms(id)
+	err := db.Conn.QueryRow(ctx, query, f.Name, forms).Scan(&at, &parked, &failure)
+	if pg, is := errors.AsType[*pgconn.PgError](err); is && pg.Code == "22P05" { // its encoding lacks a character, so it has only the hash
+		err = db.Conn.QueryRow(ctx, query, f.Name, forms[:1]).Scan(&at, &parked, &failure)
+	}
+	switch {
+	case err != nil:
+		f.State, f.Detail = undecided, screen.Cause(err.Error())
+	case failure != nil:
+		f.State, f.Detail, f.Error, f.ParkedID = Parked, "its handler has failed", *failure, *parked
+	case parked != nil:
+		f.State, f.Detail, f.ParkedID = Waiting, "behind a parked event", *parked
+	case at != nil:
+		f.State, f.Detail = Done, "received at "+at.UTC().Format(time.RFC3339)+", and applied or discarded"
+	}
+}
+
+func (c *Consumer) byPosition(e Event) (state, detail string) {
+	switch {
+	case c.unknown != "":
+		return undecided, c.unknown
+	case e.Seq == 0:
+		return undecided, "the stream no longer has the event"
+	case len(c.Subjects) > 0 && !(publish.Grant{Allow: c.Subjects}).Allows(e.Subject):
+		return NotSubscribed, "its subjects leave the event out"
+	case c.durable != nil:
+		return c.byAcknowledgements(e)
+	case e.Seq > c.after:
+		return Waiting, "not applied yet; the consumer is " + c.State
+	}
+	return undecided, "it is past the event, but has no record of it: it has begun later, or has removed the id"
+}
+
+func (c *Consumer) byAcknowledgements(e Event) (state, detail string) {
+	info := c.durable
+	passed := e.Seq <= info.Delivered.Stream
+	switch {
+	case e.Seq < info.Config.OptStartSeq, passed && e.At.Before(c.begins()), passed && info.Delivered.Consumer == 0:
+		return NotSubscribed, "it has begun after the event"
+	case info.Config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy && e.At.Before(info.Created):
+		return undecided, "of older events, it gets only the last of each subject"
+	case !passed:
+		return Waiting, "not delivered yet; the consumer is " + c.State
+	case info.Config.AckPolicy == jetstream.AckNonePolicy:
+		return undecided, "delivered, but this consumer sends no acknowledgements"
+	case e.Seq <= info.AckFloor.Stream:
+		return Done, "acknowledged, unless it was given up or skipped"
+	}
+	return undecided, "delivered; NATS does not show whether it is acknowledged"
+}

@@ -1,0 +1,167 @@
+package consumers
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// inboxRow is a consumer with the rest of its row in tidegate_inbox.reader.
+type inboxRow struct {
+	*Consumer
+	created string // of the stream
+	seq     uint64
+	stored  int64
+}
+
+const inboxesSQL = `SELECT consumer, stream, seq, stored, greatest(seq, seen), subjects, beat > now() - interval '5 s', failing, waiting,
+		coalesce((SELECT left(error, 1000) FROM tidegate_inbox.parked WHERE consumer = r.consumer AND id = first), '')
+	FROM tidegate_inbox.reader AS r, LATERAL (SELECT count(error) AS failing, count(*) - count(error) AS waiting,
+		min(id) FILTER (WHERE error IS NOT NULL) AS first FROM tidegate_inbox.parked WHERE consumer = r.consumer) AS parked`
+
+func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	rows, _ := db.Conn.Query(ctx, inboxesSQL) // CollectRows returns the error
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (inboxRow, error) {
+		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name}, State: Stopped, db: db}}
+		var stream, subjects string
+		var running bool
+		err := row.Scan(&r.Name, &stream, &r.seq, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error)
+		if at := strings.LastIndex(stream, "@"); at >= 0 {
+			r.Stream, r.created = stream[:at], stream[at+1:]
+		}
+		if subjects != "" {
+			r.Subjects = strings.Split(subjects, " ")
+		}
+		if running {
+			r.State = Running
+		}
+		return r, err
+	})
+}
+
+// Find returns the inbox of a name without its position, or nil.
+func (db *Database) Find(ctx context.Context, name string) (*Consumer, error) {
+	all, err := db.inboxes(ctx)
+	for _, row := range all {
+		if row.Name == name {
+			return row.Consumer, nil
+		}
+	}
+	return nil, err
+}
+
+// addInbox adds a consumer. Its position counts only if it is of this very stream.
+func (s *survey) addInbox(ctx context.Context, r inboxRow) {
+	s.Consumers = append(s.Consumers, r.Consumer)
+	stream := s.streams[r.Stream]
+	if stream == nil {
+		r.unknown = "its stream cannot be read"
+		return
+	}
+	r.MaxAge = stream.Config.MaxAge
+	same := r.created == stream.Created.UTC().Format(time.RFC3339Nano) && r.after <= stream.State.LastSeq
+	verifiable := r.State == Stopped && r.stored != 0 && r.seq >= max(stream.State.FirstSeq, 1) // a running one compares by itself
+	if same && verifiable {
+		m, err := s.conn.Message(ctx, r.Stream, r.seq)
+		if err != nil {
+			r.unknown = err.Error()
+		}
+		same = m == nil || m.At.UnixNano() == r.stored
+	}
+	if !same {
+		r.unknown = "its position is of another stream of this name: of another environment, or from before a restore"
+	}
+}
+
+const (
+	// mostCompared is up to how many unread messages are compared with the ids that an inbox has finished.
+	mostCompared = 5000
+	// mostCounted bounds the temporary consumers of one round in the background.
+	mostCounted = 20
+)
+
+func (s *survey) countInboxes(ctx context.Context) {
+	counted := 0
+	for _, c := range s.Consumers {
+		if c.Kind != Inbox || c.unknown != "" {
+			continue
+		}
+		stream := s.streams[c.Stream]
+		dropped := max(stream.State.FirstSeq, 1) - 1
+		if c.after < dropped {
+			c.Dropped, c.after = dropped-c.after, dropped
+		}
+		c.Behind = new(min(stream.State.LastSeq-c.after, stream.State.Msgs))
+		c.BehindAtMost = *c.Behind > 0
+		crowded := stream.Config.MaxConsumers > 0 && stream.State.Consumers+2 > stream.Config.MaxConsumers
+		harmless := stream.Config.Retention == jetstream.LimitsPolicy && !crowded
+		affordable := !s.reader.Background || len(c.Subjects) > 0 && counted < mostCounted
+		if c.BehindAtMost && harmless && affordable {
+			counted++
+			_ = s.count(ctx, c, stream) // after an error, the upper bound stays
+		}
+	}
+}
+
+// count narrows the upper bound with a temporary consumer. Workers and partitions finish events beyond the saved position, so the number
+// is exact only once the ids are compared.
+func (s *survey) count(ctx context.Context, c *Consumer, stream *jetstream.StreamInfo) error {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	const grace = 5 * time.Second
+	settings := jetstream.ConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: c.after + 1, FilterSubjects: c.Subjects,
+		AckPolicy: jetstream.AckNonePolicy, HeadersOnly: true, MemoryStorage: true, Replicas: 1,
+		InactiveThreshold: min(grace, cmp.Or(stream.Config.ConsumerLimits.InactiveThreshold, grace)),
+	}
+	if len(c.Subjects) == 1 { // nats-server 2.9 knows only this field
+		settings.FilterSubject, settings.FilterSubjects = c.Subjects[0], nil
+	}
+	own, err := s.conn.JetStream().CreateConsumer(ctx, c.Stream, settings)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = s.conn.JetStream().DeleteConsumer(ctx, c.Stream, own.CachedInfo().Name) // otherwise it expires
+	}()
+	pending := own.CachedInfo().NumPending
+	c.Behind, c.BehindAtMost = &pending, pending > 0
+	fewEnough := pending > 0 && pending <= mostCompared && c.db.readsIDs
+	if s.reader.Background || !fewEnough {
+		return nil
+	}
+	return c.subtractFinished(ctx, own)
+}
+
+func (c *Consumer) subtractFinished(ctx context.Context, own jetstream.Consumer) error {
+	batch, err := own.Fetch(int(*c.Behind), jetstream.FetchMaxWait(2*time.Second))
+	if err != nil {
+		return err
+	}
+	var ids []string
+	var identified uint64
+	for m := range batch.Messages() {
+		if id := m.Headers().Get(nats.MsgIdHdr); id != "" {
+			ids, identified = append(ids, storedForms(id)...), identified+1
+		}
+	}
+	const query = "SELECT count(*) FROM unnest($2::text[]) AS id JOIN tidegate_inbox.processed ON consumer = $1 AND msg_id = id"
+	var finished uint64
+	if err := c.db.Conn.QueryRow(ctx, query, c.Name, ids).Scan(&finished); err != nil {
+		return err
+	}
+	c.Behind, c.BehindAtMost = new(*c.Behind-min(finished, *c.Behind)), identified < *c.Behind
+	c.OldestAtMost = finished > 0 && *c.Behind > 0
+	return nil
+}

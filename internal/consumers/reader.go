@@ -1,0 +1,76 @@
+package consumers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Reader reads the consumers of a source. It is not safe for concurrent use.
+type Reader struct {
+	Source *source.Source
+	URLs   []string // of further databases with an inbox
+	// Background bounds the requests of each Read, for a caller that repeats it. The counts of inboxes are then upper bounds, and the ages of
+	// very many consumers become known only in later rounds.
+	Background bool
+
+	oldest   map[unread]position
+	deniedAt map[string]time.Time // by stream: when the list of its consumers was denied
+}
+
+// survey is the work on one Report.
+type survey struct {
+	Report
+	reader    *Reader
+	conn      *publish.Conn
+	streams   map[string]*jetstream.StreamInfo
+	databases []*Database
+}
+
+// Read returns the state of all consumers. What cannot be read is a part of the report.
+func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
+	var names []string
+	for _, stream := range r.Source.Config.Streams {
+		names = append(names, stream.Name)
+	}
+	s := r.list(ctx, conn, names...)
+	defer Close(ctx, s.databases)
+	s.countInboxes(ctx)
+	s.findOldest(ctx)
+	s.At = time.Now().UTC()
+	s.judge()
+	return new(s.Report)
+}
+
+// list finds the consumers of some streams, with their positions. The caller closes the databases.
+func (r *Reader) list(ctx context.Context, conn *publish.Conn, streams ...string) *survey {
+	s := &survey{reader: r, conn: conn, streams: map[string]*jetstream.StreamInfo{}}
+	s.Consumers = []*Consumer{}
+	s.databases, s.Unseen = r.Connect(ctx)
+	var inboxes []inboxRow
+	for _, db := range s.databases { // before the streams, which then reach every position
+		found, err := db.inboxes(ctx)
+		if err != nil {
+			s.Unseen = append(s.Unseen, unreadable(db.Name, err))
+		}
+		inboxes = append(inboxes, found...)
+	}
+	for _, name := range streams {
+		if err := s.listDurables(ctx, name); err != nil {
+			s.Unseen = append(s.Unseen, Unseen{Durable, fmt.Sprintf("the consumers of stream %s: %v", name, err), exitcode.Hint(err)})
+		}
+	}
+	for _, row := range inboxes {
+		if slices.Contains(streams, row.Stream) {
+			s.addInbox(ctx, row)
+		}
+	}
+	return s
+}

@@ -1,0 +1,168 @@
+// Package consumers finds out who reads a source's streams, and how far they are. Durable consumers are read from NATS, and those of package
+// inbox from their databases. It changes no consumer, and acknowledges nothing.
+package consumers
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// Level says how urgent the state of a consumer is.
+type Level string
+
+// The levels.
+const (
+	OK       Level = "ok"
+	Unknown  Level = "unknown"
+	Warn     Level = "warn"
+	Critical Level = "critical"
+)
+
+// Levels lists the levels, the worst first.
+func Levels() []Level { return []Level{Critical, Warn, Unknown, OK} }
+
+// The kinds of consumers.
+const (
+	Durable = "jetstream"
+	Inbox   = "inbox"
+)
+
+// The states of a consumer. NATS cannot tell a client that has stopped from one that fetches rarely, so a durable consumer is Silent then.
+const (
+	Running = "running"
+	Stopped = "stopped"
+	Silent  = "silent"
+	Paused  = "paused"
+)
+
+// The alert rules have the same thresholds.
+const (
+	warnAt       = 0.5 // of max_age
+	criticalAt   = 0.8
+	stalledAfter = 15 * time.Minute
+)
+
+// Identity names a consumer.
+type Identity struct {
+	Name     string `json:"name"`
+	Kind     string `json:"kind"`
+	Stream   string `json:"stream"`
+	Database string `json:"database,omitempty"` // of an inbox
+}
+
+// Consumer is how far one consumer is.
+type Consumer struct {
+	Identity
+	Subjects []string `json:"subjects,omitempty"`
+	State    string   `json:"state"`
+	Level    Level    `json:"level"`
+	Problem  string   `json:"problem,omitempty"` // why the level is not OK
+
+	Behind       *uint64   `json:"behind"` // messages that are neither finished nor parked; nil: unknown
+	BehindAtMost bool      `json:"behind_at_most"`
+	Oldest       time.Time `json:"oldest_unread_at,omitzero"`
+	OldestAtMost bool      `json:"oldest_unread_is_estimate,omitempty"` // it may be younger
+	ExpiresAt    time.Time `json:"expires_at,omitzero"`
+	Dropped      uint64    `json:"dropped_at_most,omitempty"` // messages that the stream has removed beyond the position of an inbox
+
+	Failing int64  `json:"failing"`         // parked by an inbox, or redelivered by NATS
+	Waiting int64  `json:"waiting"`         // behind parked events
+	Error   string `json:"error,omitempty"` // of the oldest parked event
+
+	MaxAge time.Duration `json:"-"`
+
+	after   uint64 // no message up to this stream sequence is unread
+	unknown string // why its position cannot be judged
+	durable *jetstream.ConsumerInfo
+	db      *Database
+}
+
+// Unseen is a place whose consumers could not be listed.
+type Unseen struct {
+	Kind string `json:"kind"`
+	What string `json:"what"`
+	Hint string `json:"hint,omitempty"`
+}
+
+// Report is the state of all consumers.
+type Report struct {
+	Level     Level       `json:"level"`
+	Summary   string      `json:"summary"`
+	At        time.Time   `json:"at"`
+	Consumers []*Consumer `json:"consumers"` // the worst first
+	Unseen    []Unseen    `json:"unseen"`
+	// MaxAge is the shortest max_age of the streams, or 0.
+	MaxAge time.Duration `json:"-"`
+}
+
+// used returns which part of max_age the oldest unread message has lived.
+func (c *Consumer) used(now time.Time) float64 {
+	if c.ExpiresAt.IsZero() {
+		return 0
+	}
+	return float64(now.Sub(c.Oldest)) / float64(c.MaxAge)
+}
+
+func (c *Consumer) judge(now time.Time) (Level, string) {
+	switch {
+	case c.Dropped > 0 && len(c.Subjects) == 0:
+		return Critical, fmt.Sprintf("the stream has dropped up to %d events before they were read", c.Dropped)
+	case c.used(now) > criticalAt:
+		return Critical, "unread events are about to expire"
+	case c.Dropped > 0:
+		return Warn, fmt.Sprintf("the stream has dropped %d unread messages, which may have had its subjects", c.Dropped)
+	case c.used(now) > warnAt:
+		return Warn, "unread events are older than half of max_age"
+	case c.Failing > 0 && c.Kind == Inbox:
+		return Warn, "its handler has failed, and events are parked"
+	case c.Failing > 0:
+		return Warn, "events were delivered again, and not acknowledged"
+	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter:
+		return Warn, "events have been unread for more than 15 minutes"
+	case !c.Oldest.IsZero() && c.State == Stopped:
+		return Warn, "it is not running, and has unread events"
+	case c.unknown != "":
+		return Unknown, c.unknown
+	}
+	return OK, ""
+}
+
+// judge sets the levels, and sorts the consumers.
+func (r *Report) judge() {
+	troubled := 0
+	for _, c := range r.Consumers {
+		if !c.Oldest.IsZero() && c.MaxAge > 0 {
+			c.ExpiresAt = c.Oldest.Add(c.MaxAge)
+		}
+		c.Level, c.Problem = c.judge(r.At)
+		if c.Level != OK {
+			troubled++
+		}
+	}
+	levels := Levels()
+	slices.SortStableFunc(r.Consumers, func(a, b *Consumer) int {
+		worse := slices.Index(levels, a.Level) - slices.Index(levels, b.Level)
+		if a.Level != OK {
+			worse = cmp.Or(worse, cmp.Compare(b.used(r.At), a.used(r.At)))
+		}
+		return cmp.Or(worse, cmp.Compare(a.Name, b.Name))
+	})
+	switch {
+	case troubled > 0:
+		worst := r.Consumers[0]
+		r.Level, r.Summary = worst.Level, worst.Name+": "+worst.Problem
+		if troubled > 1 {
+			r.Summary += fmt.Sprintf(" (%d of %d consumers need a look)", troubled, len(r.Consumers))
+		}
+	case len(r.Unseen) > 0:
+		r.Level, r.Summary = Unknown, "not all consumers can be seen"
+	case len(r.Consumers) == 0:
+		r.Level, r.Summary = Unknown, "no consumer was found"
+	default:
+		r.Level, r.Summary = OK, "no consumer is late or failing"
+	}
+}

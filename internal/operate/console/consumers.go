@@ -1,0 +1,51 @@
+package console
+
+import (
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+)
+
+// consumerReport is the last report on the consumers, which all pages share.
+type consumerReport struct {
+	mu     sync.Mutex
+	reader consumers.Reader
+	last   *consumers.Report
+	until  time.Time // when it is read again
+}
+
+// consumers returns how far the consumers are. Reading takes at most a tenth of the time, however many pages ask.
+func (s *Server) consumers(r *http.Request) (any, error) {
+	conn, err := s.nats.answering(r.Context())
+	if err != nil {
+		return consumers.Report{
+			Level: consumers.Unknown, Summary: "not known without NATS", At: time.Now(), Consumers: []*consumers.Consumer{},
+			Unseen: []consumers.Unseen{{Kind: consumers.Durable, What: err.Error()}},
+		}, nil //nolint:nilerr // the report has it
+	}
+	c := &s.readers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	began := time.Now()
+	if began.Before(c.until) {
+		return c.last, nil
+	}
+	report := c.reader.Read(r.Context(), conn)
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	for _, one := range report.Consumers {
+		s.hideError(&one.Error)
+	}
+	c.last, c.until = report, began.Add(max(2*time.Second, 10*time.Since(began)))
+	return report, nil
+}
+
+// hideError removes the error of a consumer's handler if payloads are not to be shown, because it may quote one.
+func (s *Server) hideError(text *string) {
+	if s.NoPayloads {
+		*text = ""
+	}
+}

@@ -1,0 +1,215 @@
+// Consumers answers: who reads the events, and how far is each?
+import { useEffect, useState } from "preact/hooks";
+import { get } from "./api.js";
+import { count, duration, time, unknown } from "./format.js";
+import { Failure, Fixes, Level } from "./parts.jsx";
+import { link } from "./route.js";
+
+type Urgency = "ok" | "unknown" | "warn" | "critical";
+
+interface Identity {
+  name: string;
+  kind: "jetstream" | "inbox";
+  stream: string;
+  database?: string;
+}
+
+interface Consumer extends Identity {
+  state: string;
+  level: Urgency;
+  problem?: string;
+  behind: number | null;
+  behind_at_most: boolean;
+  oldest_unread_at?: string;
+  oldest_unread_is_estimate?: boolean;
+  expires_at?: string;
+  failing: number;
+  waiting: number;
+  error?: string;
+}
+
+interface Unseen {
+  what: string;
+  hint?: string;
+}
+
+interface Report {
+  level: Urgency;
+  summary: string;
+  at: string;
+  consumers: Consumer[];
+  unseen: Unseen[];
+}
+
+interface Fate extends Identity {
+  state: string;
+  detail: string;
+  error?: string;
+}
+
+const refreshMillis = 3000;
+const mostRows = 200;
+
+const shape = (level?: Urgency) => (level === "critical" ? "bad" : level);
+const keyOf = (c: Identity) => JSON.stringify([c.name, c.kind, c.stream, c.database]);
+const behind = (c: Consumer) => (c.behind_at_most ? "at most " : "") + count(c.behind);
+const between = (from: string, to: string) => duration((Date.parse(to) - Date.parse(from)) / 1000);
+const quoted = (word: string) => (/^[\w.-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+// useReport loads the report again and again. After an error there is none, so that an old one does not stay green.
+function useReport(): { report?: Report; error?: Error } {
+  const [state, set] = useState<{ report?: Report; error?: Error }>({});
+  useEffect(() => {
+    const stop = new AbortController();
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const load = async () => {
+      const next = await get("api/consumers", {}, stop.signal).then(
+        (report: Report) => ({ report }),
+        (error: Error) => ({ error }),
+      );
+      if (stop.signal.aborted) return;
+      set(next);
+      timer = setTimeout(load, refreshMillis);
+    };
+    load();
+    return () => {
+      stop.abort();
+      clearTimeout(timer);
+    };
+  }, []);
+  return state;
+}
+
+// ConsumersStop is the last box on the path of an event.
+export function ConsumersStop() {
+  const { report, error } = useReport();
+  const all = report?.consumers ?? [];
+  const [slowest] = [...all].sort((a, b) => (b.behind ?? -1) - (a.behind ?? -1));
+  const failing = all.reduce((sum, c) => sum + c.failing, 0);
+  const text = report?.summary ?? error?.message;
+  return (
+    <div class={`stop ${shape(report?.level) ?? ""}`}>
+      <h2>
+        <Level level={shape(report?.level)} /> Consumers
+      </h2>
+      <p title={text}>{text}</p>
+      <div class="facts">
+        <a class="fact" href={link("consumers")} title="The consumer that is furthest behind">
+          <b>{slowest ? behind(slowest) : unknown}</b> behind
+        </a>
+        <a class={`fact ${failing ? "warn" : ""}`} href={link("consumers")}>
+          <b>{slowest ? count(failing) : unknown}</b> failing
+        </a>
+      </div>
+    </div>
+  );
+}
+
+export function Consumers() {
+  const { report, error } = useReport();
+  const [search, find] = useState("");
+  if (error) return <Failure error={error} onClose={undefined} />;
+  if (!report) return <p class="empty">Reading the consumers…</p>;
+  const matching = report.consumers.filter((c) => c.name.toLowerCase().includes(search.toLowerCase()));
+  return (
+    <div class="checks consumers">
+      <header>
+        <Level level={shape(report.level)} />
+        <h1 aria-live="polite">{report.summary}</h1>
+        <span class="muted">as of {time(report.at)}</span>
+        <input type="search" data-search placeholder="Name" aria-label="Name of a consumer" onInput={(e) => find(e.currentTarget.value)} />
+      </header>
+      <NotSeen all={report.unseen} />
+      {matching.length > 0 && (
+        <table class="rows">
+          <thead>
+            <tr>
+              <th>Consumer</th>
+              <th class="minor">Kind</th>
+              <th class="minor">Stream</th>
+              <th>State</th>
+              <th class="num">Behind</th>
+              <th class="num">Oldest</th>
+              <th class="num">Expires in</th>
+              <th class="num">Failing</th>
+              <th>Problem</th>
+            </tr>
+          </thead>
+          <tbody>
+            {matching.slice(0, mostRows).map((c) => (
+              <Row key={keyOf(c)} c={c} now={report.at} />
+            ))}
+          </tbody>
+        </table>
+      )}
+      <p class="muted">
+        {matching.length > mostRows && `These are the worst ${mostRows} of ${count(matching.length)}. Search for the others. `}
+        An inbox in another database appears if the console is started with --inbox-url.
+      </p>
+    </div>
+  );
+}
+
+function Row({ c, now }: { c: Consumer; now: string }) {
+  const estimate = c.oldest_unread_is_estimate;
+  return (
+    <tr>
+      <td title={c.name}>
+        <Level level={shape(c.level)} /> {c.name}
+      </td>
+      <td class="minor" title={c.database}>
+        {c.kind}
+      </td>
+      <td class="minor">{c.stream}</td>
+      <td>{c.state}</td>
+      <td class="num">{behind(c)}</td>
+      <td class="num">{c.oldest_unread_at ? (estimate ? "at most " : "") + between(c.oldest_unread_at, now) : unknown}</td>
+      <td class="num">{c.expires_at ? (estimate ? "at least " : "") + between(now, c.expires_at) : unknown}</td>
+      <td class="num">
+        {count(c.failing)}
+        {c.waiting > 0 && ` (${count(c.waiting)} waiting)`}
+      </td>
+      <td class="problem">
+        {c.problem}
+        {c.error && <p class="mono">{c.error}</p>}
+        {c.kind === "inbox" && c.failing > 0 && <Fixes fixes={[{ kind: "command", text: `tidegate consumers show ${quoted(c.name)}` }]} />}
+      </td>
+    </tr>
+  );
+}
+
+function NotSeen({ all }: { all: Unseen[] }) {
+  return (
+    <>
+      {all.map((u) => (
+        <p key={u.what}>
+          <Level level="unknown" /> Not seen: {u.what}. {u.hint && <span class="muted">What to do: {u.hint}</span>}
+        </p>
+      ))}
+    </>
+  );
+}
+
+// Fates shows what each consumer has made of an event.
+export function Fates({ fates = [], unseen = [] }: { fates?: Fate[]; unseen?: Unseen[] }) {
+  return (
+    <>
+      {fates.length > 0 && (
+        <table class="headers" aria-label="Consumers">
+          <tbody>
+            {fates.slice(0, mostRows).map((f) => (
+              <tr key={keyOf(f)}>
+                <th scope="row">{f.name}</th>
+                <td>
+                  <b>{f.state.replace("_", " ")}</b> {f.error ?? f.detail}
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
+      {fates.length > mostRows && <p class="muted">tidegate explain --full shows all {count(fates.length)} consumers.</p>}
+      <NotSeen all={unseen} />
+    </>
+  );
+}
