@@ -26,7 +26,7 @@ func TestMetricsJoinTheRegistryOfTheApplication(t *testing.T) {
 		if w.Code != http.StatusOK {
 			t.Fatal(w.Body)
 		}
-		return strings.Contains(w.Body.String(), `tidegate_active{slot="tidegate"} 1`)
+		return strings.Contains(w.Body.String(), "\ntidegate_active 1")
 	}
 	for range 2 {
 		if isActive() {

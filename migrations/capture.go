@@ -59,7 +59,7 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 		if err != nil {
 			return err
 		}
-		if err := refuseClosedSchema(ctx, db); err != nil {
+		if err := refuseClosedSchema(ctx, db, t.owner); err != nil {
 			return err
 		}
 		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: strings.Join(s.warnings, "; ")}

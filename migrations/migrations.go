@@ -222,7 +222,7 @@ func prepareVersions(ctx context.Context, conn *pgx.Conn) error {
 		}
 	}
 	if !hasTable {
-		if err := refuseClosedSchema(ctx, conn); err != nil {
+		if err := refuseClosedSchema(ctx, conn, ""); err != nil {
 			return err
 		}
 		if _, err := conn.Exec(ctx, createVersionTable+note(0)); err != nil {

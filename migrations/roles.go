@@ -16,12 +16,13 @@ import (
 const openSchema = "GRANT USAGE ON SCHEMA " + schema + " TO PUBLIC;\n" +
 	"DO $$ BEGIN EXECUTE (SELECT 'GRANT CREATE ON SCHEMA " + schema + " TO ' || datdba::regrole FROM pg_database WHERE datname = current_database()); END $$;\n"
 
-// refuseClosedSchema returns PostgreSQL's error for a role that may not create objects in the schema, with the grant as its hint.
-func refuseClosedSchema(ctx context.Context, conn *pgx.Conn) error {
+// refuseClosedSchema returns PostgreSQL's error for a role that may not create objects in the schema, with the grant as its hint. If the work
+// also needs the rights of an owner, and the role lacks those, the grant would not help, and there is no error.
+func refuseClosedSchema(ctx context.Context, conn *pgx.Conn, owner string) error {
 	const query = `SELECT coalesce((SELECT format('as %s, run: GRANT USAGE, CREATE ON SCHEMA %I TO %I', nspowner::regrole, nspname, current_user)
-		FROM pg_namespace WHERE nspname = $1 AND NOT has_schema_privilege(oid, 'CREATE')), '')`
+		FROM pg_namespace WHERE nspname = $1 AND NOT has_schema_privilege(oid, 'CREATE') AND pg_has_role(nullif($2, '')::name, 'USAGE') IS NOT FALSE), '')`
 	var grant string
-	if err := conn.QueryRow(ctx, query, schema).Scan(&grant); err != nil || grant == "" {
+	if err := conn.QueryRow(ctx, query, schema, owner).Scan(&grant); err != nil || grant == "" {
 		return err
 	}
 	return &pgconn.PgError{Severity: "ERROR", Code: "42501", Message: "permission denied for schema " + schema, SchemaName: schema, Hint: grant}
