@@ -58,6 +58,7 @@ SLOW := \
 	./cmd/tidegate \
 	./internal/operate/doctor \
 	./test/owner \
+	./test/consumers \
 	./test/unattended \
 	./test/faults \
 	./test/incidents \

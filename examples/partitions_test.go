@@ -61,6 +61,7 @@ func sharePartitions(t *testing.T, producer, consumer []string) {
 	if n := testkit.Value[int](t, url, rightParcels); n != 70 || strings.Contains(first.Log()+second.Log(), "has no parcel") {
 		t.Errorf("%d of 70 parcels are right, or a payment came before its order", n)
 	}
+	checkCounts(t, url, server, second)
 	if p := start(consumer, "2"); p.Wait(t, startTimeout) == 0 || !strings.Contains(p.Log(), "none of 2 partitions") {
 		t.Errorf("too few partitions are not refused: %s", p.Log())
 	}

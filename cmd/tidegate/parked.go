@@ -181,6 +181,9 @@ func listParked(out *screen.Screen, all []*parking.Row, limit int, filtered bool
 		return
 	case len(all) == 0:
 		out.Verdict(screen.Good, "", "No row is parked.")
+		if out.IsTerminal() {
+			out.Next("tidegate consumers shows the events that a consumer has failed on")
+		}
 		return
 	case out.IsTerminal() && !filtered:
 		out.Verdict(screen.Doubtful, "", slotmonitor.ParkedText(len(all), waiting)+".")

@@ -86,7 +86,8 @@ func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
 	}
 	for _, info := range p.Consumers {
 		threshold := info.Config.InactiveThreshold
-		if info.Config.Durable != "" || threshold == 0 || threshold >= lastingFrom {
+		lasting := info.Config.Durable != "" || threshold == 0 || threshold >= lastingFrom
+		if lasting && info.Name != "" { // an entry without a name stands in for one of Missing
 			named(info.Name).setDurable(info)
 		}
 	}

@@ -1,13 +1,22 @@
 package transcripts_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
@@ -167,6 +176,49 @@ func TestAlteredPublication(t *testing.T) {
 		s.do("tidegate recover")
 		s.do("tidegate recover --yes")
 	})
+}
+
+func TestFailingConsumer(t *testing.T) {
+	tell(t, "failing-consumer", func(s *session) {
+		s.publishing("")
+		s.do("tidegate consumers")
+		js := s.nats.JetStream(s.t)
+		if _, err := js.CreateConsumer(s.t.Context(), "OUTBOX", jetstream.ConsumerConfig{Durable: "invoices", FilterSubject: "outbox.invoice.*"}); err != nil {
+			s.t.Fatal(err)
+		}
+		s.failOnOrder2(js)
+		s.do("tidegate consumers")
+		s.do("tidegate explain " + id(2))
+		s.do("tidegate consumers show billing 1")
+		s.do("tidegate consumers retry billing 1")
+		s.do("tidegate consumers discard billing 1 --yes")
+	})
+}
+
+// failOnOrder2 runs an inbox until it has applied two events and parked one.
+func (s *session) failOnOrder2(js jetstream.JetStream) {
+	s.t.Helper()
+	s.sql(inbox.Schema)
+	ctx, stop := context.WithCancel(s.t.Context())
+	defer stop()
+	pool, err := pgxpool.New(ctx, s.url)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer pool.Close()
+	billing, err := inbox.New(js, inbox.Pgx(pool, func(_ context.Context, _ pgx.Tx, e *inbox.Event) error {
+		return map[string]error{"2": errors.New("the customer has no address")}[e.AggregateID]
+	}), inbox.Config{Name: "billing", Stream: "OUTBOX", Attempts: 1, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- billing.Run(ctx) }()
+	testkit.Eventually(s.t, time.Minute, func() bool { return billing.Stats().Handled == 2 && billing.Stats().Parked == 1 }, "an event is parked")
+	stop()
+	if err := <-ended; err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 func TestRemoval(t *testing.T) {

@@ -266,7 +266,7 @@ func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
 		"an active instance has the connections %v", active)
 	second := inprocess.Start(t, cfg)
-	both := append(slices.Clone(active), "tidegate_tidegate_guard", "tidegate_tidegate_standby", "tidegate_tidegate_standby")
+	both := append(slices.Clone(active), "tidegate_tidegate_guard", "tidegate_tidegate_standby", "tidegate_tidegate_standby check")
 	slices.Sort(both)
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), both) },
 		"with a standby, the connections are %v", both)
