@@ -992,9 +992,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidegate, stream: S, consumer: stuck, severity: critical}
             exp_annotations:
-              summary: 'Consumer stuck of S is about to lose unread events'
+              summary: 'Consumer stuck of S is about to lose unread events, or has lost some'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
           - exp_labels: {job: app, stream: S, consumer: gone, severity: critical}
             exp_annotations:
-              summary: 'Consumer gone of S is about to lose unread events'
+              summary: 'Consumer gone of S is about to lose unread events, or has lost some'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring

@@ -341,8 +341,8 @@ groups:
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
       - alert: TidegateUnreadEventsExpiring
-        expr: tidegate:consumer_max_age_used:ratio > 0.8
+        expr: tidegate:consumer_max_age_used:ratio > 0.8 or max by (namespace, job, stream, consumer) (tidegate_consumer_lost_events)
         labels: {severity: critical}
         annotations:
-          summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events'
+          summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events, or has lost some'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring

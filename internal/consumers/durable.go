@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 const (
@@ -88,7 +89,7 @@ func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
 		threshold := info.Config.InactiveThreshold
 		lasting := info.Config.Durable != "" || threshold == 0 || threshold >= lastingFrom
 		if lasting && info.Name != "" { // an entry without a name stands in for one of Missing
-			named(info.Name).setDurable(info)
+			named(info.Name).setDurable(info, stream)
 		}
 	}
 	for _, name := range slices.Concat(p.Missing, slices.Sorted(maps.Keys(p.Offline))) {
@@ -97,7 +98,7 @@ func (p *page) consumers(stream *jetstream.StreamInfo) (all []*Consumer) {
 	return all
 }
 
-func (c *Consumer) setDurable(info *jetstream.ConsumerInfo) {
+func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) {
 	c.durable, c.Subjects = info, info.Config.FilterSubjects
 	if info.Config.FilterSubject != "" {
 		c.Subjects = []string{info.Config.FilterSubject}
@@ -110,6 +111,11 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo) {
 		c.OldestAtMost = c.after == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy
 	}
 	c.OldestAtMost = c.OldestAtMost || info.Config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy
+	// A consumer with a filter stays at its last message while others expire, so only the position of one without shows a loss.
+	if c.takesAll(stream) && stream.Config.Retention == jetstream.LimitsPolicy {
+		c.Dropped = max(stream.State.FirstSeq, info.Delivered.Stream+1) - info.Delivered.Stream - 1
+		c.Lost = c.Dropped > 0
+	}
 	delivering := info.Delivered.Last != nil && time.Since(*info.Delivered.Last) < activeWithin
 	switch {
 	case info.Paused:
@@ -119,6 +125,19 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo) {
 	default:
 		c.State = Silent
 	}
+}
+
+// takes reports whether the consumer's filters cover a subject, which may have wildcards.
+func (c *Consumer) takes(subject string) bool {
+	return publish.Grant{Everything: len(c.Subjects) == 0, Allow: c.Subjects}.Allows(subject)
+}
+
+func (c *Consumer) takesAll(stream *jetstream.StreamInfo) bool {
+	subjects := stream.Config.Subjects
+	if stream.Config.SubjectTransform != nil || len(stream.Config.Sources) > 0 {
+		subjects = []string{">"}
+	}
+	return !slices.ContainsFunc(subjects, func(subject string) bool { return !c.takes(subject) })
 }
 
 // begins returns the time before which a durable consumer gets no message, or zero.

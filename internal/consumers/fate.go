@@ -97,7 +97,7 @@ func (c *Consumer) byPosition(e Event) (state, detail string) {
 		return undecided, c.unknown
 	case e.Seq == 0:
 		return undecided, "the stream no longer has the event"
-	case len(c.Subjects) > 0 && !(publish.Grant{Allow: c.Subjects}).Allows(e.Subject):
+	case !c.takes(e.Subject):
 		return NotSubscribed, "its subjects leave the event out"
 	case c.durable != nil:
 		return c.byAcknowledgements(e)

@@ -98,7 +98,7 @@ func (s *survey) countInboxes(ctx context.Context) {
 		stream := s.streams[c.Stream]
 		dropped := max(stream.State.FirstSeq, 1) - 1
 		if c.after < dropped {
-			c.Dropped, c.after = dropped-c.after, dropped
+			c.Dropped, c.Lost, c.after = dropped-c.after, c.takesAll(stream), dropped
 		}
 		c.Behind = new(min(stream.State.LastSeq-c.after, stream.State.Msgs))
 		c.BehindAtMost = *c.Behind > 0

@@ -67,7 +67,8 @@ type Consumer struct {
 	Oldest       time.Time `json:"oldest_unread_at,omitzero"`
 	OldestAtMost bool      `json:"oldest_unread_is_estimate,omitempty"` // it may be younger
 	ExpiresAt    time.Time `json:"expires_at,omitzero"`
-	Dropped      uint64    `json:"dropped_at_most,omitempty"` // messages that the stream has removed beyond the position of an inbox
+	Dropped      uint64    `json:"dropped_at_most,omitempty"` // messages that the stream has removed beyond its position
+	Lost         bool      `json:"lost,omitempty"`            // they had its subjects
 
 	Failing int64  `json:"failing"`         // parked by an inbox, or redelivered by NATS
 	Waiting int64  `json:"waiting"`         // behind parked events
@@ -109,7 +110,7 @@ func (c *Consumer) used(now time.Time) float64 {
 
 func (c *Consumer) judge(now time.Time) (Level, string) {
 	switch {
-	case c.Dropped > 0 && len(c.Subjects) == 0:
+	case c.Lost:
 		return Critical, fmt.Sprintf("the stream has dropped up to %d events before they were read", c.Dropped)
 	case c.used(now) > criticalAt:
 		return Critical, "unread events are about to expire"

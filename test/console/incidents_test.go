@@ -16,7 +16,7 @@ import (
 // overview returns the condition that the overview has a headline, and these levels for the verdict, PostgreSQL, tidegate and JetStream.
 func overview(headline, levels string) string {
 	return fmt.Sprintf(`document.querySelector('.verdict h1')?.innerText === %q &&
-		[...document.querySelectorAll('.verdict > header .level, .stop .level')].map((e) => e.classList[1]).join(' ') === %q`, headline, levels)
+		[...document.querySelectorAll('.verdict > header .level, .stop:not(:last-child) .level')].map((e) => e.classList[1]).join(' ') === %q`, headline, levels)
 }
 
 // TestOverviewShowsIncidents causes a parked row, a gap and a lost slot. SCREENSHOTS names a folder for a picture of each.

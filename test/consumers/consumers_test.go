@@ -190,8 +190,18 @@ func TestTheDeadlineIsExportedAndALossIsCritical(t *testing.T) {
 	}, "an idle inbox moves on")
 
 	env.Stop(t, s.bridge)
-	must(0, stream.Purge(t.Context()))
-	s.wantText(s.run(3, "consumers"), "CRITICAL", "stopped: the stream has dropped")
+	s.await("seen = 1 FROM tidegate_inbox.reader WHERE consumer = 'idle'")
+	settings := stream.CachedInfo().Config
+	settings.MaxAge, settings.Duplicates = time.Second, time.Second
+	must(s.JS.UpdateStream(t.Context(), settings))
+	testkit.Eventually(t, timeout, func() bool { return must(stream.Info(t.Context())).State.Msgs == 0 }, "the event expires")
+	s.durable(jetstream.ConsumerConfig{Durable: "new"})
+	s.durable(jetstream.ConsumerConfig{Durable: "last", DeliverPolicy: jetstream.DeliverLastPolicy})
+	for name, c := range s.show(3, "consumers") {
+		if want := map[bool]string{true: "critical", false: "ok"}[name == "late" || name == "stopped"]; c.Level != want {
+			t.Errorf("%+v, want %s", c, want)
+		}
+	}
 }
 
 func TestAMissingPermissionIsNamedAndStopsNothing(t *testing.T) {

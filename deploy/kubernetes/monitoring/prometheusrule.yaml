@@ -348,8 +348,8 @@ spec:
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
         - alert: TidegateUnreadEventsExpiring
-          expr: tidegate:consumer_max_age_used:ratio > 0.8
+          expr: tidegate:consumer_max_age_used:ratio > 0.8 or max by (namespace, job, stream, consumer) (tidegate_consumer_lost_events)
           labels: {severity: critical}
           annotations:
-            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events'
+            summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events, or has lost some'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring

@@ -27,6 +27,7 @@ var (
 	consumersUnseen = prometheus.NewDesc("tidegate_consumers_unseen", "Streams and databases whose consumers cannot be listed; `tidegate consumers` says why.", nil, nil)
 	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound.")
 	consumerFailing = consumerDesc("failing_events", "Events that an inbox has parked, or that NATS has delivered again.")
+	consumerLost    = consumerDesc("lost_events", "At most this many messages were removed before they were read. Absent unless that is known.")
 	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")
 	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
 )
@@ -36,7 +37,7 @@ func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
 
 // Describe sends the descriptions of the metrics.
 func (c *Consumers) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerOldest, consumerMaxAge} {
+	for _, d := range []*prometheus.Desc{consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerLost, consumerOldest, consumerMaxAge} {
 		out <- d
 	}
 }
@@ -62,6 +63,9 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 		}
 		gauge(consumerFailing, float64(one.Failing), labels...)
 		gauge(consumerMaxAge, one.MaxAge.Seconds(), labels...)
+		if one.Lost {
+			gauge(consumerLost, float64(one.Dropped), labels...)
+		}
 		if one.Behind != nil {
 			gauge(consumerBehind, float64(*one.Behind), labels...)
 		}

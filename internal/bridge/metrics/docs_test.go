@@ -103,7 +103,7 @@ func sampled() *Metrics {
 	}
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
-	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now()}}})
+	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true}}})
 	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
