@@ -87,7 +87,7 @@ func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, e
 		}
 		m, err := c.getRaw(ctx, &info.config, q)
 		switch {
-		case errors.Is(err, errNoRawRead):
+		case errors.Is(err, errNoRawRead) && !q.optional:
 			return c.riskLeader(ctx, stream, q)
 		case err != nil:
 			return nil, fmt.Errorf("read a message of stream %s: %w", stream, err)

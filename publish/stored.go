@@ -70,6 +70,8 @@ func (m *Message) Aggregate() (typ, id string, ok bool) {
 
 // msgGet is a request to STREAM.MSG.GET, which only a stream's leader answers. A lagging replica may answer a direct get.
 type msgGet struct {
+	optional bool // the answer is not worth the risk of closing a leaf node's connection
+
 	Seq     uint64 `json:"seq,omitempty"`
 	LastFor string `json:"last_by_subj,omitempty"`
 	NextFor string `json:"next_by_subj,omitempty"`
@@ -211,7 +213,8 @@ const (
 	HeaderBatchCommit   = "Nats-Batch-Commit"
 )
 
-// NextMessage returns the first message after a stream sequence whose subject matches a pattern, nil if there is none.
+// NextMessage returns the first message after a stream sequence whose subject matches a pattern, nil if there is none. Behind a leaf node, it fails
+// where a large answer could close the connection.
 func (c *Conn) NextMessage(ctx context.Context, stream, pattern string, after uint64) (*Message, error) {
-	return c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: pattern})
+	return c.getMsg(ctx, stream, msgGet{Seq: after + 1, NextFor: pattern, optional: true})
 }

@@ -60,6 +60,8 @@ func newConsumersCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
+const otherInboxes = "if a consumer keeps its position in its own database, add --inbox-url with the URL of that"
+
 func addInboxURLs(cmd *cobra.Command) *[]string {
 	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database of a consumer that uses the package inbox; may be repeated")
 }
@@ -123,7 +125,7 @@ func printConsumers(out *screen.Screen, r *consumers.Report, urls []string) {
 	case failing >= 0:
 		out.Next(consumersCommand("show", r.Consumers[failing].Name, urls))
 	case len(urls) == 0 && len(r.Unseen) == 0:
-		out.Next("if a Go consumer has its inbox in another database, name that with --inbox-url")
+		out.Next(otherInboxes)
 	}
 }
 

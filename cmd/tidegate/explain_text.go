@@ -105,6 +105,10 @@ func printFates(out *screen.Screen, x *explain.Explanation, full bool, inboxes [
 		out.Say("--full shows %d more.", more)
 	}
 	printUnseen(out, x.Unseen)
+	noneFound := x.State == explain.StatePublished && len(x.Consumers)+len(x.Unseen) == 0
+	if noneFound && out.IsTerminal() {
+		out.Next("no consumer was found; " + otherInboxes)
+	}
 	if i := slices.IndexFunc(x.Consumers, func(f consumers.Fate) bool { return f.ParkedID != 0 }); i >= 0 {
 		out.Next(consumersCommand("show", x.Consumers[i].Name, inboxes))
 	}

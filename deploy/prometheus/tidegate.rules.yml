@@ -303,7 +303,7 @@ groups:
             or (
               min by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
                 or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
-            ) unless ignoring (job) group by (namespace, job, stream, consumer) (tidegate_consumer_behind_events{kind="inbox"})
+            ) unless ignoring (job) group by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h]))
 
       - record: tidegate:consumer_max_age_used:ratio
         expr: |

@@ -14,9 +14,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -97,7 +97,7 @@ func (db *Database) denied() error {
 }
 
 func unreadable(database string, err error) Unseen {
-	return Unseen{Inbox, "the inboxes of database " + database + ": " + screen.Cause(err.Error()), exitcode.Hint(err)}
+	return Unseen{Inbox, "the inboxes of database " + database + ": " + strings.Join(strings.Fields(pgsession.Decisive(err).Error()), " "), exitcode.Hint(err)}
 }
 
 // storedForms returns the texts under which an inbox may have stored a message id: itself, and its hash.

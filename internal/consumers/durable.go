@@ -103,7 +103,8 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 	if info.Config.FilterSubject != "" {
 		c.Subjects = []string{info.Config.FilterSubject}
 	}
-	c.Behind, c.Failing = new(info.NumPending+uint64(info.NumAckPending)), int64(info.NumRedelivered)
+	c.Behind = new(info.NumPending + uint64(info.NumAckPending))
+	c.Failing = int64(min(info.NumRedelivered, info.NumAckPending)) // NATS goes on counting those that it has given up
 	c.after = info.Delivered.Stream
 	if info.NumAckPending > 0 {
 		c.after = max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)
@@ -153,10 +154,7 @@ func (c *Consumer) begins() time.Time {
 }
 
 func (s *survey) readPage(ctx context.Context, stream string, offset int) (p page, err error) {
-	subject := "$JS.API.CONSUMER.LIST." + stream
-	if domain := s.reader.Source.Config.NATS.JetStreamDomain; domain != "" {
-		subject = "$JS." + domain + ".API.CONSUMER.LIST." + stream
-	}
+	subject := source.API(s.conn) + "CONSUMER.LIST." + stream
 	denied := &exitcode.Error{Err: errors.New("the NATS user may not list them"), Hint: "allow it to publish to " + subject + ", as tidegate init --nats does"}
 	if s.reader.Background && time.Since(s.reader.deniedAt[stream]) < retryDenied {
 		return p, denied

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -81,7 +80,7 @@ func (db *Database) recall(ctx context.Context, f *Fate, id string) {
 	}
 	switch {
 	case err != nil:
-		f.State, f.Detail = undecided, screen.Cause(err.Error())
+		f.State, f.Detail = undecided, err.Error()
 	case failure != nil:
 		f.State, f.Detail, f.Error, f.ParkedID = Parked, "its handler has failed", *failure, *parked
 	case parked != nil:

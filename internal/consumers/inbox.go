@@ -31,7 +31,7 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 	defer cancel()
 	rows, _ := db.Conn.Query(ctx, inboxesSQL) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (inboxRow, error) {
-		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name}, State: Stopped, db: db}}
+		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name, ByURL: db.Named}, State: Stopped, db: db}}
 		var stream, subjects string
 		var running bool
 		err := row.Scan(&r.Name, &stream, &r.seq, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error)
@@ -71,26 +71,21 @@ func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 	same := r.created == stream.Created.UTC().Format(time.RFC3339Nano) && r.after <= stream.State.LastSeq
 	verifiable := r.State == Stopped && r.stored != 0 && r.seq >= max(stream.State.FirstSeq, 1) // a running one compares by itself
 	if same && verifiable {
-		m, err := s.conn.Message(ctx, r.Stream, r.seq)
+		m, err := s.conn.NextMessage(ctx, r.Stream, ">", r.seq-1)
 		if err != nil {
 			r.unknown = err.Error()
 		}
-		same = m == nil || m.At.UnixNano() == r.stored
+		same = m == nil || m.Seq != r.seq || m.At.UnixNano() == r.stored
 	}
 	if !same {
 		r.unknown = "its position is of another stream of this name: of another environment, or from before a restore"
 	}
 }
 
-const (
-	// mostCompared is up to how many unread messages are compared with the ids that an inbox has finished.
-	mostCompared = 5000
-	// mostCounted bounds the temporary consumers of one round in the background.
-	mostCounted = 20
-)
+// mostCompared is up to how many unread messages are compared with the ids that an inbox has finished.
+const mostCompared = 5000
 
 func (s *survey) countInboxes(ctx context.Context) {
-	counted := 0
 	for _, c := range s.Consumers {
 		if c.Kind != Inbox || c.unknown != "" {
 			continue
@@ -104,9 +99,7 @@ func (s *survey) countInboxes(ctx context.Context) {
 		c.BehindAtMost = *c.Behind > 0
 		crowded := stream.Config.MaxConsumers > 0 && stream.State.Consumers+2 > stream.Config.MaxConsumers
 		harmless := stream.Config.Retention == jetstream.LimitsPolicy && !crowded
-		affordable := !s.reader.Background || len(c.Subjects) > 0 && counted < mostCounted
-		if c.BehindAtMost && harmless && affordable {
-			counted++
+		if c.BehindAtMost && harmless && !s.reader.Background {
 			_ = s.count(ctx, c, stream) // after an error, the upper bound stays
 		}
 	}
@@ -133,12 +126,14 @@ func (s *survey) count(ctx context.Context, c *Consumer, stream *jetstream.Strea
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = s.conn.JetStream().DeleteConsumer(ctx, c.Stream, own.CachedInfo().Name) // otherwise it expires
+		if s.conn.JetStream().DeleteConsumer(ctx, c.Stream, own.CachedInfo().Name) != nil {
+			stream.State.Consumers++ // until it expires
+		}
 	}()
 	pending := own.CachedInfo().NumPending
 	c.Behind, c.BehindAtMost = &pending, pending > 0
 	fewEnough := pending > 0 && pending <= mostCompared && c.db.readsIDs
-	if s.reader.Background || !fewEnough {
+	if !fewEnough {
 		return nil
 	}
 	return c.subtractFinished(ctx, own)

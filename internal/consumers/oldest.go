@@ -80,6 +80,8 @@ func (c *Consumer) setOldest(at time.Time, err error) {
 	switch {
 	case err != nil:
 		c.unknown = "the age of its unread events is not known: " + err.Error()
+	case at.IsZero() && c.BehindAtMost: // all later messages have other subjects
+		c.Behind, c.BehindAtMost = new(uint64), false
 	case !at.IsZero() && at.Before(c.begins()):
 		c.Oldest, c.OldestAtMost = c.begins().UTC(), true
 	default:

@@ -17,8 +17,8 @@ import (
 type Reader struct {
 	Source *source.Source
 	URLs   []string // of further databases with an inbox
-	// Background bounds the requests of each Read, for a caller that repeats it. The counts of inboxes are then upper bounds, and the ages of
-	// very many consumers become known only in later rounds.
+	// Background bounds the requests of each Read, for a caller that repeats it. It then creates no consumer, so the counts of inboxes
+	// are upper bounds. The ages of very many consumers become known only in later rounds.
 	Background bool
 
 	oldest   map[unread]position

@@ -52,6 +52,7 @@ type Identity struct {
 	Kind     string `json:"kind"`
 	Stream   string `json:"stream"`
 	Database string `json:"database,omitempty"` // of an inbox
+	ByURL    bool   `json:"needs_inbox_url,omitempty"`
 }
 
 // Consumer is how far one consumer is.
@@ -150,7 +151,7 @@ func (r *Report) judge() {
 		if a.Level != OK {
 			worse = cmp.Or(worse, cmp.Compare(b.used(r.At), a.used(r.At)))
 		}
-		return cmp.Or(worse, cmp.Compare(a.Name, b.Name))
+		return cmp.Or(worse, cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	switch {
 	case troubled > 0:

@@ -25,7 +25,7 @@ func consumerDesc(name, help string) *prometheus.Desc {
 var (
 	consumerLevels  = prometheus.NewDesc("tidegate_consumers", "Consumers by level. Only the 100 worst have `tidegate_consumer_…` series.", []string{"level"}, nil)
 	consumersUnseen = prometheus.NewDesc("tidegate_consumers_unseen", "Streams and databases whose consumers cannot be listed; `tidegate consumers` says why.", nil, nil)
-	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound.")
+	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound, which includes other subjects.")
 	consumerFailing = consumerDesc("failing_events", "Events that an inbox has parked, or that NATS has delivered again.")
 	consumerLost    = consumerDesc("lost_events", "At most this many messages were removed before they were read. Absent unless that is known.")
 	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")

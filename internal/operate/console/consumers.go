@@ -23,7 +23,7 @@ func (s *Server) consumers(r *http.Request) (any, error) {
 		return consumers.Report{
 			Level: consumers.Unknown, Summary: "not known without NATS", At: time.Now(), Consumers: []*consumers.Consumer{},
 			Unseen: []consumers.Unseen{{Kind: consumers.Durable, What: err.Error()}},
-		}, nil //nolint:nilerr // the report has it
+		}, nil
 	}
 	c := &s.readers
 	c.mu.Lock()

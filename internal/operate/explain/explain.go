@@ -158,7 +158,7 @@ func (x *explaining) read(ctx context.Context) error {
 		case strings.HasPrefix(pg.Code, "22"):
 			return &exitcode.Error{
 				Code: exitcode.Usage, Err: fmt.Errorf("explain %q: not a valid id for %s: %s", x.out.ID, x.out.Table, pg.Message),
-				Hint: "the id is the value of the column that outboxes[].columns.id names",
+				Hint: "give the id of the outbox row (outboxes[].columns.id). To follow an aggregate, such as an order, select the ids of its rows from " + x.out.Table,
 			}
 		case pg.Code == "42501":
 			return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: "GRANT SELECT ON " + x.outbox.Spec().Quoted() + " TO the bridge's role; if the table has row security, the role must see every row"}

@@ -18,12 +18,7 @@ import (
 
 // The KV client of nats.go needs permissions that a bridge's user lacks, so these functions call the API of JetStream.
 
-func (r *Removal) api() string {
-	if domain := r.source.Config.NATS.JetStreamDomain; domain != "" {
-		return "$JS." + domain + ".API."
-	}
-	return "$JS.API."
-}
+func (r *Removal) api() string { return source.API(r.conn) }
 
 func (r *Removal) may(subject string) bool {
 	return r.grants == nil || r.grants.Publish.Allows(subject)
@@ -33,6 +28,9 @@ func (r *Removal) may(subject string) bool {
 func (r *Removal) command(words ...string) string {
 	if domain := r.source.Config.NATS.JetStreamDomain; domain != "" {
 		words = append(words, "--js-domain", domain)
+	}
+	if name := r.source.Config.NATS.Context; name != "" {
+		words = append(words, "--context", name)
 	}
 	for i, word := range words {
 		words[i] = shquote.Word(word)

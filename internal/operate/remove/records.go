@@ -69,7 +69,7 @@ func (r *Removal) purge(what, bucket, keys string) Step {
 // deleteCheckpoint writes the marker of a deleted key, which is all that a bridge's user may do. Others also purge the marker.
 func (r *Removal) deleteCheckpoint() Step {
 	marker := &nats.Msg{Subject: "$KV." + publish.Bucket + "." + r.Source, Header: nats.Header{"KV-Operation": {"DEL"}}}
-	if r.source.Config.NATS.JetStreamDomain != "" {
+	if r.api() != source.LocalAPI {
 		marker.Subject = r.api() + marker.Subject
 	}
 	purge := r.purge("", publish.Bucket, r.Source)

@@ -12,6 +12,7 @@ interface Identity {
   kind: "jetstream" | "inbox";
   stream: string;
   database?: string;
+  needs_inbox_url?: boolean;
 }
 
 interface Consumer extends Identity {
@@ -152,6 +153,7 @@ export function Consumers() {
 
 function Row({ c, now }: { c: Consumer; now: string }) {
   const estimate = c.oldest_unread_is_estimate;
+  const show = `tidegate consumers show ${quoted(c.name)}${c.needs_inbox_url ? " --inbox-url URL" : ""}`;
   return (
     <tr>
       <td title={c.name}>
@@ -172,7 +174,7 @@ function Row({ c, now }: { c: Consumer; now: string }) {
       <td class="problem">
         {c.problem}
         {c.error && <p class="mono">{c.error}</p>}
-        {c.kind === "inbox" && c.failing > 0 && <Fixes fixes={[{ kind: "command", text: `tidegate consumers show ${quoted(c.name)}` }]} />}
+        {c.kind === "inbox" && c.failing > 0 && <Fixes fixes={[{ kind: "command", text: show }]} />}
       </td>
     </tr>
   );

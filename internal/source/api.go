@@ -1,0 +1,17 @@
+package source
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// LocalAPI begins the subjects of JetStream's API without a domain.
+const LocalAPI = "$JS.API."
+
+// API returns how these subjects begin on a connection. Its domain or prefix may come from a context of the program nats.
+func API(conn *publish.Conn) string {
+	prefix, _, _ := strings.Cut(conn.PutSubject(""), "$KV.")
+	return cmp.Or(prefix, LocalAPI)
+}
