@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -40,7 +40,7 @@ $(PAGE)/node_modules/.package-lock.json: $(PAGE)/package-lock.json
 	@scripts/setup.sh page
 	cd $(PAGE) && npm ci --no-audit --no-fund
 
-release: page ## build archives, packages, an image and an SBOM into dist/ (Debian, Ubuntu)
+release: page ## build archives, packages, an image, the chart and an SBOM into dist/ (Debian, Ubuntu)
 	@scripts/setup.sh release
 	scripts/release.sh
 
@@ -108,20 +108,27 @@ MUTANTS := TestTheSimulationNeedsEveryRule
 
 test test-all: FORM := -short
 
+# Each package is in one group: race if it is CONCURRENT, else slow if it is SLOW, else quick. EXCEPT names groups to leave out.
+unless = $(if $(filter $(1),$(EXCEPT)),$(3),$(2))
+QUICK = $(filter-out $(SLOW) $(CONCURRENT),$(PACKAGES))
+PLAIN = $(strip $(call unless,slow,$(filter-out $(CONCURRENT),$(SLOW))) $(call unless,quick,$(QUICK)))
+
 test: programs ## run the quick tests, and publish from end to end with a slot and with polling (FLAGS='-run Name -v')
-	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(filter-out $(SLOW),$(PACKAGES))
-	$(GOTEST) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance
+	$(GOTEST) -skip $(MUTANTS) $(FLAGS) $(call unless,race,$(filter-out $(SLOW),$(CONCURRENT))) $(QUICK)
+	$(call unless,slow,$(GOTEST) -run TestRowsArriveOnceFromEndToEnd ./test/acceptance)
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
 test-all: export TEST_TIMES := $(CURDIR)/bin/test/times.txt
-test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the race detector, and print the twenty slowest
+test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the race detector, and print the twenty slowest (EXCEPT='quick slow race')
 	@rm -f $(TEST_TIMES)
 	@status=0; \
-	$(GOTEST) $(FLAGS) $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES))) & plain=$$!; \
-	$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
-	$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
-	$(MAKE) --no-print-directory -o programs test-nocgo FORM=-short || status=1; \
-	go -C test/goapi test -count=1 $(FLAGS) . || status=1; \
+	$(if $(PLAIN),$(GOTEST) $(FLAGS) $(PLAIN),true) & plain=$$!; \
+	if $(call unless,race,true,false); then \
+		$(GOTEST) -race -p 2 -skip $(MUTANTS) $(FLAGS) $(CONCURRENT) || status=1; \
+		$(GOTEST) -p 1 -run $(MUTANTS) ./internal/bridge/wal/sim || status=1; \
+		$(MAKE) --no-print-directory -o programs test-nocgo FORM=-short || status=1; \
+		go -C test/goapi test -count=1 $(FLAGS) . || status=1; \
+	fi; \
 	wait $$plain || status=1; \
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
@@ -143,6 +150,9 @@ test-nocgo: programs ## build the program without cgo, and test it from end to e
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
 	go -C test/chart mod tidy -diff
 	go -C test/chart test -count=1 $(FLAGS) .
+
+test-compose: ## start docker-compose.yml from nothing, after down and with a standby, and verify its events (needs Docker)
+	scripts/test-compose.sh
 
 test-console: build ## test the console in Chromium (SOAK=1h RATE=50 SCREENSHOTS=folder)
 	@scripts/setup.sh console
@@ -207,13 +217,16 @@ lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format,
 	go mod tidy -diff
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
-	shellcheck bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/tmpdir.sh test/upgrade/build.sh
+	shellcheck bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.tsx
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
 	$(LINT) fmt --diff test/producers/watermill
 	$(LINT) run --allow-parallel-runners ./...
 	for module in test/goapi test/tools examples/application; do (cd $$module && go mod tidy -diff && $(CURDIR)/$(LINT) run --allow-parallel-runners ./...) || exit 1; done
+
+vulnerabilities: ## look up known vulnerabilities of the code that the program calls
+	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
 
 fmt: $(LINT) ## format the code
 	$(LINT) fmt ./...

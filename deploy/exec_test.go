@@ -162,8 +162,11 @@ func TestRecoverRunsWhereTheBridgeIsDeployed(t *testing.T) {
 			if supervisor == "systemd" && strings.Contains(m.read(t, "arguments"), password) {
 				t.Error("the password is on the command line")
 			}
-			start(t, "run").WaitLog(t, time.Minute, `"msg":"streaming"`)
+			bridge = start(t, "run")
+			bridge.WaitLog(t, time.Minute, `"msg":"streaming"`)
 			check(0, "verify")
+			bridge.Signal(t, syscall.SIGTERM) // a kill would end only the script that has started it
+			bridge.Wait(t, time.Minute)
 		})
 	}
 }

@@ -106,7 +106,10 @@ func TestImagesAndActionsArePinned(t *testing.T) {
 	used := regexp.MustCompile(`(?m)^\s*(?:-\s*)?(?:image:|FROM|# syntax=|uses:)\s*(\S+)`)
 	pinned := regexp.MustCompile(`^(scratch|[a-z0-9./-]+:(local|v?\d+[\w.-]*@sha256:[0-9a-f]{64})|[\w./-]+@[0-9a-f]{40})$`) // local: built from this module
 	seen := 0
-	workflows := file{"workflows", read(t, ".github/workflows/ci.yml") + read(t, ".github/workflows/release.yml")}
+	workflows := file{"workflows", read(t, ".github/workflows/ci.yml") + read(t, ".github/workflows/long.yml") + read(t, ".github/workflows/release.yml")}
+	if strings.Contains(workflows.body, "ubuntu-latest") {
+		t.Error("a runner is not pinned")
+	}
 	for _, f := range append(deploymentFiles(t), workflows) {
 		for _, m := range used.FindAllStringSubmatch(f.body, -1) {
 			if seen++; !pinned.MatchString(m[1]) {
@@ -139,7 +142,7 @@ func ports(t *testing.T) []string {
 
 // TestPortsAreTheDefaults requires the default port of the bridge or the monitor wherever they listen, are scraped or are probed.
 func TestPortsAreTheDefaults(t *testing.T) {
-	places := regexp.MustCompile(`(?:EXPOSE |containerPort: |port: |monitor-listen=:|TIDEGATE_HTTP_LISTEN(?:=|: "|[^\n]*\n\s+value: ")(?:tidegate)?:|-\d{4}:)(\d+)`)
+	places := regexp.MustCompile(`(?:EXPOSE |containerPort: |port: |monitor-listen=:|TIDEGATE_HTTP_LISTEN(?:=|: "|[^\n]*\n\s+value: ")(?:tidegate)?:|-\d{4}\}:)(\d+)`)
 	seen := 0
 	for _, f := range deploymentFiles(t) {
 		for _, m := range places.FindAllStringSubmatch(f.body, -1) {

@@ -1,13 +1,14 @@
-# A tag vX.Y.Z publishes the files of `make release`. The notes are the version's section of the changelog.
+# A tag vX.Y.Z publishes the files of `make release`, and pushes the image and the chart. The notes are the version's section of the changelog.
 name: release
 on:
   push:
     tags: ["v*"]
 permissions:
   contents: write
+  packages: write
 jobs:
   release:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
@@ -16,13 +17,23 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # go.mod names only the oldest patch that works
+          check-latest: true
+      - name: Check the notes before anything is published
+        run: |
+          sed -n "/^## \[${GITHUB_REF_NAME#v}\]/,/^## \[/{//!p}" CHANGELOG.md >"$RUNNER_TEMP/notes.md"
+          grep -q . "$RUNNER_TEMP/notes.md"
+          echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
       - run: make release
       - run: sudo env "PATH=$PATH" make test-release
       - run: |
           version=${GITHUB_REF_NAME#v}
-          sed -n "/^## \[$version\]/,/^## \[/{//!p}" CHANGELOG.md >notes.md
-          grep -q . notes.md
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
+          docker load --input "dist/tidegate_${version}_image.tar"
+          docker run --rm "$IMAGE:$version" version
+          skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          skopeo copy --all "oci-archive:dist/tidegate_${version}_image.tar" "docker://$IMAGE:$version"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm push "dist/tidegate-$version.tgz" "oci://${IMAGE%/*}/charts"
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" dist/*
         env:
           GH_TOKEN: ${{ github.token }}
