@@ -44,5 +44,8 @@ resources:
   requests: {cpu: 100m, memory: 192Mi}
   limits: {memory: 256Mi}
 
-# More fields of every pod's spec, such as imagePullSecrets, nodeSelector or tolerations.
+# More fields of every pod's spec, such as imagePullSecrets, nodeSelector or tolerations. containers and volumes are added to the chart's own.
 pod: {}
+
+# More mounts of tidegate's container, such as the volume to which a sidecar writes tokens.
+volumeMounts: []

@@ -110,6 +110,11 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 			"alerts: {enabled: true, labels: {release: prometheus}}", append(without(), "PrometheusRule tidegate", "ServiceMonitor tidegate"),
 			`"release":"prometheus"`,
 		},
+		"replaced fields": {"pod: {automountServiceAccountToken: true, securityContext: {runAsUser: 7}, topologySpreadConstraints: []}", usual, "runAsUser: 7"},
+		"sidecar": {
+			"{pod: {containers: [{name: token, image: a}], volumes: [{name: shared, emptyDir: {}}]}, volumeMounts: [{name: shared, mountPath: /t}]}", usual,
+			"name: shared\n        - image: a\n          name: token\n      volumes:",
+		},
 		"fields of pods": {"pod: {imagePullSecrets: [{name: registry}]}", usual, "imagePullSecrets"},
 	} {
 		t.Run(name, func(t *testing.T) {

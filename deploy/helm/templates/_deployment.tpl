@@ -7,6 +7,7 @@ Each pod carries its configuration in an annotation. An upgrade would change or 
 */ -}}
 {{- define "tidegate.deployment" -}}
 {{- $inPod := and .root.Values.config (not (include "tidegate.credentials" .root.Values.config)) -}}
+{{- $pod := .root.Values.pod | default dict -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -33,21 +34,25 @@ spec:
         {{- end }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      automountServiceAccountToken: {{ $pod.automountServiceAccountToken | default false }}
+      enableServiceLinks: {{ $pod.enableServiceLinks | default false }}
+      {{- if not (hasKey $pod "topologySpreadConstraints") }}
       topologySpreadConstraints: # instances run on different nodes if possible
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: {{ .name }}}
+      {{- end }}
+      {{- if not (hasKey $pod "securityContext") }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      {{- with .root.Values.pod }}
+      {{- end }}
+      {{- with omit $pod "containers" "volumes" "automountServiceAccountToken" "enableServiceLinks" }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
       containers:
@@ -89,6 +94,13 @@ spec:
             - {name: config, mountPath: /etc/tidegate, readOnly: true}
             - {name: secrets, mountPath: /etc/tidegate-secrets, readOnly: true}
             - {name: tmp, mountPath: /tmp} # tidegate verify and replay compare there
+            {{- with .root.Values.volumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- range $pod.containers }}
+        {{- if eq .name "tidegate" }}{{ fail "pod.containers: the name tidegate is that of the chart's own container; choose another one" }}{{ end }}
+        {{- toYaml (list .) | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           {{- if $inPod }}
@@ -102,6 +114,10 @@ spec:
           secret: {secretName: {{ .secret }}, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
+        {{- range $pod.volumes }}
+        {{- if has .name (list "config" "secrets" "tmp") }}{{ fail (print "pod.volumes: the chart has its own volume " .name "; choose another name") }}{{ end }}
+        {{- toYaml (list .) | nindent 8 }}
+        {{- end }}
 {{- if .port }}
 ---
 apiVersion: v1
