@@ -1,9 +1,35 @@
 # A whole installation on one machine, to try it: docker compose up --build
+# The service console prints the address of a page that shows the events.
+# With an order every second: docker compose --profile writer up --build
 # With Prometheus and Grafana: docker compose --profile observe up --build
-# With a standby: docker compose up --build --scale tidegate=2
+# With a standby: docker compose --profile standby up --build
 # Passwords come from the environment or a file .env; the defaults are only for a machine that others cannot reach.
 # Images are pinned by digest. docker buildx imagetools inspect IMAGE:TAG prints the current one.
 name: tidegate
+
+x-bridge: &bridge
+  image: tidegate:local
+  command: [run, --config, /etc/tidegate/tidegate.yaml]
+  environment:
+    PGPASSWORD: ${BRIDGE_PASSWORD:-tidegate}
+    TIDEGATE_CONFIG: /etc/tidegate/tidegate.yaml # for docker compose exec and run
+    TIDEGATE_HTTP_LISTEN: ":9464"
+  volumes:
+    - ./deploy/compose/tidegate.yaml:/etc/tidegate/tidegate.yaml:ro
+  healthcheck:
+    test: [CMD, /usr/local/bin/tidegate, status, --ready, --config, /etc/tidegate/tidegate.yaml]
+    interval: 10s
+    start_period: 30s
+  restart: on-failure
+  stop_grace_period: 30s
+  read_only: true
+  tmpfs: /tmp # tidegate verify and replay compare there
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  mem_limit: 256m
+  depends_on:
+    role: {condition: service_completed_successfully}
+    nats: {condition: service_healthy}
 
 services:
   postgres:
@@ -46,6 +72,7 @@ services:
   # Creates the tables, as the role that will own them.
   migrate:
     image: tidegate:local # built by the service tidegate
+    pull_policy: never
     command: [migrate, up, --url, "postgres://app@postgres:5432/app?sslmode=disable"]
     environment:
       PGPASSWORD: ${APP_PASSWORD:-app}
@@ -66,36 +93,57 @@ services:
       migrate: {condition: service_completed_successfully}
 
   tidegate:
-    image: tidegate:local
+    <<: *bridge
     build:
       context: .
       dockerfile: deploy/Dockerfile
-    command: [run, --config, /etc/tidegate/tidegate.yaml]
+    ports:
+      - "127.0.0.1:${BRIDGE_PORT:-9464}:9464"
+
+  standby:
+    <<: *bridge
+    profiles: [standby]
+    pull_policy: never
+    ports:
+      - "127.0.0.1:9465:9464"
+    networks:
+      default:
+        aliases: [tidegate] # the others ask every instance of that name
+
+  console:
+    image: tidegate:local
+    pull_policy: never
+    command: [console, --config, /etc/tidegate/tidegate.yaml, "--listen=:9470", --host=localhost, "--bridge=tidegate:9464"]
     environment:
       PGPASSWORD: ${BRIDGE_PASSWORD:-tidegate}
-      TIDEGATE_HTTP_LISTEN: ":9464"
     volumes:
       - ./deploy/compose/tidegate.yaml:/etc/tidegate/tidegate.yaml:ro
     ports:
-      - "127.0.0.1:9464-9465:9464" # room for a standby
-    healthcheck:
-      test: [CMD, /usr/local/bin/tidegate, status, --ready, --config, /etc/tidegate/tidegate.yaml]
-      interval: 10s
-      start_period: 30s
+      - "127.0.0.1:9470:9470"
     restart: on-failure
-    stop_grace_period: 30s
     read_only: true
-    tmpfs: /tmp # tidegate verify and replay compare there
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     mem_limit: 256m
+    depends_on: [tidegate]
+
+  writer:
+    image: postgis/postgis:17-3.5@sha256:01a6a70e41e6c4467c8f55f6063555ed72db2d6662cd0d571040d42eadaeb6f6
+    platform: linux/amd64 # the only platform of the image
+    profiles: [writer]
+    entrypoint: [psql, --no-psqlrc, --tuples-only, --no-align, --set=ON_ERROR_STOP=1, "--file=/writer.sql", "postgres://app@postgres:5432/app?sslmode=disable"]
+    environment:
+      PGPASSWORD: ${APP_PASSWORD:-app}
+    volumes:
+      - ./deploy/compose/writer.sql:/writer.sql:ro
+    restart: on-failure
     depends_on:
-      role: {condition: service_completed_successfully}
-      nats: {condition: service_healthy}
+      migrate: {condition: service_completed_successfully}
 
   # Reports how much WAL the slot retains, also while the bridge is down.
   monitor:
     image: tidegate:local
+    pull_policy: never
     command: [monitor, --config, /etc/tidegate/tidegate.yaml, "--monitor-listen=:9465"]
     environment:
       PGPASSWORD: ${BRIDGE_PASSWORD:-tidegate}

@@ -3,12 +3,18 @@
 #   docker build -f deploy/Dockerfile -t tidegate:local .
 
 FROM golang:1.26.8-trixie@sha256:bdca99a00bc16590cb1a0bb4e698f5fc5d6a64e4d5eef13d9f18a0ee08e5fa65 AS build
+# What changes rarely comes first, so that an edit of a source file repeats only the last steps.
+RUN apt-get update --quiet=2 && apt-get install --yes --no-install-recommends nodejs npm
+WORKDIR /src/internal/operate/console/page
+COPY internal/operate/console/page/package.json internal/operate/console/page/package-lock.json ./
+RUN npm ci --no-audit --no-fund
+COPY internal/operate/console/page ./
+RUN node build.mjs
 WORKDIR /src
 ENV GOTOOLCHAIN=local CGO_ENABLED=1
 COPY go.mod go.sum ./
 RUN --mount=type=cache,target=/go/pkg/mod go mod download
 COPY . .
-RUN make page
 # The H3 library is written in C and linked statically. netgo and osusergo avoid what glibc would load at run time.
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     go build -trimpath -tags netgo,osusergo -ldflags "-s -w -linkmode external -extldflags -static" -o /out/tidegate ./cmd/tidegate \

@@ -46,7 +46,7 @@ func TestDeployedCommandsAreAccepted(t *testing.T) {
 	if m := regexp.MustCompile(`(?m)^CMD \["(\w+)"\]$`).FindStringSubmatch(read(t, "deploy/Dockerfile")); m != nil {
 		commands = append(commands, m[1:])
 	}
-	if len(commands) != 11 {
+	if len(commands) != 14 {
 		t.Errorf("found %d commands: %v", len(commands), commands)
 	}
 	for _, args := range commands {

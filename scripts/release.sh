@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds a release into dist/: archives, Debian and RPM packages, a container image, an SBOM, and checksums. The version is the one that Go derives
-# from the git tag. Run it with `make release`, which installs the compilers and builds the console's page before.
+# Builds a release into dist/: archives, Debian and RPM packages, a container image, the chart, the alert rules, the dashboard, an SBOM, and
+# checksums. IMAGE names the image, without a tag. The version is the one that Go derives from the git tag.
+# Run it with `make release`, which installs the compilers and builds the console's page before.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -78,6 +79,7 @@ done
 
 say "image"
 image=$work/image
+reference=${IMAGE:-tidegate}:${version//+/_}
 mkdir -p "$image/blobs/sha256"
 # blob TYPE [FIELDS]: stores the input in the image and prints the JSON that refers to it.
 blob() {
@@ -97,15 +99,29 @@ for arch in amd64 arm64; do
 	config=$(jq --arg arch $arch --arg layer "sha256:$(sha256sum "$work/layer.tar" | cut -d ' ' -f 1)" \
 		'{os: "linux", architecture: $arch, config: ., created: (env.SOURCE_DATE_EPOCH | tonumber | todate),
 			rootfs: {type: "layers", diff_ids: [$layer]}}' deploy/packages/image.json | blob config.v1+json)
+	# Docker's classic image store reads only this list, and has one platform for each tag.
+	jq -n --argjson config "$config" --argjson layer "$layer" --arg tag "$reference-$arch" 'def file: "blobs/" + (.digest | sub(":"; "/"));
+		{Config: ($config | file), Layers: [$layer | file], RepoTags: [$tag | rtrimstr("-amd64")]}' >>"$work/docker.json"
 	manifest='{"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": %s, "layers": [%s]}'
 	platforms+=("$(printf "$manifest" "$config" "$layer" |
 		blob manifest.v1+json ", \"platform\": {\"os\": \"linux\", \"architecture\": \"$arch\"}")")
 done
 index='{"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [%s]}'
-both=$(printf "$index" "${platforms[0]}, ${platforms[1]}" | blob index.v1+json ", \"annotations\": {\"org.opencontainers.image.ref.name\": \"$version\"}")
+both=$(printf "$index" "${platforms[0]}, ${platforms[1]}" | blob index.v1+json ", \"annotations\": {\"org.opencontainers.image.ref.name\": \"$version\",
+	\"io.containerd.image.name\": \"${IMAGE:-docker.io/library/tidegate}:${reference##*:}\"}")
 printf "$index" "$both" >"$image/index.json"
 printf '{"imageLayoutVersion": "1.0.0"}' >"$image/oci-layout"
+jq -s . "$work/docker.json" >"$image/manifest.json"
 pack "$image" >"dist/tidegate_${version}_image.tar"
+
+say "chart, rules and dashboard"
+mkdir "$work/chart"
+cp -rL deploy/helm "$work/chart/tidegate"
+sed -i "s|^version: .*|version: $version\nappVersion: \"$version\"|" "$work/chart/tidegate/Chart.yaml"
+sed -i "s|^image: .*|image: $reference|" "$work/chart/tidegate/values.yaml"
+pack "$work/chart" -type f | gzip -9n >"dist/tidegate-$version.tgz"
+cp deploy/prometheus/tidegate.rules.yml "dist/tidegate_${version}_rules.yml"
+cp deploy/grafana/tidegate.json "dist/tidegate_${version}_dashboard.json"
 
 say "SBOM and checksums"
 cyclonedx_gomod app -json -licenses -main cmd/tidegate -output "$work/program.json"
