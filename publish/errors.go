@@ -31,7 +31,7 @@ func Explain(err error) string {
 	return connectHint(err)
 }
 
-const enableJetStream = "enable JetStream on the server (jetstream: enabled in its configuration) and for the account"
+const enableJetStream = "enable JetStream: start nats-server with -js. If it has accounts, also set jetstream: enabled for this one"
 
 // LimitError means that a message can never be stored: it exceeds a limit, or its subject is invalid.
 type LimitError struct {

@@ -107,8 +107,8 @@ var serverHints = []serverHint{
 	{"28000", "no encryption", fixUseTLS},
 	{"28000", "client certificate", "set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"},
 	{"28000", "pg_hba", "add a pg_hba.conf line for this host, role and database (lines for \"replication\" do not match logical replication), then SELECT pg_reload_conf()"},
-	{"28000", "", "check the role in postgres.url: CREATE ROLE <role> LOGIN REPLICATION"},
-	{"28P01", "", "check user and password in postgres.url (or PGPASSWORD, the passfile, postgres.url_file, postgres.password_file, postgres.password_command)"},
+	{"28000", "", fixNoRole + "check the role in postgres.url, which needs LOGIN"},
+	{"28P01", "", fixNoRole + "check user and password in postgres.url, or in the file that holds them"},
 	{"3D000", "", "check the database name in postgres.url"},
 	{"08P01", "authentication failed", "the pooler refuses the login: check user and password in postgres.url"},
 	{"08P01", "no such database", "the pooler does not know the database: check its name in postgres.url"},
@@ -122,3 +122,6 @@ var serverHints = []serverHint{
 	{"25001", "", "create the slot in a transaction that has not written anything"},
 	{"42P01", "", "create the table (tidegate migrate up), or correct its name in the configuration"},
 }
+
+// fixNoRole begins the advice for a refused login. PostgreSQL answers an unknown role as it does a wrong password.
+const fixNoRole = "if the role is not created yet, run the output of tidegate init --sql; otherwise "

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -102,13 +101,10 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 	}
 	printEvents(out, a.Events, list)
 	if gap := a.Gap(); gap != "" {
-		out.Say("gap: %s. Once the bridge runs, %s", gap, source.GapHint)
+		out.Say("gap: %s", gap)
 	}
-	switch {
-	case accepted && a.NoSlot != nil:
-		out.Next("the slot is lost or missing, so run tidegate recover or tidegate replay --missing")
-	case accepted:
-		out.Next("start the bridge with tidegate run. To publish the missing rows that are still in their tables, then run tidegate verify --repair --all")
+	if accepted {
+		out.Next("tidegate recover --yes publishes the missing rows that are still in their tables; then start the bridge")
 	}
 }
 

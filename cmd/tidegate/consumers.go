@@ -161,7 +161,7 @@ func printUnseen(out *screen.Screen, all []consumers.Unseen) {
 	for _, u := range all {
 		out.Item("-", u.What)
 		if u.Hint != "" {
-			out.Exact(screen.Plain, "    what to do: ", u.Hint)
+			out.Advice(screen.Plain, "    what to do: ", u.Hint)
 		}
 	}
 }

@@ -302,7 +302,10 @@ func namesGrant(pg *pgconn.PgError) bool {
 // name of the setting or flag that holds the address.
 func connectHint(err error, url string) string {
 	if hint := slot.Explain(pgsession.Decisive(err)); hint != "" {
-		return strings.NewReplacer("postgres.url_file", "postgres.url_file", "postgres.url", url).Replace(hint)
+		if _, rest, found := strings.Cut(hint, "init --sql; otherwise "); found && strings.Contains(url, "--url") { // that creates no administrator
+			hint = strings.Replace(rest, "the file that holds them", "PGPASSWORD", 1)
+		}
+		return strings.ReplaceAll(hint, "postgres.url", url)
 	}
 	var connect *pgconn.ConnectError
 	if errors.As(err, &connect) {

@@ -34,16 +34,16 @@ func report(errs *screen.Screen, err error, args []string) {
 	}
 	if lead := incidentOf(err); lead != "" {
 		errs.Labelled(screen.Bad, "tidegate: ", lead)
-		errs.Exact(screen.Plain, "  details: ", text)
+		errs.Advice(screen.Plain, "  details: ", text)
 	} else {
-		errs.Exact(screen.Bad, "tidegate: ", text)
+		errs.Advice(screen.Bad, "tidegate: ", text)
 	}
 	printHint(errs, maskArguments(exitcode.Hint(err), args))
 }
 
 func printHint(errs *screen.Screen, hint string) {
 	if hint != "" {
-		errs.Exact(screen.Plain, "  what to do: ", pgquote.Printable(hint))
+		errs.Advice(screen.Plain, "  what to do: ", pgquote.Printable(hint))
 	}
 	if caution := sqlcaution.Of(hint); caution != "" {
 		errs.Labelled(screen.Plain, "  caution: ", caution)

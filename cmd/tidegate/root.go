@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
 //go:generate go test . -run TestCommandsPageIsFresh -update
@@ -31,6 +33,10 @@ func newRootCmd() *cobra.Command {
 		SilenceUsage:       true,
 	}
 	root.SetVersionTemplate("tidegate {{.Version}}\n")
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		out, _, _ := screen.New(cmd.OutOrStdout(), cmd.ErrOrStderr())
+		out.Help(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), cmd.UsageString())
+	})
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: cmd.CommandPath() + " --help lists the flags"}

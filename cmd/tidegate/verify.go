@@ -122,7 +122,7 @@ func (f *verifyFlags) show(cmd *cobra.Command, window missing.Window, how func(v
 }
 
 func (f *verifyFlags) showPublished(p verify.Published) {
-	f.settings.progress.Set("publishing", p.Rows, p.Given)
+	f.settings.progress.Set("publishing", p.Rows, p.Total)
 }
 
 // judge returns the error that carries the exit code. Findings that the repair has resolved do not count.

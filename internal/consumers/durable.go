@@ -44,6 +44,9 @@ func (s *survey) listDurables(ctx context.Context, name string) error {
 	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	stream, err := s.conn.JetStream().Stream(bounded, name)
+	if errors.Is(err, nats.ErrNoResponders) {
+		return &exitcode.Error{Err: errors.New("JetStream does not answer"), Hint: "tidegate doctor says why"}
+	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return &exitcode.Error{Err: errors.New("the stream does not exist"), Hint: "tidegate status shows whether the bridge has started"}
 	}

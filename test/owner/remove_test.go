@@ -60,7 +60,7 @@ func (p *production) wantOK(r removal, source string) {
 	p.Helper()
 	p.Role.Grant(p.T, p.Config, nil)
 	p.bridge = p.Start(p.T)
-	status := testkit.Call{Args: []string{"status", "--bridge", strings.TrimPrefix(p.bridge.URL(""), "http://")}, Config: p.Config}
+	status := testkit.Call{Args: []string{"status", "--bridge", p.bridge.URL("/")}, Config: p.Config}
 	if strings.Contains(fmt.Sprint(r.NextStart), "a gap opens") {
 		p.bridge.WaitLog(p, timeout, "a gap is open")
 		p.wantEnd(p.start(p.Config, "recover", "--yes"), 0, "The recovery is complete")

@@ -177,7 +177,7 @@ func TestLostSlotAndDeletedStreamAreAcceptedAndReplayed(t *testing.T) {
 	s.insert(50, "now()")
 	s.LoseSlot(t)
 	s.want(6, "tidegate recover", "replay", "--missing")
-	s.want(0, "tidegate replay --missing", "accept", "--yes")
+	s.want(0, "Next: tidegate recover --yes", "accept", "--yes")
 	s.want(4, "tidegate recover", "accept", "--yes")
 	s.want(0, "Published 60 rows", "replay", "--missing")
 	s.Start(t)

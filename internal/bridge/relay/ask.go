@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,9 +24,13 @@ const askTimeout = 2 * time.Second
 // Ask returns the status of the bridge that serves http.listen. If its name has several addresses, it asks each, and prefers a
 // bridge that publishes. If none answers, it returns an error.
 func Ask(ctx context.Context, listen string) (*Status, error) {
-	host, port, err := net.SplitHostPort(listen)
-	if err != nil {
-		return nil, fmt.Errorf("request status from bridge at %s: %w", listen, err)
+	address := listen
+	if u, err := url.Parse(listen); err == nil && u.Scheme == "http" && u.Host != "" {
+		address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80"))
+	}
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || strings.Contains(address, "/") {
+		return nil, fmt.Errorf("%q is no address of a bridge: write it like 127.0.0.1:9464 or http://127.0.0.1:9464", listen)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"

@@ -152,5 +152,5 @@ func lookUp(t *relation, id *column) config.Feature {
 // What is wrong with an outbox of features that has no column for the previous place, and how to fill one.
 const (
 	NoPreviousPlace   = "no column says where a feature was, so one that moves or is deleted sends no message to its old area"
-	FillPreviousPlace = "fill it with outbox.WriteFeature, with tidegate migrate capture, or with tidegate.previous_place(geometry) in your SQL: see docs/producers.md"
+	FillPreviousPlace = "fill it with outbox.WriteFeature, with tidegate migrate capture, or with tidegate.previous_place(geometry) in your SQL: see docs/maps.md"
 )

@@ -150,6 +150,10 @@ func natsConnected() need {
 	return need{"no connection to NATS (nats-connection)", func(f *Facts) bool { return f.nats != nil }}
 }
 
+func withJetStream() need {
+	return need{"no JetStream (nats-jetstream)", func(f *Facts) bool { return Failed(checkJetStream(context.Background(), f)) == 0 }}
+}
+
 func checkpointRead() need {
 	return need{"the checkpoint could not be read (nats-checkpoint)", func(f *Facts) bool { return f.nats != nil && f.checkpointErr == nil }}
 }

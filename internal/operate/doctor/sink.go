@@ -81,7 +81,7 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabledForAccount):
 			return one(found(Fail, "it is not enabled for the user's account", step(NATSConf, "jetstream: enabled")))
 		case errors.Is(s.err, jetstream.ErrJetStreamNotEnabled), errors.Is(s.err, nats.ErrNoResponders):
-			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(), step(NATSConf, "jetstream: enabled")))
+			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(), step(NATSConf, "jetstream: enabled"), step(Do, "or start nats-server with -js")))
 		}
 	}
 	return one(unseen("whether JetStream is enabled", f.streams[0].err))

@@ -147,7 +147,7 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	repaired, err := r.verifier.Restore(ctx, verify.RepairOptions{
 		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
 		OnPublished: func(p verify.Published) {
-			r.o.Progress(missing.Progress{Doing: "publishing", Done: p.Rows, Of: p.Given})
+			r.o.Progress(missing.Progress{Doing: "publishing", Done: p.Rows, Of: p.Total})
 		},
 	}, replayed)
 	if err != nil {

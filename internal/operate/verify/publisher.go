@@ -31,12 +31,14 @@ type publisher struct {
 	holderReadAt time.Time // when the holder of the slot was last read
 	free         time.Time // with polling: since when no instance has answered
 	holder       holderWatch
+	total        int64 // for Published
 }
 
 // Published is the progress of publishing.
 type Published struct {
 	Rows    int64             // published so far
 	Given   int64             // requested so far
+	Total   int64             // to publish; 0 if that is not known
 	Refused map[string]string // why rows cannot be published, by "schema.table:id"
 }
 
@@ -156,7 +158,7 @@ func (p *publisher) wait(ctx context.Context, each func()) error {
 // publish publishes rows in their order, at most rate a second (0 is unlimited), and waits until they are stored or refused.
 func (p *publisher) publish(ctx context.Context, rows iter.Seq2[wanted, error], r parking.Request, rate float64, onPublished func(Published)) (done Published, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
-	done.Refused = map[string]string{}
+	done.Refused, done.Total = map[string]string{}, p.total
 	var after decoder.LSN
 	if !p.verifier.Source.Polls() {
 		if after, err = outboxsql.InsertLSN(ctx, p.conn); err != nil {

@@ -85,6 +85,7 @@ func (v *Verifier) fillIn(ctx context.Context, p *publisher, o RepairOptions, pu
 	if r.After = r.Before; !publish || r.Before.Missing() == 0 && !o.Recent {
 		return r, nil
 	}
+	p.total = r.Before.Missing()
 	if r.Published, err = p.publish(ctx, missingOf(r.Before), parking.Request{Late: o.Late}, o.Rate, o.OnPublished); err == nil {
 		o.Each, o.Recent = nil, false
 		r.After, err = v.Verify(ctx, o.Options)

@@ -16,6 +16,7 @@ var plainer = []struct {
 	{regexp.MustCompile(`(?:read|write) tcp \S+->(\S+): (?:read: |write: )?`), "$1: "},
 	{regexp.MustCompile(`\n\t`), "; "}, // pgx writes a line for each address that it has tried
 	{regexp.MustCompile(`(?:timeout: )?(?:context deadline exceeded|i/o timeout)`), "no answer in time"},
+	{regexp.MustCompile(`^.*use JetStream at (\S+): the server runs without it: nats: no responders available for request`), "there is no JetStream at $1: the server runs without it"},
 	{regexp.MustCompile(`nats: no servers available for connection`), "no server answers"},
 	{regexp.MustCompile(`(^|: )(?:unexpected )?EOF$`), "${1}the connection was closed"},
 }

@@ -146,7 +146,7 @@ func (s *Screen) Exact(tone Tone, label, text string) {
 	s.write(s.paint(tone, label) + withoutCommands(text) + "\n")
 }
 
-// Next prints the step that the user should take, unless text is empty. It is not wrapped.
+// Next prints the step that the user should take, unless text is empty.
 func (s *Screen) Next(text string) {
 	if text == "" {
 		return
@@ -154,7 +154,7 @@ func (s *Screen) Next(text string) {
 	if s.block != verdict {
 		s.begin(remarks)
 	}
-	s.Exact(strong, "Next: ", InLine(text))
+	s.Advice(strong, "Next: ", InLine(text))
 }
 
 // Break begins a block of labelled lines.
