@@ -197,7 +197,7 @@ func TestFiltersMatchRandomAreas(t *testing.T) {
 	}
 }
 
-// TestMarginIsAsDocumented checks the largest margins, which docs/subjects.md states.
+// TestMarginIsAsDocumented checks the largest margins, which docs/maps.md states.
 func TestMarginIsAsDocumented(t *testing.T) {
 	for r, most := range map[region]float64{{71.8811, -24.3317, 71.8811, -24.3317}: 1600, {0, 90, 0, 90}: 2400} {
 		if c := r.cover(t, 8, 0); c.Margin > most || c.Margin < 0.95*most {

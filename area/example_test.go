@@ -23,7 +23,7 @@ func ExampleArea_Cover() {
 	// Output: 33 filters, such as geo.features.*.15.4.3.0.5.4.4.4.4; 1.4 km around the town
 }
 
-// This example creates a consumer that follows a town. docs/consumers.md shows the same code.
+// This example creates a consumer that follows a town. docs/maps.md shows the same code.
 func Example_consumer() {
 	follow := func(ctx context.Context, js jetstream.JetStream) (jetstream.Consumer, error) {
 		town, err := area.Box(13.37, 52.50, 13.43, 52.54) // or area.GeoJSON

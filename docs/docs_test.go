@@ -165,7 +165,7 @@ func TestConfigurationsLoad(t *testing.T) {
 func TestGoCodeIsPartOfAnExample(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	examples := words(read(t, "../area/example_test.go") + read(t, "../inbox/example_test.go") + read(t, "../outbox/example_test.go"))
-	for _, name := range []string{"consumers.md", "producers.md"} {
+	for _, name := range []string{"consumers.md", "maps.md", "producers.md"} {
 		seen := 0
 		for _, m := range fenced.FindAllStringSubmatch(read(t, name), -1) {
 			if m[1] != "go" {

@@ -18,12 +18,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/router"
 )
 
-// rows returns the cells of the table in messages.md that has this header line.
-func rows(t *testing.T, head string) [][]string {
+// rows returns the cells of the table on a page that has this header line.
+func rows(t *testing.T, name, head string) [][]string {
 	t.Helper()
-	_, rest, found := strings.Cut(read(t, "messages.md"), "\n"+head+"\n")
+	_, rest, found := strings.Cut(read(t, name), "\n"+head+"\n")
 	if !found {
-		t.Fatalf("messages.md has no table %s", head)
+		t.Fatalf("%s has no table %s", name, head)
 	}
 	var list [][]string
 	for i, line := range strings.Split(rest, "\n") {
@@ -54,7 +54,7 @@ func plain(cell string) string {
 }
 
 func TestTokensAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "| Value | Token |") {
+	for _, row := range rows(t, "messages.md", "| Value | Token |") {
 		if got := string(router.AppendToken(nil, []byte(row[0]))); got != row[1] {
 			t.Errorf("%q becomes %q, documented as %q", row[0], got, row[1])
 		}
@@ -65,7 +65,7 @@ func TestTokensAreAsDocumented(t *testing.T) {
 }
 
 func TestHeaderValuesAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "| Value | In a header |") {
+	for _, row := range rows(t, "messages.md", "| Value | In a header |") {
 		if got := string(event.AppendHeaderValue(nil, []byte(row[0]))); got != row[1] {
 			t.Errorf("%q becomes %q, documented as %q", row[0], got, row[1])
 		}
@@ -73,7 +73,7 @@ func TestHeaderValuesAreAsDocumented(t *testing.T) {
 }
 
 func TestPartitionsAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "| Aggregate id | `{partition:16}` |") {
+	for _, row := range rows(t, "messages.md", "| Aggregate id | `{partition:16}` |") {
 		m := publish(t, &event.Table{Name: "public.outbox", Kind: event.KindEvent}, "{partition:16}", &event.Event{AggregateID: []byte(row[0])}, nil)
 		if m.Subject != row[1] {
 			t.Errorf("%q is in partition %s, documented as %s", row[0], m.Subject, row[1])
@@ -82,7 +82,7 @@ func TestPartitionsAreAsDocumented(t *testing.T) {
 }
 
 func TestCellTokensAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "| Cell | Resolution | Tokens |") {
+	for _, row := range rows(t, "maps.md", "| Cell | Resolution | Tokens |") {
 		cell, _ := geometry.ParseCell([]byte(row[0]))
 		resolution, err := strconv.Atoi(row[1])
 		if err != nil {
@@ -104,7 +104,7 @@ func TestHeadersAreAsDocumented(t *testing.T) {
 	for _, h := range publish(t, ev.Table, "outbox.{aggregate_id}", ev, nil).Headers {
 		names = append(names, h.Name)
 	}
-	for _, row := range rows(t, "| Header | Value |") {
+	for _, row := range rows(t, "messages.md", "| Header | Value |") {
 		documented = append(documented, row[0])
 	}
 	if !slices.Equal(names, documented) {

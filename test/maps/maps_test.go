@@ -139,7 +139,7 @@ type message struct {
 	Tiles   [][3]int
 }
 
-// consumer keeps the features of one cell, by docs/consumers.md.
+// consumer keeps the features of one cell, by docs/maps.md.
 type consumer struct {
 	has      map[string]bool
 	versions map[string]int
