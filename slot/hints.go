@@ -107,7 +107,7 @@ var serverHints = []serverHint{
 	{"28000", "no encryption", fixUseTLS},
 	{"28000", "client certificate", "set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"},
 	{"28000", "pg_hba", "add a pg_hba.conf line for this host, role and database (lines for \"replication\" do not match logical replication), then SELECT pg_reload_conf()"},
-	{"28000", "", fixNoRole + "check the role in postgres.url, which needs LOGIN"},
+	{"28000", "", fixNoRole + "check the role in postgres.url: CREATE ROLE gives no LOGIN by default"},
 	{"28P01", "", fixNoRole + "check user and password in postgres.url, or in the file that holds them"},
 	{"3D000", "", "check the database name in postgres.url"},
 	{"08P01", "authentication failed", "the pooler refuses the login: check user and password in postgres.url"},

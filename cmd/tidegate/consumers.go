@@ -60,7 +60,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 	return cmd
 }
 
-const otherInboxes = "if a consumer keeps its position in its own database, add --inbox-url with the URL of that"
+const otherInboxes = "if a consumer keeps its position in its own database, name that with --inbox-url"
 
 func addInboxURLs(cmd *cobra.Command) *[]string {
 	return cmd.PersistentFlags().StringArray("inbox-url", nil, "database of a consumer that uses the package inbox; may be repeated")

@@ -13,7 +13,7 @@ var (
 	// program matches the first word of a command for a shell.
 	program = regexp.MustCompile(`^(tidegate|nats|nsc|psql|apt-get|make|kubectl|patronictl|chmod|sudo)$`)
 	// arguments matches what tells a command from a sentence about one.
-	arguments = regexp.MustCompile(`^nats | [|>'] ?| -\S+ \S*[^a-z ,.;]`)
+	arguments = regexp.MustCompile(`^nats |^(\S+ ){1,4}\S+$| [|>'] ?| -\S+ \S*[^a-z ,.;]`)
 )
 
 // Advice prints a text after a label, and keeps its line breaks. A terminal gets it wrapped between words, but not within quotes or a
