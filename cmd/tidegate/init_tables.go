@@ -120,7 +120,7 @@ func printOmitted(out *screen.Screen, skipped []skippedTable) {
 	for _, s := range skipped {
 		out.Labelled(screen.Doubtful, "left out  ", s.Table+": "+s.Reason)
 		if s.Fix != "" {
-			out.Exact(screen.Plain, "          fix: ", screen.InLine(s.Fix))
+			out.Advice(screen.Plain, "          fix: ", screen.InLine(s.Fix))
 		}
 		if caution := sqlcaution.Of(s.Fix); caution != "" {
 			out.Labelled(screen.Plain, "      caution: ", caution)

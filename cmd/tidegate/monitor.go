@@ -150,7 +150,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	}
 	for _, s := range onStandbys {
 		out.Say("slot %s: %s", s.Slot, s)
-		out.Exact(screen.Plain, "slot "+s.Slot+": ", s.Advice())
+		out.Advice(screen.Plain, "slot "+s.Slot+": ", s.Advice())
 	}
 	out.Next(next)
 }

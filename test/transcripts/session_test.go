@@ -42,13 +42,21 @@ type session struct {
 	want, got []string // one transcript for each command
 }
 
+// differsSince names the stories that have transcripts of their own from a version of PostgreSQL on. To update those, set POSTGRES_BIN.
+var differsSince = map[string]int{"lost-slot": 17, "tables": 18}
+
 // tell runs a story twice: in a pipe and on a terminal.
 func tell(t *testing.T, name string, story func(*session)) {
 	t.Parallel()
 	for _, mode := range []string{"pipe", "terminal"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			s, file := newSession(t, mode == "terminal"), filepath.Join("testdata", name+"."+mode+".txt")
+			s, variant := newSession(t, mode == "terminal"), ""
+			since := differsSince[name]
+			if since > 0 && testkit.Value[int](t, s.url, "SELECT current_setting('server_version_num')::int / 10000") >= since {
+				variant = ".pg" + strconv.Itoa(since)
+			}
+			file := filepath.Join("testdata", name+variant+"."+mode+".txt")
 			if !*update {
 				s.want = transcriptsIn(t, file)
 			}

@@ -307,3 +307,18 @@ func TestEveryCommandHasATranscript(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpFitsTheTerminal(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/commands.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newSession(t, true)
+	for _, command := range regexp.MustCompile(`(?m)^## (tidegate.*)`).FindAllStringSubmatch("## tidegate\n"+string(page), -1) {
+		help, _ := s.run(command[1]+" --help", true)
+		if long := regexp.MustCompile(`.{101,}`).FindString(help); long != "" || !strings.Contains(help, "Usage:") {
+			t.Errorf("%s --help has the line %q", command[1], long)
+		}
+	}
+}
