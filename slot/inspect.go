@@ -146,7 +146,8 @@ func (r *slotRow) state() (*State, error) {
 		Type: r.Type, Plugin: r.Plugin, Database: r.Database, Temporary: r.Temporary, TwoPhase: r.TwoPhase, ActivePID: r.ActivePID,
 		WALStatus: r.WALStatus, Invalidation: r.Invalidation,
 	}
-	if r.Conflicting && s.Invalidation == "" {
+	// PostgreSQL 16 also calls a slot conflicting whose WAL it has removed. That one has no restart_lsn.
+	if r.Conflicting && r.Restart != nil && s.Invalidation == "" {
 		s.Invalidation = "conflict with recovery"
 	}
 	var err error

@@ -170,7 +170,8 @@ func (r *slotRow) slot() (Slot, error) {
 	if r.PID != 0 {
 		s.Holder = &Holder{PID: r.PID, Application: r.Application, Address: r.Address}
 	}
-	if r.Conflicting && s.Invalid == "" {
+	// PostgreSQL 16 also calls a slot conflicting whose WAL it has removed. That one has no restart_lsn.
+	if r.Conflicting && r.Restart != "" && s.Invalid == "" {
 		s.Invalid = "conflict with recovery"
 	}
 	if r.Safe != nil {
