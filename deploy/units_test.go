@@ -55,7 +55,8 @@ func TestDeployedCommandsAreAccepted(t *testing.T) {
 			last, refusal = "--url=:", "--url cannot be read"
 		}
 		_, out := testkit.Binary(t).Run(t, 20*time.Second, testkit.Call{Args: append(slices.Clone(args), last)})
-		if !strings.Contains(out, refusal) {
+		withoutPage := args[0] == "console" && strings.Contains(out, "built without the page") // its flags were read before
+		if !strings.Contains(out, refusal) && !withoutPage {
 			t.Errorf("tidegate %s:\n%s", strings.Join(args, " "), out)
 		}
 	}

@@ -28,7 +28,7 @@ func TestAcceptPrintsFindingsAndListsAllEventsOnRequest(t *testing.T) {
 	}{
 		{want: []string{"found: timeline 1 ended", "lost: 25 events", "25 events in the streams", "and 5 more"}, events: 20},
 		{list: true, events: 25},
-		{accepted: true, want: []string{"Accepted the loss", "Next: start the bridge"}, events: 20},
+		{accepted: true, want: []string{"Accepted the loss", "Next: tidegate recover --yes"}, events: 20},
 	} {
 		var out bytes.Buffer
 		screen, _, _ := screen.New(&out, &out)

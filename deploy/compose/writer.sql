@@ -4,5 +4,5 @@ WITH address AS (
 ), announced AS (
     INSERT INTO feature_outbox (feature_id, feature_version, event_type) SELECT id, version, 'created' FROM address
 )
-SELECT format('order %s placed, event %s', id, tidegate.emit('order', id::text, 'OrderPlaced', jsonb_build_object('cents', (random() * 10000)::int)))
-  FROM address \watch 1
+SELECT format('order %s placed, event %s', id, tidegate.emit('order', id::text, 'OrderPlaced', jsonb_build_object('cents', (random() * 10000)::int))) FROM address
+\watch 1

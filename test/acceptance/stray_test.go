@@ -136,6 +136,7 @@ func TestTableRowThatCannotBeConvertedStopsNeitherCopyNorChanges(t *testing.T) {
 	s := systemOn(t, pg, pg.EncodedDatabase(t, "WIN1252"))
 	c := change{"TIDEGATE_SLOT_SNAPSHOT": "publish", "TIDEGATE_TABLES": `[{"table": "public.fähren", "columns": ["größe", "kind"]}]`}
 	testkit.Exec(t, s.url, `CREATE TYPE kind AS ENUM (E'\x81'); CREATE TABLE U&"f\00E4hren" (code text PRIMARY KEY, U&"gr\00F6\00DFe" text, kind kind);
+		ALTER TABLE U&"f\00E4hren" REPLICA IDENTITY FULL;
 		INSERT INTO U&"f\00E4hren" VALUES ('a', E'\x81'), ('b', E'\x80'), (E'z\x81', 'in its key')`)
 	s.succeed(t, nil, "init", "--url", s.url, "--table", "fähren", "-o", "-")
 	s.grant(t, c)

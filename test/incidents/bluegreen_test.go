@@ -142,7 +142,6 @@ func TestEarlySlotOnGreenStoresNothingTwiceAcrossAKill(t *testing.T) {
 	bridge, green := blue.Start(t), newGreen(t, blue, env.Options{})
 	insertNumbers(t, blue, 1, 100)
 	awaitReplicated(t, green, 100)
-	half := testkit.Value[string](t, green.URL, "SELECT pg_current_wal_insert_lsn()::text")
 	testkit.Exec(t, green.URL, `INSERT INTO outbox (seq, aggregate_type, aggregate_id, event_type) OVERRIDING SYSTEM VALUE VALUES (0, 'pier', 'p', 'Built')`)
 	insertNumbers(t, blue, 101, 200)
 	requireStored(t, blue, 200)
@@ -150,12 +149,14 @@ func TestEarlySlotOnGreenStoresNothingTwiceAcrossAKill(t *testing.T) {
 	insertNumbers(t, blue, 201, 210) // blue never publishes these
 	awaitReplicated(t, green, 211)
 	insertNumbers(t, green, 211, 220)
+	hundredth := testkit.Value[string](t, green.URL, `SELECT lsn::text FROM pg_logical_slot_peek_binary_changes('tidegate', NULL, NULL,
+		'proto_version', '1', 'publication_names', 'tidegate') WHERE chr(get_byte(data, 0)) = 'I' OFFSET 99 LIMIT 1`)
 
 	acceptGreen(t, green)
 	configureStream(t, green, func(c *jetstream.StreamConfig) { c.MaxMsgs, c.Discard = 200, jetstream.DiscardNew })
 	bridge = green.Start(t)
 	testkit.Eventually(t, timeout, func() bool {
-		return testkit.Value[bool](t, green.URL, "SELECT confirmed_flush_lsn > $1::pg_lsn - 1000 FROM pg_replication_slots", half)
+		return testkit.Value[bool](t, green.URL, "SELECT confirmed_flush_lsn > $1::pg_lsn FROM pg_replication_slots", hundredth)
 	}, "the first 100 rows are skipped and confirmed")
 	bridge.Kill(t)
 	configureStream(t, green, func(c *jetstream.StreamConfig) { c.MaxMsgs = -1 })

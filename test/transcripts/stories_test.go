@@ -233,6 +233,17 @@ func TestRemoval(t *testing.T) {
 	})
 }
 
+func TestWithoutJetStream(t *testing.T) {
+	tell(t, "without-jetstream", func(s *session) {
+		s.nats.Reconfigure(s.t, testkit.NATSConf("jetstream: false"))
+		s.nats.Restart(s.t)
+		s.quietly("tidegate migrate up" + atDatabase)
+		s.write("tidegate.yaml", configured)
+		s.do("tidegate run")
+		s.do("tidegate doctor")
+	})
+}
+
 func TestServersAreDown(t *testing.T) {
 	tell(t, "servers-down", func(s *session) {
 		s.publishing("")
@@ -248,6 +259,7 @@ func TestServersAreDown(t *testing.T) {
 		s.do("tidegate migrate up --url postgres://postgres@127.0.0.1:1/shop")
 		s.write("stranger.yaml", strings.Replace(configured, "postgres@", "stranger@", 1))
 		s.do("tidegate verify --config stranger.yaml")
+		s.do("tidegate status --ready --bridge https://127.0.0.1:1")
 	})
 }
 

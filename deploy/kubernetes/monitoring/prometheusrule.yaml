@@ -300,7 +300,7 @@ spec:
           annotations:
             summary: 'Instance {{ $labels.instance }} of {{ $labels.job }} has restarted {{ $value }} times in 15 minutes: its last log line says why'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegaterestarting
-
+  
     - name: tidegate-consumers
       rules:
         # Up to when a consumer has read. An inbox that no bridge sees reports that itself, and its last value counts when it has stopped.
@@ -311,7 +311,7 @@ spec:
                 min by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
                   or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_read_until_timestamp_seconds[14d]) > 0)
               ) unless ignoring (job) group by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_behind_events{kind="inbox"}[1h]))
-
+  
         - record: tidegate:consumer_max_age_used:ratio
           expr: |
             (time() - tidegate:consumer_read_until:timestamp) / ((
@@ -320,7 +320,7 @@ spec:
                 or min by (namespace, job, stream, consumer) (last_over_time(tidegate_inbox_max_age_seconds[14d]) > 0)
                 or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_max_age_seconds[14d]))
             ) > 0)
-
+  
         - alert: TidegateConsumerStalled
           expr: |
             time() - tidegate:consumer_read_until:timestamp > 900
@@ -329,7 +329,7 @@ spec:
           annotations:
             summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is not moving on'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
-
+  
         - alert: TidegateConsumerFailing
           expr: |
             max by (namespace, job, stream, consumer) (tidegate_consumer_failing_events) > 0
@@ -339,14 +339,14 @@ spec:
           annotations:
             summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} fails on events'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
-
+  
         - alert: TidegateUnreadEventsAgeing
           expr: tidegate:consumer_max_age_used:ratio > 0.5
           labels: {severity: warning}
           annotations:
             summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is behind by half of max_age'
             runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
-
+  
         - alert: TidegateUnreadEventsExpiring
           expr: tidegate:consumer_max_age_used:ratio > 0.8 or max by (namespace, job, stream, consumer) (tidegate_consumer_lost_events)
           labels: {severity: critical}

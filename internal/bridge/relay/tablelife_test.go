@@ -175,7 +175,11 @@ func TestTableLifeBeginsOnlyIfEveryTableIsFitAndDecided(t *testing.T) {
 	}
 	refused(exitcode.Usage, "slot.snapshot")
 	s.exec("ALTER TABLE buoys REPLICA IDENTITY NOTHING")
-	refused(exitcode.Postgres, "REPLICA IDENTITY FULL")
+	fix := "REPLICA IDENTITY FULL"
+	if testkit.Value[bool](t, s.URL, "SELECT current_setting('server_version_num')::int >= 180000") {
+		fix = "makes the key the replica identity"
+	}
+	refused(exitcode.Postgres, fix)
 	if n := testkit.Value[int](t, s.URL, "SELECT count(*)::int FROM pg_publication") + inprocess.Slots(t, s.URL, "true"); n != 0 {
 		t.Errorf("%d publications and slots were created", n)
 	}

@@ -415,7 +415,8 @@ func settingCases() []fixCase {
 			role := s.useRole("REPLICATION")
 			s.createPublication(true)
 			s.exec("GRANT SELECT ON outbox TO " + role)
-			s.exec("REVOKE EXECUTE ON FUNCTION pg_logical_emit_message(boolean, text, text), pg_logical_emit_message(boolean, text, bytea) FROM PUBLIC")
+			s.exec(`DO $$ BEGIN EXECUTE (SELECT format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', string_agg(oid::regprocedure::text, ', '))
+				FROM pg_proc WHERE proname = 'pg_logical_emit_message'); END $$`)
 		}, want: expected{check: "postgres-messages", level: doctor.Warn, seen: "no heartbeat"}},
 		{name: "long transaction", do: func(s *setup) {
 			s.openTransaction("INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('a', '1', 'e')")

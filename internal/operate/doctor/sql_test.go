@@ -45,7 +45,8 @@ func TestProposedSQLRunsOnUnusualTables(t *testing.T) {
 			s.exec(`ALTER TABLE rest SET UNLOGGED; ALTER TABLE rest RENAME TO "The ""rest""; it's"`)
 		}, want: expected{check: "table", level: doctor.Fail, seen: "unlogged"}},
 		{name: "outbox published as its parent", own: true, do: func(s *setup) {
-			s.exec(`CREATE TABLE "A b" (LIKE outbox) PARTITION BY LIST (event_type); ALTER TABLE "A b" ATTACH PARTITION outbox DEFAULT;
+			s.exec(`ALTER TABLE outbox ALTER id DROP IDENTITY; CREATE SEQUENCE ids; ALTER TABLE outbox ALTER id SET DEFAULT nextval('ids');
+				CREATE TABLE "A b" (LIKE outbox) PARTITION BY LIST (event_type); ALTER TABLE "A b" ATTACH PARTITION outbox DEFAULT;
 				CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert', publish_via_partition_root = true)`)
 		}, want: expected{check: "publication", level: doctor.Fail, seen: "under that name"}},
 		{name: "other table with a child", own: true, do: func(s *setup) {

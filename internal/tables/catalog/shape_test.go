@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -84,13 +86,34 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			if c.advice {
 				return
 			}
-			exec("RESET ROLE; " + refused.Fix)
+			exec("RESET ROLE")
+			if _, err := conn.Exec(t.Context(), sqlOf(t, refused.Fix, c.key)); err != nil {
+				t.Fatalf("%s: %v", refused.Fix, err)
+			}
 			if err := read(); err != nil {
 				t.Fatalf("after %s: %v", refused.Fix, err)
 			}
 			exec("RESET ROLE; CREATE PUBLICATION p FOR TABLE @; INSERT INTO @ VALUES (1, 'a'); UPDATE @ SET name = 'b'; DELETE FROM @")
 		})
 	}
+}
+
+// sqlOf returns the statements of a fix. From PostgreSQL 18 on, tidegate init --sql chooses the replica identity.
+func sqlOf(t *testing.T, fix, key string) string {
+	t.Helper()
+	if !strings.HasPrefix(fix, "run the SQL of tidegate init --sql") {
+		return fix
+	}
+	text := `{postgres: {url: "postgres://shape_reader@localhost/postgres"}, outboxes: [], tables: [{table: "public.Pier's %s", columns: [name], key: [` + key + `]}]}`
+	cfg, _, err := config.Load(config.Options{File: "text", Text: text, Environ: []string{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	script, err := grants.SQL(cfg, grants.SQLOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return script
 }
 
 func TestShapeListsEachColumnOnce(t *testing.T) {
