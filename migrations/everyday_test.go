@@ -22,7 +22,7 @@ func plainScript(t *testing.T) string {
 	return text
 }
 
-// Whatever deployments, rollbacks and resets have come before, Up leads to the database of a fresh installation, and 0.3.0 can migrate it.
+// After any sequence of deployments, rollbacks and resets, Up leads to the database of a fresh installation, and 0.3.0 can migrate it.
 func TestUpRepairsAnyHistory(t *testing.T) {
 	want := describe(t, newCaptureTest(t).conn)
 	steps := []string{

@@ -44,7 +44,7 @@ const ownOutbox = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attr
 		'{id uuid, seq bigint, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint, payload jsonb, headers jsonb, traceparent text}'`
 
 // dropped returns the SQL condition that an outbox is gone. One that was renamed or moved still has its index and its sequence. A new table
-// in its place would take events that nobody publishes.
+// in its place would take events that no bridge publishes.
 func dropped(table string) string {
 	return fmt.Sprintf("coalesce(to_regclass('public.%[1]s'), to_regclass('public.%[1]s_pkey')) IS NULL"+
 		" AND NOT EXISTS (SELECT FROM pg_class WHERE relname = '%[1]s_seq_seq')", table)
@@ -78,7 +78,7 @@ func (m Migration) undone(needsFeatures bool) string {
 		return noOutbox
 	case m.Version == featuresVersion && needsFeatures:
 		return noFeatureOutbox
-	case m.Version == featuresVersion: // whoever has dropped just the two optional tables does not want them
+	case m.Version == featuresVersion: // if only the two optional tables are gone, they were dropped on purpose
 		return noFeatureOutbox + " AND (" + noOutbox + " OR to_regclass('public.features_geom_idx') IS NOT NULL)"
 	case m.Version == emitVersion: // it drops its function if the outbox does not fit
 		return "NOT " + hasFunction("emit") + " AND (" + noOutbox + " OR " + ownOutbox + " OR " + format1Tables[outboxVersion].exists() + ")"

@@ -1,4 +1,4 @@
--- Whoever may call tidegate.place may call its successor, whatever the default privileges are.
+-- Every role that may call tidegate.place may also call its successor, regardless of the default privileges.
 DO $$
 DECLARE
     callers oid[] := (SELECT array_agg(grantee) FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))

@@ -28,7 +28,7 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			"Without --yes it prints what has diverged, and what would be lost by resuming. It writes nothing, and exits with code 3 if it found\n" +
 			"something. With --yes it writes a new checkpoint for the present state. tidegate run then resumes from the slot, and publishes every\n" +
 			"later row unless a stream shows that it is stored. Streams and database are not changed. If the slot has left rows out, a gap stays\n" +
-			"open until tidegate verify --repair has published them. If the slot is lost or missing, run tidegate replay --missing afterwards.\n" +
+			"open until tidegate recover has published them. That also replaces a slot that is lost or missing.\n" +
 			"\n" +
 			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.",
 		Args: noArgs,

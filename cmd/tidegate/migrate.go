@@ -302,7 +302,8 @@ func namesGrant(pg *pgconn.PgError) bool {
 // name of the setting or flag that holds the address.
 func connectHint(err error, url string) string {
 	if hint := slot.Explain(pgsession.Decisive(err)); hint != "" {
-		if _, rest, found := strings.Cut(hint, "init --sql; otherwise "); found && strings.Contains(url, "--url") { // that creates no administrator
+		_, rest, advisesInit := strings.Cut(hint, "init --sql; otherwise ")
+		if advisesInit && strings.Contains(url, "--url") { // --url names an administrator, and init creates none
 			hint = strings.Replace(rest, "the file that holds them", "PGPASSWORD", 1)
 		}
 		return strings.ReplaceAll(hint, "postgres.url", url)

@@ -107,7 +107,7 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 		c.Subjects = []string{info.Config.FilterSubject}
 	}
 	c.Behind = new(info.NumPending + uint64(info.NumAckPending))
-	c.Failing = int64(min(info.NumRedelivered, info.NumAckPending)) // NATS goes on counting those that it has given up
+	c.Failing = int64(min(info.NumRedelivered, info.NumAckPending)) // NATS goes on counting those that it no longer redelivers
 	c.after = info.Delivered.Stream
 	if info.NumAckPending > 0 {
 		c.after = max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)

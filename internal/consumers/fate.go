@@ -119,7 +119,7 @@ func (c *Consumer) byAcknowledgements(e Event) (state, detail string) {
 	case info.Config.AckPolicy == jetstream.AckNonePolicy:
 		return undecided, "delivered, but this consumer sends no acknowledgements"
 	case e.Seq <= info.AckFloor.Stream:
-		return Done, "acknowledged, unless it was given up or skipped"
+		return Done, "acknowledged, unless NATS skipped it or stopped redelivering it"
 	}
 	return undecided, "delivered; NATS does not show whether it is acknowledged"
 }

@@ -25,7 +25,8 @@ const askTimeout = 2 * time.Second
 // bridge that publishes. If none answers, it returns an error.
 func Ask(ctx context.Context, listen string) (*Status, error) {
 	address := listen
-	if u, err := url.Parse(listen); err == nil && u.Scheme == "http" && u.Host != "" {
+	u, err := url.Parse(listen)
+	if err == nil && u.Scheme == "http" && u.Host != "" {
 		address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80"))
 	}
 	host, port, err := net.SplitHostPort(address)

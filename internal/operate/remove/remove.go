@@ -1,5 +1,5 @@
 // Package remove is tidegate remove. It deletes what a source has in PostgreSQL and NATS. A database that was reset looks like a copy of a
-// stopped production, so whatever is not proven to be harmless is a risk, which only the user can accept.
+// stopped production, so anything that is not proven to be harmless is a risk, which only the user can accept.
 package remove
 
 import (

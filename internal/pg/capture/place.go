@@ -1,6 +1,6 @@
 package capture
 
-// placeDigest identifies the definition of tidegate.place, whatever the schema of PostGIS and the line ends are.
+// placeDigest identifies the definition of tidegate.place. It ignores the schema of PostGIS and the line ends.
 const placeDigest = `EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('tidegate') AND proname = 'place'
         AND left(encode(sha256(convert_to(regexp_replace(prosrc, '("([^"]|"")*"|[[:alnum:]_]+)[.]|[[:space:]]', '', 'g'), 'UTF8')), 'hex'), 16)`
 

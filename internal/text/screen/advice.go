@@ -55,7 +55,8 @@ func unbroken(line string, room int) (spans [][]int) {
 				last++
 			}
 		}
-		if clause := line[from:tokens[last][1]]; len(clause) < room || arguments.MatchString(clause) {
+		clause := line[from:tokens[last][1]]
+		if len(clause) < room || arguments.MatchString(clause) {
 			i = last
 		}
 		spans = append(spans, []int{from, tokens[i][1]})
