@@ -37,6 +37,17 @@ func (b *Backlog) Add(other Backlog) {
 	}
 }
 
+// WhileCopying returns the report as it holds during an initial copy or a replay: the slot says nothing about the rows that are older than it.
+// r may be nil, and is not changed.
+func (r *Report) WhileCopying() *Report {
+	if r == nil || r.Backlog == nil {
+		return r
+	}
+	copying := *r
+	copying.Backlog = &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the copy of the rows that are older than the slot is not complete"}
+	return &copying
+}
+
 const (
 	// countTo is the number of rows at which counting stops.
 	countTo = 100_000

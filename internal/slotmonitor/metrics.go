@@ -129,7 +129,7 @@ func readAtDesc() *prometheus.Desc {
 }
 
 func rowsDesc() *prometheus.Desc {
-	return prometheus.NewDesc("outbox_unpublished_rows", "Committed outbox rows that are not known to be published, counted up to 100,000; NaN if unknown.", nil, nil)
+	return prometheus.NewDesc("outbox_unpublished_rows", "Committed outbox rows that are not known to be published, counted up to 100,000; NaN if unknown. Rows that are older than the slot are not counted.", nil, nil)
 }
 
 func ageDesc() *prometheus.Desc {

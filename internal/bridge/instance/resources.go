@@ -32,7 +32,8 @@ type Resources struct {
 	Metrics *metrics.Metrics
 	Stats   *metrics.Stats
 	Parked  atomic.Pointer[ParkedStats]
-	Began   func() // called when a session begins to publish
+	Copying atomic.Bool // the session has not stored all rows that are older than the slot
+	Began   func()      // called when a session begins to publish
 
 	Guard   *owner.Guard
 	Server  owner.Server // that the last start has found

@@ -59,6 +59,9 @@ func (b *Relay) Status() Status {
 			s.SlotUnknown = last.err.Error()
 		}
 	}
+	if b.Resources.Copying.Load() && s.Bridge.Role != string(health.RoleStandby) {
+		s.Slot = s.Slot.WhileCopying()
+	}
 	return s
 }
 

@@ -129,6 +129,8 @@ type Summary struct {
 
 	// Facts is what the summary was judged from.
 	Facts Facts `json:"-"`
+
+	copying bool // the checkpoint is that of an initial copy or a replay
 }
 
 // summarize judges the facts.

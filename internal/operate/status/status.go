@@ -38,6 +38,9 @@ const BetweenReads = time.Second
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	st := &Status{}
 	defer func() {
+		if st.copying {
+			st.Slot = st.Slot.WhileCopying()
+		}
 		f := &st.Facts
 		f.Config, f.Bridge, f.BridgeUnknown, f.Slot, f.PostgresErr = cfg, st.Bridge, st.BridgeUnknown, st.Slot, st.Err
 		f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
@@ -48,7 +51,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
-		st.addGap(ctx, cfg)
+		st.addProgress(ctx, cfg)
 		st.countUnsent(ctx, cfg)
 	} else {
 		st.complete(ctx, cfg, answer)
@@ -110,7 +113,7 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	answer, err := Ask(ctx, src.Config, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
-		st.addGap(ctx, src.Config)
+		st.addProgress(ctx, src.Config)
 		st.countUnsent(ctx, src.Config)
 	} else {
 		st.complete(ctx, src.Config, answer)

@@ -36,10 +36,15 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 	return read(ctx, src, conn)
 }
 
-// addGap reports an open gap that no bridge reports. If NATS cannot be read, it adds nothing.
-func (s *Summary) addGap(ctx context.Context, cfg *config.Config) {
+// addProgress adds what no bridge reports: an open gap, and a copy that is not complete. If NATS cannot be read, it adds nothing.
+func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
-		return src.Records(conn).ReadGap(ctx)
+		gap, err := src.Records(conn).ReadGap(ctx)
+		if err == nil && !cfg.Polls() {
+			cp, _ := conn.ReadCheckpoint(ctx, cfg.Source.Name)
+			s.copying = cp != nil && cp.Phase != ""
+		}
+		return gap, err
 	})
 	if gap != nil {
 		s.Facts.Gap = gap.String()
@@ -80,7 +85,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 		}
 	}
 	if b.Role == string(health.RoleStandby) {
-		s.addGap(ctx, cfg)
+		s.addProgress(ctx, cfg)
 		s.countUnsent(ctx, cfg)
 	}
 }

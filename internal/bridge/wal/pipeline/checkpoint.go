@@ -145,6 +145,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 	s.Publisher.Covered(c.rows, now)
 	s.confirm()
 	if opens {
+		s.Resources.Copying.Store(false)
 		s.Log.Info("initial copy complete; streaming")
 		if s.o.ReplayOnly {
 			return ErrReplayed

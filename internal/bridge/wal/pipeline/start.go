@@ -75,6 +75,7 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 		return err
 	}
 	s.saved = *cp
+	s.Resources.Copying.Store(cp.Phase != "")
 	if h := &s.horizons; srv != nil && srv.Horizon(cp).XID != 0 {
 		h.first = srv.Horizon(cp)
 		h.saved, h.reached = h.first, h.first
