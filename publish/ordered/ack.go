@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
 
@@ -67,7 +69,7 @@ func (c *ackCursor) field(a *pubAck, key []byte) (ok bool) {
 	case "count":
 		var n uint64
 		n, ok = c.number()
-		a.count = int(n)
+		a.count, ok = int(n), ok && n <= math.MaxInt
 	case "domain":
 		a.domain, ok = c.str()
 	case "batch":
@@ -94,13 +96,13 @@ func (c *ackCursor) take(b byte) bool {
 	return true
 }
 
-// str reads a string without escapes.
+// str reads a string of valid UTF-8 without escapes.
 func (c *ackCursor) str() ([]byte, bool) {
 	if !c.take('"') {
 		return nil, false
 	}
 	end := bytes.IndexByte(c.rest, '"')
-	if end < 0 || bytes.IndexByte(c.rest[:end], '\\') >= 0 {
+	if end < 0 || bytes.IndexByte(c.rest[:end], '\\') >= 0 || !utf8.Valid(c.rest[:end]) {
 		return nil, false
 	}
 	s := c.rest[:end]

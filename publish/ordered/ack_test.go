@@ -67,6 +67,7 @@ func FuzzAck(f *testing.F) {
 	for _, s := range []string{
 		`{"stream":"S","seq":1}`, `{"stream":"S","seq":1,"duplicate":true,"domain":"d"}`, streamFull,
 		`{"seq":01,"stream":"S"}`, `{"stream":"S","seq":1,}`, `{"stream":"S","seq":1}{`, `{"stream":"S","seq":1.5}`,
+		"{\"stream\":\"\x8e\",\"seq\":1}", `{"stream":"S","seq":1,"count":9223372036854775808}`,
 	} {
 		f.Add([]byte(s))
 	}
