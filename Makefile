@@ -231,7 +231,7 @@ vulnerabilities: ## look up known vulnerabilities of the code that the program c
 fmt: $(LINT) ## format the code
 	$(LINT) fmt ./...
 
-cover: setup $(PROMTOOL) ## show the coverage of each package; fail if the core is below 95 %
+cover: programs $(PROMTOOL) ## show the coverage of each package; fail if the core is below 95 %
 	scripts/cover.sh
 
 fuzz: setup ## run every fuzz target (FUZZTIME=30s each)

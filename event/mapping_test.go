@@ -239,3 +239,38 @@ func BenchmarkFillWithTwoPaths(b *testing.B) {
 		fill()
 	}
 }
+
+func TestContradictoryFieldIsRefused(t *testing.T) {
+	for reason, f := range map[string]Field{
+		"needs a column or a value": {},
+		"more than one of":          {Column: "c", Value: "v"},
+		"without column":            {Value: "v", Path: "a"},
+		"both before and after":     {Column: "c", Before: "-", After: "-"},
+		"other than base64":         {Column: "c", Decode: "hex"},
+		"empty or repeated name":    {Columns: []string{"a", "b", "a"}},
+		"cannot be read at":         {Column: "c", Path: "a[b"},
+		"not a JSON string":         {Column: "c", Path: `"\x"`},
+	} {
+		err := f.Validate()
+		if err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%+v: got %v, want %s", f, err, reason)
+		}
+	}
+}
+
+func TestBindingNamesEachColumnThatItReadsOnce(t *testing.T) {
+	table := minimal(map[string]Field{"aggregate_id": {Column: "key", After: "-"}, "event_type": {Column: "c", Path: "type"}})
+	for idType, unique := range map[uint32]bool{oidInt8: false, oidUUID: true} {
+		b, err := table.BindColumns([]Column{{"id", idType}, {"c", oidJSONB}, {"key", oidText}, {"unused", oidText}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mapped := slices.Sorted(slices.Values(b.Mapped()))
+		if !slices.Equal(mapped, []string{"c", "id", "key"}) {
+			t.Errorf("it reads %v", mapped)
+		}
+		if b.IDColumn() != "id" || b.CreatedAtColumn() != "" || b.IdentifiesRows() != unique {
+			t.Errorf("id of type %d: columns %q and %q, unique %t", idType, b.IDColumn(), b.CreatedAtColumn(), b.IdentifiesRows())
+		}
+	}
+}

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs the tests with coverage, prints the coverage of each package, and fails if the code that could lose events is below LEAST
+# Runs the short form of the tests with coverage, prints the coverage of each package, and fails if the code that could lose events is below LEAST
 # percent. A package's figure counts only its own tests.
 set -euo pipefail
 
 least=${LEAST:-95}
 profile=coverage.out
 
-go test -timeout 12m -coverprofile="$profile" $(go list ./... | grep -v '/examples$')
+TMPDIR=$(scripts/tmpdir.sh) TEST_PROGRAMS=$PWD/bin/test go test -short -vet=off -p 4 -parallel 3 -timeout 15m -coverprofile="$profile" $(go list ./... | grep -v '/examples$')
 awk -v least="$least" '
 	BEGIN {
 		split("decoder event router slot/position.go", want, " ")

@@ -8,7 +8,9 @@ if [ -z "$targets" ]; then
 	echo "fuzz: no targets" >&2
 	exit 1
 fi
+status=0
 while read -r package target; do
 	printf 'fuzz: %s %s for %s\n' "$package" "$target" "$time"
-	go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" "$package"
+	go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" "$package" || status=1
 done <<<"$targets"
+exit $status
