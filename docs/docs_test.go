@@ -147,7 +147,8 @@ func TestConfigurationsLoad(t *testing.T) {
 			}
 			seen++
 			file := filepath.Join(t.TempDir(), "tidegate.yaml")
-			text := regexp.MustCompile(`(?m)^ *creds_file: .*$`).ReplaceAllString(m[2], "") // this file does not exist here
+			text := regexp.MustCompile(`(?m)^ *creds_file: .*$`).ReplaceAllString(m[2], "")           // this file does not exist here
+			text = regexp.MustCompile(`(password_command: \[)\w+`).ReplaceAllString(text, "${1}echo") // nor may this program
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -97,7 +97,7 @@ func TestStatusRequestCountsTheBacklog(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.HTTP.Listen = fmt.Sprintf("127.0.0.1:%d", port)
-	awaitStatus(t, startMonitored(t, cfg), "that it is active", func(st relay.Status) bool { return st.Bridge.Role == "active" && st.Slot != nil && st.Slot.Active })
+	awaitStatus(t, startMonitored(t, cfg), "that it streams", isStreaming)
 	await := func(rows slotmonitor.Number) {
 		t.Helper()
 		testkit.Eventually(t, 20*time.Second, func() bool {
@@ -134,7 +134,7 @@ func TestStatusNamesTheTransactionThatBlocksSlotCreation(t *testing.T) {
 func TestStatusReportsThatNATSIsDown(t *testing.T) {
 	cfg, url, nats := monitoredSource(t, "monitor: {interval: 1s}")
 	b := startMonitored(t, cfg)
-	awaitStatus(t, b, "that it is active", func(st relay.Status) bool { return st.Bridge.Role == "active" && st.Slot != nil && st.Slot.Active })
+	awaitStatus(t, b, "that it streams", isStreaming)
 	nats.Stop(t)
 	testkit.Exec(t, url, insertRow)
 	st := awaitStatus(t, b, "that NATS is down", func(st relay.Status) bool {
@@ -163,4 +163,10 @@ func TestStatusNamesTheSlowStage(t *testing.T) {
 	t.Logf("%s; %+v", cause(st).Text, st.Bridge)
 	proxy.Slow(0, 0)
 	awaitStatus(t, b, "no backlog", func(st relay.Status) bool { return st.Slot.Backlog != nil && st.Slot.Backlog.Rows == 0 })
+}
+
+// isStreaming reports whether the bridge reads its slot, and has completed the initial copy.
+func isStreaming(st relay.Status) bool {
+	reads := st.Bridge.Role == "active" && st.Slot != nil && st.Slot.Active
+	return reads && st.Slot.Backlog != nil && st.Slot.Backlog.Rows.Known()
 }
