@@ -17,11 +17,13 @@ import (
 	"fmt"
 	"hash/maphash"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -83,7 +85,7 @@ func (c *orderedackCursor) field(a *orderedpubAck, key []byte) (ok bool) {
 	case "count":
 		var n uint64
 		n, ok = c.number()
-		a.count = int(n)
+		a.count, ok = int(n), ok && n <= math.MaxInt
 	case "domain":
 		a.domain, ok = c.str()
 	case "batch":
@@ -110,13 +112,13 @@ func (c *orderedackCursor) take(b byte) bool {
 	return true
 }
 
-// str reads a string without escapes.
+// str reads a string of valid UTF-8 without escapes.
 func (c *orderedackCursor) str() ([]byte, bool) {
 	if !c.take('"') {
 		return nil, false
 	}
 	end := bytes.IndexByte(c.rest, '"')
-	if end < 0 || bytes.IndexByte(c.rest[:end], '\\') >= 0 {
+	if end < 0 || bytes.IndexByte(c.rest[:end], '\\') >= 0 || !utf8.Valid(c.rest[:end]) {
 		return nil, false
 	}
 	s := c.rest[:end]
