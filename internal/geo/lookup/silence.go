@@ -62,7 +62,12 @@ func (w *watch) during(ctx context.Context, log *slog.Logger) (watched context.C
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for w.quiet(ctx) {
-			if !w.busy(ctx) {
+			heard := w.heard.Load()
+			busy := w.busy(ctx)
+			if w.heard.Load() != heard { // the answer has come meanwhile, so the process may well be idle
+				continue
+			}
+			if !busy {
 				cancel(errSilent)
 				return
 			}
