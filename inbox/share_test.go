@@ -177,7 +177,12 @@ func TestPartitionsSurviveANewStreamAndAnInstanceWithoutNATS(t *testing.T) {
 	}
 	first, second := e.member(t, inbox.Config{Partitions: 4}, record), other.member(t, inbox.Config{Partitions: 4}, record)
 	start(t, first)
-	start(t, second)
+	ended := make(chan error, 1)
+	go func() {
+		defer close(ended)
+		ended <- second.Run(t.Context())
+	}()
+	t.Cleanup(func() { <-ended })
 	waitShares(t, []int{2, 2}, first, second)
 	e.publishVersion(t, 1)
 	e.wantVersions(t, 1)
@@ -191,6 +196,9 @@ func TestPartitionsSurviveANewStreamAndAnInstanceWithoutNATS(t *testing.T) {
 	conn.Close()
 	e.publishVersion(t, 3)
 	e.wantVersions(t, 3)
+	if err := <-ended; !errors.Is(err, nats.ErrConnectionClosed) {
+		t.Errorf("the instance without NATS ended with %v", err)
+	}
 }
 
 func TestWrongPartitionsAreRefused(t *testing.T) {
