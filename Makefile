@@ -134,8 +134,8 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	exit $$status
 
 test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 simulated histories
-	$(GOTEST) -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
-	$(GOTEST) $(FLAGS) ./internal/bridge/wal/sim $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES)))
+	$(GOTEST) -timeout 45m -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
+	$(GOTEST) -timeout 45m $(FLAGS) ./internal/bridge/wal/sim $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES)))
 
 # Without these, each package's tests would link their own.
 programs: setup

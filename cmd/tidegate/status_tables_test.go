@@ -54,8 +54,8 @@ func TestStatusAndExplainKnowTables(t *testing.T) {
 	shows(0, "level +OK.*public.piers: streaming", "status")
 
 	testkit.Exec(t, url, "INSERT INTO piers VALUES (7, 'a'); UPDATE piers SET name = 'b'; INSERT INTO berths VALUES (7, 'far north')")
-	shows(0, `published.*"changed".*created\.7.*changed\.7.*in table +true`, "explain", "public.piers:007")
-	shows(0, `published.*"created"`, "explain", "public.berths:{7,far north}")
+	shows(0, `^PUBLISHED .*"changed".*state +published.*created\.7.*changed\.7.*in table +true`, "explain", "public.piers:007")
+	shows(0, `^PUBLISHED .*"created".*state +published`, "explain", "public.berths:{7,far north}")
 	shows(exitcode.Found, "NOT FOUND", "explain", "public.piers:8")
 	for _, bad := range []string{"7", "public.piers:x", "public.berths:7", "public.berths:{7}", "public.berths:{7,NULL}"} {
 		shows(exitcode.Usage, "", "explain", bad)

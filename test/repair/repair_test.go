@@ -172,7 +172,7 @@ func TestRowThatARepairCannotPublishIsParked(t *testing.T) {
 		t.Fatal(err)
 	}
 	out := run(t, s, 3, "verify", "--repair")
-	if !strings.Contains(out, fmt.Sprintf("%d rows cannot be published", lost)) || strings.Count(out, "refused: public.outbox:") != lost ||
+	if !strings.Contains(out, fmt.Sprintf("%d rows are not published", lost)) || strings.Count(out, "refused: public.outbox:") != lost ||
 		!strings.Contains(out, "Every row that was checked is stored once") {
 		t.Error(out)
 	}

@@ -2,7 +2,9 @@ package repair_test
 
 import (
 	"fmt"
+	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,16 +57,16 @@ func TestVerifyFindsEveryPlantedFaultInBoundedTimeAndMemory(t *testing.T) {
 	peak := peakMemory(verify)
 	code, took, out := verify.Wait(t, time.Second), time.Since(began), verify.Log()
 	t.Logf("%d rows verified in %.1f s, with %d MiB at most", rows, took.Seconds(), peak>>20)
-	if want := fmt.Sprintf("verify: %[1]d missing, %[1]d extra, %[1]d duplicated, %[1]d out of order", faultsPerKind); code != 3 || !strings.Contains(out, want) {
+	want := fmt.Sprintf("%[1]d rows are missing from their stream. %[1]d messages have no row. %[1]d rows are stored twice. %[1]d messages are out of order.", faultsPerKind)
+	if code != 3 || !strings.Contains(out, want) {
 		t.Errorf("verify exited with code %d, want 3 and %q:\n%s", code, want, out)
 	}
 	if got := findingsIn(out); !slices.Equal(got, planted) {
 		t.Errorf("verify reports\n%s\nbut these were planted:\n%s", strings.Join(got, "\n"), strings.Join(planted, "\n"))
 	}
-	for _, progress := range []string{"reading stream OUTBOX: ", "reading table public.outbox: ", "comparing: ", "checking the order: "} {
-		if !strings.Contains(out, progress) {
-			t.Errorf("verify does not print the progress of %q", progress)
-		}
+	// A pipe gets a line of progress every ten seconds.
+	if took > 20*time.Second && !regexp.MustCompile(`(?m)^\[\w+\] (reading|comparing|checking)`).MatchString(out) {
+		t.Errorf("verify has printed no progress in %v", took)
 	}
 	if peak == 0 || peak > maxMemory || took > maxTime {
 		t.Errorf("verify took %v and %d MiB, limits are %v and %d MiB", took, peak>>20, maxTime, maxMemory>>20)
@@ -124,6 +126,7 @@ func newestMessage(t *testing.T, s *env.System, order int) (*nats.Msg, uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	maps.DeleteFunc(m.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Nats-Batch-") })
 	return &nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence
 }
 

@@ -2,6 +2,7 @@ package versions_test
 
 import (
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -149,7 +150,8 @@ func TestEventsMissingOnThePromotedStandbyAreListed(t *testing.T) {
 			ID string `json:"msg_id"`
 		}
 	}
-	if err := json.Unmarshal([]byte(out[:strings.LastIndex(out, "}")+1]), &found); err != nil {
+	result := regexp.MustCompile(`(?ms)^\{$.*^\}$`).FindString(out) // out also has the log
+	if err := json.Unmarshal([]byte(result), &found); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var listed []string
