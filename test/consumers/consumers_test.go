@@ -49,6 +49,14 @@ func TestNumbersEqualAnIndependentCount(t *testing.T) {
 		}
 		if i%4 == 3 {
 			_, stop := s.inbox(inbox.Config{Name: name, Subjects: subjects, Partitions: i % 8 / 4 * 3})
+			// It applies all older events, however slow the machine is. It is stopped anywhere in the next ones.
+			older := 0
+			for index, e := range events {
+				if l.fate(index, e) == "waiting" {
+					older++
+				}
+			}
+			s.await(fmt.Sprintf("count(*) = %d FROM applied WHERE consumer = '%s'", older, name))
 			write()
 			stop()
 			testkit.Exec(t, s.URL, "UPDATE tidegate_inbox.reader SET seq = seq / 2, seen = 0, stored = 0 WHERE consumer = 'c7'") // as after a kill
