@@ -2,6 +2,7 @@ package deploy_test
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -20,17 +21,16 @@ const (
 	systemctl = `#!/bin/bash
 case "$1 $2" in
 "cat tidegate.service") cat "$ROOT/unit" ;;
-"stop $(cat "$ROOT/name")") kill "$(cat "$ROOT/pid")" ;;
+"stop "*) kill "$(cat "$ROOT/$2.pid")" ;;
 *) exit 1 ;;
 esac
 `
 	systemdRun = `#!/bin/bash
 printf '%s\n' "$@" >"$ROOT/arguments"
-echo $$ >"$ROOT/pid"
 for (( ; ; )); do
 	option=${1//\/etc\//$ROOT/etc/} && shift
 	case $option in
-	--unit=*) unit=${option#*=} && echo "$unit" >"$ROOT/name" ;;
+	--unit=*) unit=${option#*=} && echo "$unit" >"$ROOT/name" && echo $$ >"$ROOT/$unit.pid" ;;
 	--property=LoadCredential=*) pair=${option#*=*=} && install -D "${pair#*:}" "$ROOT/run/credentials/$unit/${pair%%:*}" ;;
 	--property=Environment=*) pair=${option#*=*=} && export "${pair/\/run\//$ROOT/run/}" ;;
 	--) break ;;
@@ -167,6 +167,11 @@ func TestRecoverRunsWhereTheBridgeIsDeployed(t *testing.T) {
 			check(0, "verify")
 			bridge.Signal(t, syscall.SIGTERM) // a kill would end only the script that has started it
 			bridge.Wait(t, time.Minute)
+			conn, err := net.Dial("tcp", listen)
+			if err == nil {
+				conn.Close()
+				t.Error("the bridge has outlived its command")
+			}
 		})
 	}
 }
