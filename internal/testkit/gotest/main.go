@@ -97,7 +97,7 @@ func record(tests map[string]*test, e event, out, times io.Writer) {
 		var text strings.Builder
 		for _, name := range slices.Sorted(maps.Keys(tests))[1:] {
 			if e.Action == "fail" {
-				fmt.Fprintf(&text, "=== NAME  %s\n%s", name, &tests[name].output)
+				fmt.Fprintf(&text, "=== NAME  %s\n%s", name, withReason(name, tests[name].output.String()))
 			}
 		}
 		fmt.Fprint(out, text.String()+t.output.String()) // one write, because several runs may share the terminal
@@ -112,6 +112,16 @@ func record(tests map[string]*test, e event, out, times io.Writer) {
 			delete(tests, e.Test)
 		}
 	}
+}
+
+// withReason repeats the first lines of a long output at its end. They say why the test has failed, and the logs of its servers follow them.
+func withReason(name, output string) string {
+	const repeated, long = 10, 30
+	lines := slices.Collect(strings.Lines(output))
+	if len(lines) < long {
+		return output
+	}
+	return output + "The output of " + name + " began with:\n" + strings.Join(lines[:repeated], "")
 }
 
 // parentOf returns the test that has started a subtest, or nil. A subtest's own name may have slashes.

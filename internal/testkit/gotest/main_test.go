@@ -32,3 +32,16 @@ func TestOnlyFailedAndUnfinishedTestsArePrinted(t *testing.T) {
 		t.Errorf("times %q, want %q", &times, want)
 	}
 }
+
+func TestTheReasonOfAFailureIsRepeatedAfterLongLogs(t *testing.T) {
+	line := func(text string) string {
+		return `{"Action":"output","Package":"p","Test":"TestBad","Output":"` + text + `\n"}` + "\n"
+	}
+	events := line("why") + strings.Repeat(line("log"), 100) + `{"Action":"fail","Package":"p"}`
+	var out, times strings.Builder
+	err := report(strings.NewReader(events), &out, &times, false)
+	want := strings.Repeat("log\n", 100) + "The output of TestBad began with:\nwhy\n" + strings.Repeat("log\n", 9)
+	if err != nil || !strings.HasSuffix(out.String(), want) {
+		t.Errorf("printed %q: %v", &out, err)
+	}
+}
