@@ -79,6 +79,7 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 	}
 	f := &Facts{config: cfg, options: o, bridge: b, outboxes: b.Resources.Source.Outboxes, slot: b.Resources.Source.Slot, provider: o.Provider}
 	f.readPostgresFacts(ctx)
+	f.awaitPatroni(ctx)
 	f.readNATSFacts(ctx)
 	if !f.polls() {
 		f.readReplication(ctx)

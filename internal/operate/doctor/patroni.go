@@ -4,8 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -71,6 +74,39 @@ func (f *Facts) keepPatroniSlot() []Step {
 		fix = append(fix, step(Command, "tidegate verify --repair --all"))
 	}
 	return append(fix, step(Do, "keep slot.name if Patroni lists this slot: it drops slots that it does not list (%s)", patroniGuide))
+}
+
+// patroniRound is longer than Patroni's default loop_wait of 10 seconds.
+const patroniRound = 15 * time.Second
+
+// patroniNamesNoReplica reports whether the server has the setting of Patroni's strict mode without a synchronous replica.
+func (f *Facts) patroniNamesNoReplica() bool {
+	return f.database.patroni && f.server != nil && f.server.SynchronousNames == "*"
+}
+
+// awaitPatroni gives Patroni one round to name a replica that has just connected, as after a switchover.
+func (f *Facts) awaitPatroni(ctx context.Context) {
+	if len(f.database.standbys) == 0 {
+		return
+	}
+	end := time.Now().Add(patroniRound)
+	ctx, cancel := context.WithDeadline(ctx, end.Add(gatherTimeout)) // a cancelled statement would close the connection
+	defer cancel()
+	for f.patroniNamesNoReplica() && time.Now().Before(end) {
+		err := f.sql.QueryRow(ctx, "SHOW synchronous_standby_names").Scan(&f.server.SynchronousNames)
+		if err != nil || retry.Sleep(ctx, 250*time.Millisecond) != nil {
+			return
+		}
+	}
+}
+
+// nameReplica returns the step after which Patroni names a synchronous replica.
+func (f *Facts) nameReplica() Step {
+	if len(f.database.standbys) == 0 {
+		return step(Do, "bring a replica back: Patroni sets * while none is synchronous. A running bridge waits until then")
+	}
+	return step(Do, "replicas are connected (%s), but Patroni has named none as synchronous: check that synchronous_mode is on, "+
+		"and look for lag or the tag nosync in patronictl list. A running bridge waits until one is named", strings.Join(f.database.standbys, ", "))
 }
 
 // patroniSetting returns the steps that change a server setting which Patroni manages.

@@ -69,8 +69,8 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 	if r == nil {
 		return one(ok("commits do not wait for the bridge"))
 	}
-	if f.database.patroni && f.server.SynchronousNames == "*" {
-		return one(found(Fail, r.Seen, step(Do, "bring a replica back: Patroni sets * while none is synchronous. A running bridge waits until then")))
+	if f.patroniNamesNoReplica() {
+		return one(found(Fail, r.Seen, f.nameReplica()))
 	}
 	return one(found(Fail, r.Seen, f.setting("synchronous_standby_names", f.otherStandbys(), false)...))
 }
