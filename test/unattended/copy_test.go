@@ -38,8 +38,19 @@ func TestStatusClaimsNoEmptyBacklogDuringTheInitialCopy(t *testing.T) {
 	bridge.WaitLog(t, time.Minute, "initial copy: all rows read")
 	awaitStatus(bridge.URL(""), unknown)
 	awaitStatus("127.0.0.1:1", unknown) // from the checkpoint
+	standby := s.Launch(t)
+	awaitStandby := func(copying bool) {
+		t.Helper()
+		testkit.Eventually(t, time.Minute, func() bool {
+			_, text := standby.Get(t, "/status")
+			return strings.Contains(text, `"backlog"`) && strings.Contains(text, "older than the slot") == copying
+		}, "the standby reports a copy: %v", copying)
+	}
+	standby.WaitLog(t, time.Minute, "standing by")
+	awaitStandby(true)
 
 	limit(-1)
 	awaitStatus(bridge.URL(""), "unpublished 0 rows")
 	awaitStatus("127.0.0.1:1", "unpublished 0 rows")
+	awaitStandby(false)
 }

@@ -32,7 +32,7 @@ type Resources struct {
 	Metrics *metrics.Metrics
 	Stats   *metrics.Stats
 	Parked  atomic.Pointer[ParkedStats]
-	Copying atomic.Bool // the session has not stored all rows that are older than the slot
+	Copying atomic.Bool // the active bridge has not stored all rows that are older than the slot
 	Began   func()      // called when a session begins to publish
 
 	Guard   *owner.Guard

@@ -91,6 +91,7 @@ func (c *standbyCheck) run(ctx context.Context) error {
 	if history.Relate(cp, history.Named(c.server, r.Source.Slot.Slot)).Foreign() {
 		return history.OfAnother(cp, b.identity(c.server))
 	}
+	r.Copying.Store(cp.Phase != "")
 	sql, err := c.sql.Conn(ctx)
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func (b *Relay) Status() Status {
 			s.SlotUnknown = last.err.Error()
 		}
 	}
-	if b.Resources.Copying.Load() && s.Bridge.Role != string(health.RoleStandby) {
+	if b.Resources.Copying.Load() {
 		s.Slot = s.Slot.WhileCopying()
 	}
 	return s

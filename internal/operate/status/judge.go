@@ -33,7 +33,7 @@ type Facts struct {
 	Captures      []string // what is wrong with each capture that has ended or fails
 	Gap           string   // the open gap, if no bridge reports it
 	Unsent        []slotmonitor.Unsent
-	// NoCheckpoint and HasCheckpoint are read only if the slot is missing. Neither is set if NATS cannot be read.
+	// NoCheckpoint and HasCheckpoint are read only if no active bridge answers. Neither is set if NATS cannot be read.
 	NoCheckpoint, HasCheckpoint bool
 
 	// Only the console reads NATS for its own sake.
@@ -108,7 +108,7 @@ func (f *Facts) slot() (all []Finding) {
 		switch state.Why = "That is normal before the first start. Later it means that the slot was dropped, and events may be missing"; {
 		case f.HasCheckpoint:
 			state.Title, state.Why = "The slot does not exist any more, so events may be missing", "It was dropped, or this is another server"
-		case f.NoCheckpoint:
+		case f.NoCheckpoint && f.Bridge == nil:
 			state.Kind, state.Title, state.Hint, state.Command = NotStarted, "The bridge has not been started yet", "", "tidegate run"
 			state.Why = "Neither PostgreSQL nor NATS has a record of it. If it has run before, both have lost their data: see " + incident.Command
 		}

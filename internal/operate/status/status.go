@@ -68,9 +68,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 		st.SlotUnknown, st.Err = err.Error(), err
 		return st
 	}
-	if st.Slot = &reports[0]; !st.Slot.Exists && st.Bridge == nil {
-		st.addCheckpoint(ctx, cfg)
-	}
+	st.Slot = &reports[0]
 	return st
 }
 

@@ -36,27 +36,19 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 	return read(ctx, src, conn)
 }
 
-// addProgress adds what no bridge reports: an open gap, and a copy that is not complete. If NATS cannot be read, it adds nothing.
+// addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds nothing.
 func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
-		gap, err := src.Records(conn).ReadGap(ctx)
-		if err == nil && !cfg.Polls() {
-			cp, _ := conn.ReadCheckpoint(ctx, cfg.Source.Name)
+		if !cfg.Polls() {
+			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
+			s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
 			s.copying = cp != nil && cp.Phase != ""
 		}
-		return gap, err
+		return src.Records(conn).ReadGap(ctx)
 	})
 	if gap != nil {
 		s.Facts.Gap = gap.String()
 	}
-}
-
-// addCheckpoint notes whether a bridge has ever saved its progress. If NATS cannot be read, it adds nothing.
-func (s *Summary) addCheckpoint(ctx context.Context, cfg *config.Config) {
-	cp, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) (*publish.Checkpoint, error) {
-		return conn.ReadCheckpoint(ctx, cfg.Source.Name)
-	})
-	s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
 }
 
 // complete adds to the answer of a bridge what it knows only while it publishes.
