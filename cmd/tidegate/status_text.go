@@ -52,6 +52,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 		addSlot(&facts, f.Slot, findings)
 	}
 	addBridge(&facts, f, listen)
+	for _, v := range st.Verified {
+		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
+	}
 	for _, u := range st.Skipped {
 		facts.Add("skipped", "%s, %s. If they are needed: %s", u.What, u.Why, u.Command)
 	}

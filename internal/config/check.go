@@ -59,6 +59,7 @@ func (l *loader) checkSlot(c *Config) {
 	s := c.Slot
 	l.require(matches(`^[a-z0-9_]{1,63}$`, s.Name), "slot.name", "must be 1 to 63 lower-case letters, digits or _", "write a name such as "+suggestSlot(s.Name))
 	l.require(s.HeartbeatInterval == 0 || s.HeartbeatInterval >= time.Second, "slot.heartbeat_interval", "is shorter than 1s", "write 10s, or 0 for none")
+	l.require(s.VerifyInterval == 0 || s.VerifyInterval >= time.Second, "slot.verify_interval", "is shorter than 1s", "write 30s, or 0 to switch verification off")
 	l.require(s.Publication != "" && len(s.Publication) <= 63, "slot.publication", "is empty or longer than 63 bytes", "write the publication's name")
 
 	const features = "slot.features_publication"

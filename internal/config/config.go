@@ -79,6 +79,7 @@ type Slot struct {
 	Snapshot            string        `key:"snapshot"` // "", publish or skip
 	Failover            string        `key:"failover"` // auto, on or off
 	HeartbeatInterval   time.Duration `key:"heartbeat_interval"`
+	VerifyInterval      time.Duration `key:"verify_interval"`
 	OnLost              string        `key:"on_lost"`
 }
 

@@ -101,7 +101,7 @@ func happened(s *State) []Incident {
 	}
 	for _, o := range s.Outboxes {
 		if o.Unsent > 0 {
-			all = append(all, RowsUnsent.Incident(plural(o.Unsent, "row")+" of "+o.Table+", which were requeued, attached, or written before the outbox was added"))
+			all = append(all, RowsUnsent.Incident(plural(o.Unsent, "row")+" of "+o.Table+", which were requeued, attached, written before the outbox was added, or found missing by the bridge"))
 		}
 		if o.Unproven > 0 && s.Dismiss {
 			all = append(all, RowsUnproven.Incident(plural(o.Unproven, "row")+" of "+o.Table))

@@ -22,6 +22,8 @@ type Boundary struct {
 	Parts   map[uint32]Attached `json:"parts,omitempty"`
 	Skipped Skipped             `json:"skipped,omitzero"`
 
+	// Missing has a record of its own, because older releases would drop it from this one.
+	Missing MissingRows `json:"-"`
 	// RewrittenBefore is set by Applicable if the table was rewritten since Withheld was read. A lower xmin then shows no UPDATE.
 	RewrittenBefore uint64 `json:"-"`
 }
@@ -98,6 +100,7 @@ func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Bou
 		return t.withRewrite(ctx, q, stored)
 	}
 	b.Unknown.All = true
+	b.Missing = stored.Missing
 	return b, err
 }
 

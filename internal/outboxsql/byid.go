@@ -11,7 +11,7 @@ import (
 
 // IDType returns the type of the id as SQL.
 func (t *Table) IDType(ctx context.Context, q Querier) (typ string, err error) {
-	err = q.QueryRow(ctx, "SELECT format_type($1, -1)", t.typeOf(t.IDName())).Scan(&typ) // with NULL, char(n) would become char(1)
+	err = q.QueryRow(ctx, "SELECT format_type($1, -1)", t.TypeOf(t.IDName())).Scan(&typ) // with NULL, char(n) would become char(1)
 	return typ, err
 }
 

@@ -43,7 +43,7 @@ func (t *Table) checkZone(ctx context.Context, q Querier) error {
 
 // now returns the present time as a value for a column. Without a zone, it is written as created_at is read.
 func (t *Table) now(column string) string {
-	if t.typeOf(column) == pgtype.TimestampOID {
+	if t.TypeOf(column) == pgtype.TimestampOID {
 		return "now()" + t.inZone()
 	}
 	return "now()"
@@ -58,13 +58,13 @@ func (t *Table) CreatedName() string {
 }
 
 // ReusesIDs reports whether message ids consist only of a number, which a restored sequence gives out again.
-func (t *Table) ReusesIDs() bool { return t.CreatedName() == "" && isInteger(t.typeOf(t.IDName())) }
+func (t *Table) ReusesIDs() bool { return t.CreatedName() == "" && isInteger(t.TypeOf(t.IDName())) }
 
 // CreatedInMillis reports whether that column holds milliseconds since 1970.
-func (t *Table) CreatedInMillis() bool { return isInteger(t.typeOf(t.CreatedName())) }
+func (t *Table) CreatedInMillis() bool { return isInteger(t.TypeOf(t.CreatedName())) }
 
 // CreatedWithoutZone reports whether that column is a timestamp whose time zone has to be assumed.
-func (t *Table) CreatedWithoutZone() bool { return t.typeOf(t.CreatedName()) == pgtype.TimestampOID }
+func (t *Table) CreatedWithoutZone() bool { return t.TypeOf(t.CreatedName()) == pgtype.TimestampOID }
 
 // CreatedAt returns when a row was created, as a timestamptz. It is NULL if no column shows that.
 func (t *Table) CreatedAt() string { return t.asTime(Column(t.CreatedName())) }

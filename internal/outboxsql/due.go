@@ -14,7 +14,7 @@ func (t *Table) checkDue() error {
 	if err := t.require("due", t.Due); err != nil || t.Due == "" {
 		return err
 	}
-	if !isTime(t.typeOf(t.Due)) {
+	if !isTime(t.TypeOf(t.Due)) {
 		return &event.SchemaError{Table: t.Name, Column: t.Due, Reason: "set as due, but no time: name a column of type timestamptz, timestamp or date"}
 	}
 	return nil
@@ -25,7 +25,7 @@ func (t *Table) checkDue() error {
 //
 // now() would not do: a transaction may have begun before the last batch of its partitions, and must see all rows of that one as due.
 func (t *Table) reached() string {
-	if t.typeOf(t.Due) == pgtype.TimestamptzOID {
+	if t.TypeOf(t.Due) == pgtype.TimestamptzOID {
 		return Column(t.Due) + " <= statement_timestamp()"
 	}
 	return Column(t.Due) + " <= (statement_timestamp()" + t.inZone() + ")"
@@ -52,7 +52,7 @@ func (t *Table) dueRanges() []string {
 
 // DueAt returns when a row is due, as a timestamptz. It is NULL if the row has no such time.
 func (t *Table) DueAt() string {
-	if t.Due == "" || t.typeOf(t.Due) == pgtype.TimestamptzOID {
+	if t.Due == "" || t.TypeOf(t.Due) == pgtype.TimestamptzOID {
 		return Column(t.Due) + "::timestamptz"
 	}
 	return "(" + Column(t.Due) + "::timestamp" + t.inZone() + ")"

@@ -31,7 +31,7 @@ type KeyColumn struct {
 func (t *Table) KeyForm(ctx context.Context, q Querier) (f KeyForm, err error) {
 	read := func(name string) (KeyColumn, error) {
 		const query = "SELECT d.oid, attrelid, attnum, atttypmod FROM pg_database d, pg_attribute WHERE datname = current_database() AND attname = $2 AND attrelid = (" + oidOfName + ")"
-		c := KeyColumn{Name: name, Type: t.typeOf(name)}
+		c := KeyColumn{Name: name, Type: t.TypeOf(name)}
 		if err := q.QueryRow(ctx, query, t.Name, name).Scan(&f.Database, &f.Relation, &c.Number, &c.Modifier); err != nil {
 			return c, fmt.Errorf("read column %s of %s: %w", name, t.Name, err)
 		}

@@ -43,11 +43,11 @@ func (t *Table) checkMark() error {
 		return &event.SchemaError{Table: t.Name, Column: column, Reason: reason}
 	}
 	switch {
-	case !m.hasValues() && !isTime(t.typeOf(m.Column)) && !t.flagged() && !t.inMillis():
+	case !m.hasValues() && !isTime(t.TypeOf(m.Column)) && !t.flagged() && !t.inMillis():
 		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
 	case t.Marks && m.hasValues() && m.Done == "":
 		return wrong(m.Column, "no value to mark rows with: set published.done, or poll.published: delete")
-	case m.At != "" && (m.At == m.Column || !isTime(t.typeOf(m.At))):
+	case m.At != "" && (m.At == m.Column || !isTime(t.TypeOf(m.At))):
 		return wrong(m.At, "published.at must be a timestamp column other than published.column")
 	}
 	return nil
@@ -82,7 +82,7 @@ func (t *Table) checkValues(ctx context.Context, q Querier) error {
 
 // inMillis reports whether the configured mark is a time in epoch milliseconds.
 func (t *Table) inMillis() bool {
-	return t.Published.Column != "" && !t.Published.hasValues() && t.typeOf(t.Published.Column) == pgtype.Int8OID
+	return t.Published.Column != "" && !t.Published.hasValues() && t.TypeOf(t.Published.Column) == pgtype.Int8OID
 }
 
 // checkMillis refuses a bigint mark that is not NULL in new rows, which would all count as published.
@@ -109,7 +109,7 @@ func (t *Table) equal(ctx context.Context, q Querier, key, column, value string,
 		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
 	}
 	sql := "SELECT $1 IN (" + strings.TrimSuffix("NULL, "+List(others, Literal), ", ") + ")"
-	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.typeOf(column)}, nil, nil).Read()
+	result := conn.PgConn().ExecParams(ctx, sql, [][]byte{[]byte(value)}, []uint32{t.TypeOf(column)}, nil, nil).Read()
 	const noOperator = "42883"
 	if refusal := (*pgconn.PgError)(nil); errors.As(result.Err, &refusal) && (NotOfType(refusal) || refusal.Code == noOperator) {
 		return false, &event.SchemaError{Table: t.Name, Column: column, Reason: "a value of " + key + " does not fit: " + refusal.Message}
@@ -155,13 +155,13 @@ func notNull(values []string) []string {
 func (t *Table) isOneOf(column string, values []string) string {
 	in := " IN (" + List(values, Literal) + ")"
 	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
-	if oid := t.typeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
+	if oid := t.TypeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
 		return And(Column(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
 	}
 	return Column(column) + in
 }
 
-func (t *Table) flagged() bool { return t.typeOf(t.MarkColumn()) == pgtype.BoolOID }
+func (t *Table) flagged() bool { return t.TypeOf(t.MarkColumn()) == pgtype.BoolOID }
 
 // isPending returns the condition for pending rows. column is the mark's column as SQL.
 func (m PublishedColumn) isPending(column string, flag bool) string {

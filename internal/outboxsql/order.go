@@ -50,7 +50,7 @@ func (t *Table) chooseOrder() Order {
 	case len(o.Columns) > 0:
 	case t.Has(Seq):
 		o.Columns = []string{Seq}
-	case isInteger(t.typeOf(t.IDName())):
+	case isInteger(t.TypeOf(t.IDName())):
 		o.Columns = []string{t.IDName()}
 	default:
 		o.Columns, o.guessed = []string{cmp.Or(t.CreatedName(), t.IDName())}, true
@@ -59,21 +59,21 @@ func (t *Table) chooseOrder() Order {
 		o.Columns = slices.Insert(t.lasting(o.Columns), 0, t.Due)
 	}
 	first := o.Columns[0]
-	o.ByTime = isTime(t.typeOf(first)) || first == t.CreatedName()
+	o.ByTime = isTime(t.TypeOf(first)) || first == t.CreatedName()
 	o.ByVersion = t.Binding != nil && first == t.Binding.Field("version").Column && !slices.Contains(t.Counters(), first) && t.CreatedName() != ""
-	o.Integer = len(o.Columns) == 1 && isInteger(t.typeOf(first)) && !o.ByTime
+	o.Integer = len(o.Columns) == 1 && isInteger(t.TypeOf(first)) && !o.ByTime
 	return o
 }
 
 // Numbered reports whether the default order has its integer column.
 func (t *Table) Numbered() bool {
 	own := t.lasting(t.order.Columns)
-	return len(own) == 1 && isInteger(t.typeOf(own[0])) && own[0] != t.CreatedName()
+	return len(own) == 1 && isInteger(t.TypeOf(own[0])) && own[0] != t.CreatedName()
 }
 
 // Counters returns those of seq and the id that are integer columns.
 func (t *Table) Counters() []string {
-	return slices.DeleteFunc([]string{Seq, t.IDName()}, func(name string) bool { return !isInteger(t.typeOf(name)) })
+	return slices.DeleteFunc([]string{Seq, t.IDName()}, func(name string) bool { return !isInteger(t.TypeOf(name)) })
 }
 
 // Growing returns the columns whose values grow with newer rows, the best first, for a caller that looks for one with an index.
@@ -148,7 +148,7 @@ func (o Order) Keys() []string {
 }
 
 func (t *Table) sortKey(column string) string {
-	if isText(t.typeOf(column)) {
+	if isText(t.TypeOf(column)) {
 		return ident(column) + bytewise
 	}
 	return ident(column)

@@ -96,7 +96,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 // orderValueOf returns the SQL expression that turns an order column into a bigint, as ColOrderValue describes.
 func (t *Table) orderValueOf(column string) string {
 	by, orderValue := "t."+t.sortKey(column), "0"
-	switch oid := t.typeOf(column); {
+	switch oid := t.TypeOf(column); {
 	case isInteger(oid):
 		orderValue = by
 	case isTime(oid): // microseconds; the limits are for infinity

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -19,6 +20,8 @@ type Settlement struct {
 	unknown  RowSet // the rows that stay unproven, unless Unknown is set
 	withheld RowSet // the rows from before the boundary that were not pending when they were examined
 	horizon  uint64 // every transaction below this id had ended then
+	// began is when the transaction of the examination began.
+	began time.Time
 }
 
 // Prepare reads what Apply needs. tx is the transaction in which the rows are examined.
@@ -29,6 +32,9 @@ func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int)
 		if part.Unsent {
 			old = append(old, fmt.Sprint("t.tableoid = ", oid))
 		}
+	}
+	if err := tx.QueryRow(ctx, "SELECT now()").Scan(&s.began); err != nil {
+		return err
 	}
 	now, err := OldRows(ctx, tx)
 	if s.horizon = now.XID; err == nil && t.Withholds() && Or(old...) != "false" {
@@ -101,4 +107,12 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	}
 	b.Parts = parts
 	return b
+}
+
+// NoLongerMissing returns the missing rows that are accounted for. An examination that began before they were seen may not have seen them.
+func (s Settlement) NoLongerMissing() MissingRows {
+	if !s.Unsent || s.began.Before(s.Examined.Missing.SeenAt) {
+		return MissingRows{}
+	}
+	return s.Examined.Missing
 }

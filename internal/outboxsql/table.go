@@ -133,9 +133,10 @@ func (t *Table) require(key string, columns ...string) error {
 }
 
 // Has reports whether the table has a column.
-func (t *Table) Has(column string) bool { return t.typeOf(column) != 0 }
+func (t *Table) Has(column string) bool { return t.TypeOf(column) != 0 }
 
-func (t *Table) typeOf(column string) uint32 {
+// TypeOf returns the OID of a column's type, or 0 if there is no such column.
+func (t *Table) TypeOf(column string) uint32 {
 	columns := t.Binding.Columns()
 	if i := slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == column }); i >= 0 {
 		return columns[i].TypeOID

@@ -103,7 +103,7 @@ func (t *Table) upToRenamed(k Takeover) string {
 		switch {
 		case noNumber == nil && t.Numbered():
 			byNumber = "(" + Column(t.leading()[0]) + " > " + value + ") IS NOT TRUE"
-		case noTime == nil && isTime(t.typeOf(t.CreatedName())):
+		case noTime == nil && isTime(t.TypeOf(t.CreatedName())):
 			byTime = "(" + Column(t.CreatedName()) + " > " + Literal(value) + ") IS NOT TRUE"
 		}
 	}

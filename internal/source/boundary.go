@@ -1,66 +1,46 @@
 package source
 
 import (
-	"bytes"
 	"context"
-	"errors"
 
-	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// ReadBoundary returns the stored boundary of an outbox. It is zero if there is none, as with polling.
+// ReadBoundary returns the stored boundary of an outbox, with the rows that verification has found missing. It is zero if there is none, as
+// with polling. Without a boundary, nothing counts as proven.
 func (r Records) ReadBoundary(ctx context.Context, o *Outbox) (outboxsql.Boundary, error) {
 	if r.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	b, _, err := r.readBoundary(ctx, o)
-	return b, err
-}
-
-func (r Records) readBoundary(ctx context.Context, o *Outbox) (b outboxsql.Boundary, revision uint64, err error) {
-	stored, err := r.conn.Get(ctx, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name))
-	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
-		return b, 0, nil
-	}
+	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name))
 	if err != nil {
-		return b, 0, errorpolicy.FromNATS(err)
+		return b, err
 	}
-	if exactjson.Unmarshal(stored.Data, &b) != nil { // without a boundary, nothing counts as proven
-		return outboxsql.Boundary{}, stored.Seq, nil //nolint:nilerr // see above
-	}
-	return b, stored.Seq, nil
+	verified, err := r.ReadVerified(ctx, o.Table.Name)
+	b.Missing = verified.Missing
+	return b, err
 }
 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument.
 func (r Records) ChangeBoundary(ctx context.Context, o *Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
-	for {
-		was, revision, err := r.readBoundary(ctx, o)
-		if err != nil {
-			return err
-		}
+	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name), func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unknown.All {
-			return nil // that is what a missing boundary means
+			return was // that is what a missing boundary means
 		}
-		before, err := exactjson.Marshal(was)
-		if err != nil {
-			return err
-		}
-		data, err := exactjson.Marshal(next)
-		if err != nil || bytes.Equal(data, before) {
-			return err
-		}
-		if _, err = r.conn.Put(ctx, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name), data, revision); !errors.Is(err, publish.ErrChanged) {
-			return errorpolicy.FromNATS(err)
-		}
+		return next
+	})
+}
+
+// Settle removes the rows that are accounted for from the records of an outbox.
+func (r Records) Settle(ctx context.Context, o *Outbox, s outboxsql.Settlement) error {
+	if err := r.ChangeBoundary(ctx, o, s.Apply); err != nil {
+		return err
 	}
+	return r.DropMissing(ctx, o, s.NoLongerMissing())
 }
 
 // MostIDs returns how many ids each set of a boundary may list, so that the boundary fits into a message.

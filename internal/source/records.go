@@ -1,6 +1,16 @@
 package source
 
-import "github.com/tidegate-cdc/tidegate/publish"
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
 
 // Records reads and writes what NATS records about a source: its kind, name and owner, its gap, takeovers and boundaries, and its parked rows.
 type Records struct {
@@ -10,3 +20,41 @@ type Records struct {
 
 // Records returns the source's records on a connection. It reads nothing.
 func (s *Source) Records(conn *publish.Conn) Records { return Records{s, conn} }
+
+// readRecord returns the JSON value of a key in the bucket of parked rows. It is zero if the key is missing, deleted or unreadable.
+func readRecord[T any](ctx context.Context, conn *publish.Conn, key string) (record T, revision uint64, err error) {
+	stored, err := conn.Get(ctx, key)
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return record, 0, nil
+	case err != nil || stored == nil:
+		return record, 0, errorpolicy.FromNATS(err)
+	}
+	var read T
+	if exactjson.Unmarshal(stored.Data, &read) == nil {
+		record = read
+	}
+	return record, stored.Seq, nil
+}
+
+// changeRecord stores what change makes of such a value, unless that is the same. It begins again if another process has written the key.
+func changeRecord[T any](ctx context.Context, conn *publish.Conn, key string, change func(T) T) error {
+	for {
+		was, revision, err := readRecord[T](ctx, conn, key)
+		if err != nil {
+			return err
+		}
+		before, err := exactjson.Marshal(was)
+		if err != nil {
+			return err
+		}
+		data, err := exactjson.Marshal(change(was))
+		if err != nil || bytes.Equal(data, before) {
+			return err
+		}
+		_, err = conn.Put(ctx, key, data, revision)
+		if !errors.Is(err, publish.ErrChanged) {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+}

@@ -17,6 +17,7 @@ const forgetPasses = 3
 // rows that are unpublished in their tables. progress is called after each entry.
 func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, refs []parking.Ref, refused map[int]string, progress func()) error {
 	source, left := b.Config.Source.Name, map[uint64]int{} // indexes in refs, by revision
+	youngest := map[string]time.Time{}                     // the last commit of these rows, by table
 	for i, ref := range refs {
 		if refused[i] != "" {
 			continue
@@ -33,8 +34,14 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 				refused[i] = why
 			} else {
 				left[e.Seq] = i
+				if r.Content.CommittedAt.After(youngest[r.Table]) {
+					youngest[r.Table] = r.Content.CommittedAt
+				}
 			}
 		}
+	}
+	if err := recordForgotten(ctx, b, youngest); err != nil {
+		return err
 	}
 	for pass := 0; pass < forgetPasses && len(left) > 0; pass++ {
 		s := sweep{Resources: b, saved: saved, now: time.Now(), forget: left, progress: progress}
@@ -44,6 +51,17 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 	}
 	for _, i := range left {
 		refused[i] = "the bucket is too full or too busy to record its removal; try again"
+	}
+	return recordForgotten(ctx, b, youngest) // a full bucket has room for it only now
+}
+
+// recordForgotten keeps continuous verification from reporting the rows, unless the bucket is full.
+func recordForgotten(ctx context.Context, b *instance.Resources, youngest map[string]time.Time) error {
+	for table, committed := range youngest {
+		err := b.Source.Records(b.Conn).RecordForgotten(ctx, table, committed)
+		if err != nil && !isFull(err) {
+			return err
+		}
 	}
 	return nil
 }

@@ -49,6 +49,7 @@ type Metrics struct {
 
 	Tables    Tables
 	Unsent    Unsent
+	Verified  Verified
 	Consumers Consumers
 
 	Slot              *slotmonitor.Metrics
@@ -90,7 +91,7 @@ func New(slot string) *Metrics {
 	m.Reconnects = f.counterVec("tidegate_reconnects_total", "Lost connections, by side (postgres, nats) and reason.", "side", "reason")
 	m.Statuses = f.Follower("tidegate_status_updates_total", "Standby status updates sent to PostgreSQL.")
 
-	m.Registry.MustRegister(&m.Tables, &m.Unsent, &m.Consumers)
+	m.Registry.MustRegister(&m.Tables, &m.Unsent, &m.Verified, &m.Consumers)
 	m.Slot = slotmonitor.NewMetrics(m.Registry, true)
 	m.Heartbeat = slotmonitor.NewHeartbeat()
 	m.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

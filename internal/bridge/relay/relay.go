@@ -38,6 +38,7 @@ type Relay struct {
 
 	lastReport slotReport
 	unsent     unsentWatch
+	selfCheck  selfCheck
 	retireConn func() // see linkHooks
 	fitness    *fitness.Checker
 	polled     poller.Streams
@@ -69,6 +70,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 	b.lastReport.rounds, b.unsent.rounds = newRounds(), newRounds()
 	b.Resources.Began = func() { // the slot may have been reported as free or missing
 		b.began.Store(true)
+		b.selfCheck.sessions.Add(1)
 		b.unsent.conn.Store(b.Resources.Conn)
 		b.lastReport.outdated()
 		b.unsent.outdated()
@@ -117,6 +119,9 @@ func (b *Relay) Publish(ctx context.Context) error {
 	defer cancel()
 	if !b.Resources.Source.Polls() {
 		watching.Go(func() { b.watchSlot(ctx) })
+	}
+	if b.verifies() {
+		watching.Go(func() { b.watchOwnWork(ctx) })
 	}
 	watching.Go(func() { b.watchCaptures(ctx) })
 	watching.Go(func() { b.watchUnsent(ctx) })

@@ -26,6 +26,8 @@ type Status struct {
 	Tables  []changes.Status     `json:"tables,omitempty"`  // only while the bridge is active
 	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`  // likewise
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // see unsent.Counter
+	// Verified is set while the bridge is active with a slot.
+	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 }
 
 // slotReport is the last report of the slot monitor.
@@ -51,6 +53,7 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
 	s := Status{Bridge: b.own(), Backlog: b.Resources.Metrics.Slot.Polled(), Tables: b.Resources.Metrics.Tables.Get(), Unsent: b.Resources.Metrics.Unsent.Get()}
+	s.Verified = b.Resources.Metrics.Verified.Get()
 	if skipped := b.unsent.skipped.Load(); skipped != nil {
 		s.Skipped = *skipped
 	}

@@ -55,6 +55,7 @@ func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline
 	} else {
 		b.unsent.began.Store(uint64(o.Found.Confirmed))
 	}
+	b.beginVerifying(ctx, start.Checkpoint)
 	return start.RecordBoundaries(ctx)
 }
 
@@ -71,6 +72,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 		before := found
 		if b.Resources.Health.Readiness().Role != health.RoleActive || !counter.HasWork() {
 			found = nil
+			counter.Verified = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
 			if found, err = counter.Count(ctx, sql, b.unsent.conn.Load()); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
@@ -81,6 +83,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			b.unsent.skipped.Store(new(counter.Skipped))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
+		b.Resources.Metrics.Verified.Set(b.selfCheck.complete(counter.Verified))
 		b.showUnsent(before, found)
 		b.unsent.finish()
 	}

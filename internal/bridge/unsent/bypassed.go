@@ -2,6 +2,7 @@ package unsent
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -75,8 +76,8 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	case err != nil || !c.Records:
 		return err
 	case len(last.found) > 0:
-		return x.recordRequeued(ctx, lacking)
-	case outdated || proves:
+		return errors.Join(x.recordRequeued(ctx, lacking), x.dropFound(ctx, lacking))
+	case outdated || proves || !b.Missing.IsZero():
 		last.searched = unproven
 		return x.settle(ctx, proves)
 	}

@@ -29,6 +29,8 @@ type Counter struct {
 	StaleUntil decoder.LSN
 	// Skipped is set by Count: the rows that a recent first start has left out on request.
 	Skipped []slotmonitor.Unsent
+	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
+	Verified []slotmonitor.Verification
 
 	last map[string]*counted // by table
 }
@@ -75,6 +77,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		c.last = map[string]*counted{}
 	}
 	c.StaleUntil, c.Skipped = 0, nil
+	c.Verified = nil
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
 		if last == nil {
@@ -89,6 +92,9 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 			failed = c.countPolled(ctx, sql, conn, o, t, last)
 		case o.Replayable() == nil:
 			failed = c.countBypassed(ctx, sql, conn, o, t, last)
+		}
+		if !c.Source.Polls() {
+			c.Verified = append(c.Verified, c.verification(ctx, conn, o))
 		}
 		if all = append(all, last.found...); failed != nil {
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))

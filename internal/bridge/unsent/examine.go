@@ -4,9 +4,11 @@ import (
 	"context"
 	"maps"
 	"reflect"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -82,6 +84,19 @@ func (x *examination) recordRequeued(ctx context.Context, lacking *missing.Keys)
 	})
 }
 
+// dropFound removes the ids from the list of missing rows that the stream no longer lacks.
+func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) error {
+	if len(lacking.Incomplete) > 0 {
+		return nil
+	}
+	lacks := map[string]bool{}
+	for key := range lacking.Labels {
+		lacks[event.KeyID(key)] = true
+	}
+	found := slices.DeleteFunc(slices.Clone(x.boundary.Missing.IDs), func(id string) bool { return lacks[id] })
+	return x.Source.Records(x.conn).DropMissing(ctx, x.outbox, outboxsql.MissingRows{IDs: found})
+}
+
 // settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With proves, it also removes each
 // unproven row that the stream has.
 func (x *examination) settle(ctx context.Context, proves bool) error {
@@ -107,7 +122,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 			return err
 		}
 	}
-	if err := x.Source.Records(x.conn).ChangeBoundary(ctx, x.outbox, s.Apply); err != nil || !proves {
+	if err := x.Source.Records(x.conn).Settle(ctx, x.outbox, s); err != nil || !proves {
 		return err
 	}
 	x.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])

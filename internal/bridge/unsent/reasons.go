@@ -70,11 +70,11 @@ func skipped(t *outboxsql.Table, s outboxsql.Skipped) []slotmonitor.Unsent {
 	}}
 }
 
-// uncounted describes the partitions of a table that the role may not read.
+// uncounted describes the partitions and the missing rows of a table that the role may not read.
 func uncounted(t *outboxsql.Table, b outboxsql.Boundary) []slotmonitor.Unsent {
 	more := map[string]bool{}
 	for _, r := range notSent(t, b) {
-		more[r.Reason] = r.Partition != 0
+		more[r.Reason] = r.Partition != 0 || r.Reason == rowstate.Missing
 	}
 	return bypassed(t, b, &missing.Keys{Incomplete: more})
 }

@@ -34,6 +34,7 @@ const (
 	Attached      = "attached"
 	Requeued      = "requeued"
 	Added         = "added_outbox"
+	Missing       = "missing"
 	InGap         = "gap"
 	Doubtful      = "doubtful"
 	Unproven      = "unproven"
@@ -104,6 +105,8 @@ func Of(t *outboxsql.Table, r Records) Rules {
 	add(NotSent, Requeued, requeued, "set to pending again, and a slot sees only inserts", publishes).Indexed = indexed
 	add(NotSent, Added, t.PendingIn(b.Joined), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
 	add(NotSent, InGap, r.InGap, "written during an incident whose gap is still open", publishes)
+	missing, indexed := t.Missing(b.Missing)
+	add(NotSent, Missing, missing, "not found in the stream when the bridge verified its work", publishes).Indexed = indexed
 
 	add(Unknown, Doubtful, r.Doubtful, "in or near the open gap of an incident", publishes+", and with --dismiss leaves them out")
 	add(Unknown, Unproven, t.Unproven(b), "from before an upgrade, a restore, a rewrite of the table or a change of settings",

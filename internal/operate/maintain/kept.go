@@ -85,7 +85,9 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 		return stored, err
 	}
 	if stored.Of == (outboxsql.Identity{}) {
-		return (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.read, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
+		derived, err := (&unsent.Recorder{Source: m.Source, NATS: conn, SQL: m.read, Checkpoint: cp}).Derive(ctx, t.source, t.sql, stored)
+		derived.Missing = stored.Missing
+		return derived, err
 	}
 	return t.sql.Applicable(ctx, m.read, stored)
 }

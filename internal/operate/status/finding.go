@@ -124,6 +124,8 @@ type Summary struct {
 	Reasons []string             `json:"reasons,omitempty"`
 	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // by a recent first start; they are no finding
+	// Verified is the evidence of continuous verification. Its absence is no finding.
+	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.
 	ParkedUnknown string `json:"parked_unknown,omitempty"`
 

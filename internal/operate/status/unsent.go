@@ -22,6 +22,7 @@ func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3}
 		found, err := counter.Count(ctx, sql, conn)
 		s.Skipped = counter.Skipped
+		s.Verified = counter.Verified
 		return found, err
 	})
 }

@@ -103,7 +103,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 		after := &r.After.Tables[i]
 		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
 		s.Skipped = unproven
-		if err := v.Source.Records(v.conn).ChangeBoundary(ctx, v.Source.Kept()[i], s.Apply); err != nil {
+		if err := v.Source.Records(v.conn).Settle(ctx, v.Source.Kept()[i], s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}

@@ -127,6 +127,9 @@ func TakeoverKey(source, table string) string { return answerKey + source + ".ta
 // BoundaryKey returns the key that describes the rows of a table that the slot has not sent.
 func BoundaryKey(source, table string) string { return answerKey + source + ".boundary." + hash(table) }
 
+// VerifiedKey returns the key that describes how far a table was compared with its stream.
+func VerifiedKey(source, table string) string { return answerKey + source + ".verified." + hash(table) }
+
 // IDsKey returns the key that describes how the message ids of a table are made.
 func IDsKey(source, table string) string { return answerKey + source + ".ids." + hash(table) }
 

@@ -1,0 +1,138 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// selfCheck is the state of continuous verification that no record holds.
+type selfCheck struct {
+	// sessions counts the sessions that have begun. A round stops waiting when there is a new one, because the server may be another.
+	sessions atomic.Uint64
+	// delay is what the present round has long been waiting for, or nil.
+	delay atomic.Pointer[string]
+	// failed holds the errors of the last round, by table.
+	failed atomic.Pointer[map[string]error]
+}
+
+const (
+	// beginFor is how long a start may spend on the first cuts.
+	beginFor = 2 * time.Second
+	// longWait is how long a round lasts before the status says what it waits for.
+	longWait = 10 * time.Second
+)
+
+var errSessionEnded = errors.New("the session has ended")
+
+func (b *Relay) verifies() bool {
+	src := b.Resources.Source
+	return !src.Polls() && src.Config.Slot.VerifyInterval > 0 && len(src.Kept()) > 0
+}
+
+// beginVerifying takes the first cuts before a session begins. It has its own connection, because a timeout closes that. cp is nil at a first start.
+func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
+	if !b.verifies() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, beginFor)
+	defer cancel()
+	sql, err := connectToVerify(ctx, b.Resources.Source)
+	if err != nil {
+		return // the first round takes them
+	}
+	defer source.CloseSQL(ctx, sql)
+	round := selfcheck.Round{Source: b.Resources.Source, SQL: sql, NATS: b.Resources.Conn}
+	round.Begin(ctx, cp)
+}
+
+func connectToVerify(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return slot.ConnectSQL(ctx, src.Slot, "selfcheck")
+}
+
+// watchOwnWork compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
+func (b *Relay) watchOwnWork(ctx context.Context) {
+	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
+	if err != nil {
+		return
+	}
+	var warned time.Time
+	for retry.Sleep(ctx, src.Config.Slot.VerifyInterval) == nil {
+		if !b.isPublishing() {
+			continue
+		}
+		round := selfcheck.Round{Source: src, NATS: b.unsent.conn.Load()}
+		err := b.runRound(ctx, &round)
+		if ctx.Err() != nil || errors.Is(err, errSessionEnded) {
+			continue
+		}
+		failed := map[string]error{}
+		for _, o := range src.Kept() {
+			table := o.Table.Name
+			failed[table] = cmp.Or(round.Failed[table], err)
+			if failed[table] != nil && time.Since(warned) > time.Hour {
+				warned = time.Now()
+				src.Log.Warn("cannot verify new rows; retrying", "table", table, "error", failed[table])
+			}
+		}
+		b.selfCheck.failed.Store(&failed)
+		b.unsent.outdated()
+	}
+}
+
+func (b *Relay) isPublishing() bool {
+	h := b.Resources.Health
+	return b.unsent.conn.Load() != nil && h.Readiness().Role == health.RoleActive && !h.Reported(health.ProblemSession)
+}
+
+func (b *Relay) runRound(ctx context.Context, round *selfcheck.Round) (err error) {
+	session := b.selfCheck.sessions.Load()
+	began := time.Now()
+	defer b.selfCheck.delay.Store(nil)
+	round.Waiting = func(reason string) error {
+		if !b.isPublishing() || b.selfCheck.sessions.Load() != session {
+			return errSessionEnded
+		}
+		if time.Since(began) > longWait {
+			b.selfCheck.delay.Store(&reason)
+		}
+		return nil
+	}
+	round.SQL, err = connectToVerify(ctx, round.Source)
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, round.SQL)
+	return round.Run(ctx)
+}
+
+// complete adds a failure or a delay to what the records show.
+func (s *selfCheck) complete(recorded []slotmonitor.Verification) (all []slotmonitor.Verification) {
+	failed := *cmp.Or(s.failed.Load(), new(map[string]error))
+	delay := s.delay.Load()
+	for _, v := range recorded {
+		switch err := failed[v.Table]; {
+		case err != nil:
+			v = v.Because(slotmonitor.VerifyFailed)
+			v.Why += ": " + err.Error()
+		case delay != nil && v.Reason == "":
+			v = v.Because(*delay)
+		}
+		all = append(all, v)
+	}
+	return all
+}

@@ -1,0 +1,192 @@
+package selfcheck
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// outbox is the state of one outbox during a round.
+type outbox struct {
+	name   string
+	source *source.Outbox
+	table  *outboxsql.Table
+	stream *publish.Stream
+	scope  source.VerifiedScope
+	// obstacle is the reason why it cannot be verified, or "".
+	obstacle string
+
+	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
+	cut     source.Cut
+	highest string
+
+	// record is as it was last read or saved.
+	record source.Verified
+	// rows belongs to the present pass.
+	rows rows
+	// found counts the rows that the passes so far have found. flawed is set if they have not found all, and lapse is the last verdict.lapse.
+	found  int64
+	flawed bool
+	lapse  string
+	// done means that this round has no further pass for it.
+	done bool
+}
+
+// streamEnd is a stream with its last sequence.
+type streamEnd struct {
+	stream *publish.Stream
+	last   uint64
+	err    error
+}
+
+// cut takes a cut of each outbox, and returns those that can be verified.
+func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*outbox) {
+	r.Failed = map[string]error{}
+	ends := map[string]streamEnd{}
+	for _, kept := range r.Source.Kept() {
+		if _, known := ends[kept.StreamName]; !known {
+			ends[kept.StreamName] = r.readEnd(ctx, kept.StreamName)
+		}
+		o := &outbox{name: kept.Table.Name, source: kept}
+		if err := r.cutOne(ctx, o, ends[kept.StreamName], cp); err != nil {
+			r.fail(o, err)
+		} else if o.obstacle == "" {
+			outboxes = append(outboxes, o)
+		}
+	}
+	return outboxes
+}
+
+func (r *Round) readEnd(ctx context.Context, name string) streamEnd {
+	stream, err := r.NATS.OpenStream(ctx, name, nil)
+	if err != nil {
+		return streamEnd{err: err}
+	}
+	state, err := stream.Info(ctx)
+	return streamEnd{stream, state.Last, err}
+}
+
+// cutOne takes the cut of an outbox, and makes its record fit.
+func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publish.Checkpoint) error {
+	if end.err != nil {
+		return end.err
+	}
+	o.stream = end.stream
+	o.cut.Seq = end.last
+	o.scope.Stream = end.stream.Name
+	if cp != nil && !cp.AcceptedAt.IsZero() {
+		o.scope.Accepted = cp.AcceptedAt.UnixMicro()
+	}
+	if o.stream.Retention != jetstream.LimitsPolicy {
+		o.obstacle = slotmonitor.VerifyConsumed
+	} else if err := r.read(ctx, o.cutTable); errorpolicy.IsSchema(err) || errors.Is(err, outboxsql.ErrMissing) {
+		o.obstacle = slotmonitor.VerifyNoTable
+	} else if err != nil {
+		return err
+	}
+	return r.Source.Records(r.NATS).ChangeVerified(ctx, o.name, func(stored source.Verified) source.Verified {
+		if cp == nil {
+			stored = source.Verified{Missing: stored.Missing}
+		}
+		o.record = o.resume(stored)
+		return o.record
+	})
+}
+
+// resume returns the record from which the round goes on. If the stored one does not fit, verification begins at the cut. Rows that are known
+// to be missing stay so.
+func (o *outbox) resume(v source.Verified) source.Verified {
+	v.Obstacle = o.obstacle
+	if o.obstacle != "" {
+		return v
+	}
+	only := o.source.Table.Only
+	widened := !outboxsql.Selection{Only: only}.Within(outboxsql.Selection{Only: v.Only})
+	restored := o.cut.Seq < v.Last.Seq || o.cut.XID < v.Last.XID
+	if o.scope.Keys.RetypesID(v.Scope.Keys) { // no row can have these ids any more
+		v.Missing.IDs = nil
+	}
+	if v.Scope != o.scope || widened || restored {
+		v = source.Verified{Scope: o.scope, After: o.highest, ReadFrom: o.cut.Seq, Last: o.cut, Earlier: o.cut, Since: o.cut.At, Missing: v.Missing}
+	}
+	v.Only = only
+	return v
+}
+
+// cutTable reads the database's part of the cut, or sets the obstacle.
+func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
+	o.table, err = outboxsql.Open(ctx, tx, o.source.Spec())
+	if err != nil {
+		return err
+	}
+	o.scope.Column, o.obstacle, err = chooseColumn(ctx, tx, o.table)
+	if err != nil || o.obstacle != "" {
+		return err
+	}
+	o.scope.Type = o.table.TypeOf(o.scope.Column)
+	o.scope.Keys, err = o.table.KeyForm(ctx, tx)
+	if err != nil {
+		return err
+	}
+	o.scope.Keys.Time = outboxsql.KeyColumn{} // rows are compared by their ids alone
+	if err := tx.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&o.cut.At); err != nil {
+		return err
+	}
+	if err := o.readHighest(ctx, tx); err != nil {
+		return err
+	}
+	// An open transaction may have an id above the snapshot's xmax. age counts from the next id, and does not use it up.
+	const nextXID = "SELECT next::text::bigint + age(next::xid) FROM pg_snapshot_xmax(pg_current_snapshot()) AS next"
+	return tx.QueryRow(ctx, nextXID).Scan(&o.cut.XID)
+}
+
+// chooseColumn returns the column by which new rows are found, or the reason why there is none.
+func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (column, obstacle string, err error) {
+	may, err := t.MayRead(ctx, tx)
+	if err != nil || !may {
+		return "", slotmonitor.VerifyNoSelect, err
+	}
+	growing := t.Growing()
+	best := slices.IndexFunc(growing, t.Has)
+	if best < 0 {
+		return "", slotmonitor.VerifyNoColumn, nil
+	}
+	column, _, err = t.IndexedColumn(ctx, tx, t.Quoted())
+	if err != nil || column != "" {
+		return column, "", err
+	}
+	size, err := t.Activity(ctx, tx)
+	if err != nil || size.Bytes > outboxsql.SmallTable {
+		return "", slotmonitor.VerifyNoIndex, err
+	}
+	return growing[best], "", nil
+}
+
+// readHighest reads the highest value of the column. It ignores a row that is dated ahead, which would put all new rows below the cut.
+func (o *outbox) readHighest(ctx context.Context, tx pgx.Tx) error {
+	t := o.table
+	column := outboxsql.Column(o.scope.Column)
+	where := column + " IS NOT NULL"
+	if o.scope.Column == t.CreatedName() {
+		ahead := time.Minute
+		if t.CreatedWithoutZone() { // the application may be in another time zone
+			ahead = 24 * time.Hour
+		}
+		where = t.Created("<=", o.cut.At.Add(ahead))
+	}
+	return outboxsql.Rows(ctx, tx, "SELECT "+column+t.From()+" WHERE "+where+" ORDER BY 1 DESC LIMIT 1", nil, func(row decoder.Tuple) error {
+		o.highest = string(row[0].Data)
+		return nil
+	})
+}

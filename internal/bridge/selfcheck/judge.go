@@ -1,0 +1,104 @@
+package selfcheck
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// verdict is what a pass has shown about the rows that it has not found.
+type verdict struct {
+	// missing holds the ids of those that never had a message.
+	missing []string
+	// lapse is the reason why nothing is known about the others. It is empty if there are none.
+	lapse string
+}
+
+// judge calls a row missing only with proof: it was written after a cut since which the stream has kept every message, and since which
+// nothing excuses a row. The cuts are in their order.
+func judge(r *rows, cuts ...source.Cut) (v verdict) {
+	provenFrom := uint64(math.MaxUint64)
+	for _, cut := range cuts {
+		if r.removed <= cut.Seq && r.excusedUpTo.Before(cut.At) {
+			provenFrom = min(provenFrom, cut.XID)
+		}
+	}
+	if r.tooMany {
+		v.lapse = slotmonitor.VerifyInDoubt
+	}
+	for id, xid := range r.unmatched {
+		switch {
+		case xid >= provenFrom:
+			v.missing = append(v.missing, event.KeyID(id))
+		case r.removed > cuts[0].Seq:
+			v.lapse = slotmonitor.VerifyRemoved
+		default:
+			v.lapse = slotmonitor.VerifyInDoubt
+		}
+	}
+	slices.Sort(v.missing)
+	return v
+}
+
+// mostLogged is how many ids the log names.
+const mostLogged = 20
+
+// save judges the rows of a pass, and records the result.
+func (r *Round) save(ctx context.Context, o *outbox) error {
+	began := o.record
+	v := judge(&o.rows, began.Earlier, began.Last)
+	// Once messages are removed, each further pass would read to the end of the stream in vain.
+	o.done = o.rows.within.UpTo == o.highest || v.lapse == slotmonitor.VerifyRemoved
+	outdated := false
+	err := r.Source.Records(r.NATS).ChangeVerified(ctx, o.name, func(stored source.Verified) source.Verified {
+		movedByAnother := stored.After != began.After || !stored.Last.At.Equal(began.Last.At)
+		outdated = movedByAnother || !stored.Forgotten.Equal(began.Forgotten)
+		if outdated {
+			return stored
+		}
+		o.record = o.advance(stored, v, source.MostIDs(r.NATS))
+		return o.record
+	})
+	if outdated { // the next round compares these rows again
+		o.done = true
+	} else if len(v.missing) > 0 {
+		r.Source.Log.Warn("new rows were not found in the stream", "table", o.name, "rows", len(v.missing), "ids", v.missing[:min(len(v.missing), mostLogged)],
+			"hint", "tidegate status shows what to do")
+	}
+	o.rows = rows{}
+	return err
+}
+
+// advance returns the record after a pass. mostIDs limits the list of missing rows.
+func (o *outbox) advance(record source.Verified, v verdict, mostIDs int) source.Verified {
+	if len(v.missing) > 0 {
+		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)
+	}
+	o.flawed = o.flawed || len(v.missing) > 0 || v.lapse != ""
+	o.lapse = cmp.Or(v.lapse, o.lapse)
+	o.found += o.rows.found
+	if o.flawed { // the evidence begins anew
+		record.Found = 0
+		record.Since = o.cut.At
+		record.Lapse = o.lapse
+	}
+	if !o.done {
+		record.After = o.rows.within.UpTo
+		record.ReadFrom = o.rows.mostlyBy
+		return record
+	}
+	record.After = o.highest
+	record.ReadFrom = o.cut.Seq
+	record.Earlier, record.Last = record.Last, o.cut
+	if o.found > 0 && !o.flawed {
+		record.Found += o.found
+		record.UpTo = o.cut.At
+		record.Lapse = ""
+	}
+	return record
+}

@@ -1,0 +1,190 @@
+// Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It knows no causes of a loss, uses
+// nothing that the path of a row remembers, and repairs nothing. It writes a source.Verified for each outbox, from which package unsent
+// reports missing rows.
+//
+// A round has these steps:
+//
+//  1. It takes a cut: each stream's last sequence, each outbox's highest order value, and the next transaction id, in that order.
+//  2. It waits until the transactions before the cut have ended, because they may have rows below that value.
+//  3. It reads the ids of the rows between the last cut and this one, and waits until the slot has confirmed their commits.
+//  4. It looks for them among the parked rows, and then in the stream.
+//  5. It judges the rows that are left, and saves the result.
+//
+// With many new rows, the last three steps are repeated in passes.
+package selfcheck
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Round is one comparison. Only the bridge that holds the slot may run it.
+type Round struct {
+	Source *source.Source
+	SQL    *pgx.Conn
+	NATS   *publish.Conn
+	// Waiting is called with a reason of slotmonitor.Verification while the round waits. If it returns an error, the round ends with that.
+	Waiting func(reason string) error
+	// Failed holds the errors of single outboxes after Run, by table. They do not stop the others.
+	Failed map[string]error
+
+	// mostRows limits the rows of a pass. 0 means missing.MostKeys.
+	mostRows int
+}
+
+// Begin lets verification begin at the present for each outbox that has no usable record. A start calls it, so that the first rows are
+// covered. cp is nil at a first start.
+func (r *Round) Begin(ctx context.Context, cp *publish.Checkpoint) {
+	r.cut(ctx, cp) // the first round tries again, and reports what fails
+}
+
+// Run compares the rows that were written since the last round.
+func (r *Round) Run(ctx context.Context) error {
+	cp, err := r.readCheckpoint(ctx)
+	if err != nil {
+		return err
+	}
+	outboxes := r.cut(ctx, cp)
+	if len(outboxes) == 0 {
+		return nil
+	}
+	newest := outboxes[len(outboxes)-1].cut
+	if err := r.awaitTransactions(ctx, newest.XID); err != nil {
+		return err
+	}
+	for len(outboxes) > 0 {
+		if err := r.pass(ctx, outboxes); err != nil {
+			return err
+		}
+		outboxes = slices.DeleteFunc(outboxes, func(o *outbox) bool { return o.done })
+	}
+	return nil
+}
+
+// pass compares as many rows of the outboxes as fit into memory.
+func (r *Round) pass(ctx context.Context, outboxes []*outbox) error {
+	share := max(1, cmp.Or(r.mostRows, missing.MostKeys)/len(outboxes))
+	byStream := map[*publish.Stream][]*outbox{}
+	for _, o := range outboxes {
+		if err := r.readRows(ctx, o, share); err != nil {
+			r.fail(o, err)
+		} else if len(o.rows.unmatched) > 0 {
+			byStream[o.stream] = append(byStream[o.stream], o)
+		}
+	}
+	if len(byStream) > 0 {
+		if err := r.awaitConfirmed(ctx); err != nil {
+			return err
+		}
+		// A parked row may be released at any moment. It is stored first, so this order finds it in one of the two places.
+		if err := r.excuse(ctx, outboxes); err != nil {
+			return err
+		}
+	}
+	for stream, sharing := range byStream {
+		if err := r.search(ctx, stream, sharing); err != nil {
+			for _, o := range sharing {
+				r.fail(o, err)
+			}
+		}
+	}
+	for _, o := range outboxes {
+		if o.done {
+			continue
+		}
+		if err := r.save(ctx, o); err != nil {
+			r.fail(o, err)
+		}
+	}
+	return nil
+}
+
+// fail takes an outbox out of the round.
+func (r *Round) fail(o *outbox, err error) {
+	r.Failed[o.name] = err
+	o.done = true
+}
+
+func (r *Round) readCheckpoint(ctx context.Context) (*publish.Checkpoint, error) {
+	cp, err := r.NATS.ReadCheckpoint(ctx, r.Source.Config.Source.Name)
+	if err == nil && cp == nil {
+		return nil, errors.New("read checkpoint: there is none")
+	}
+	return cp, err
+}
+
+// awaitTransactions returns when all transactions below an id have ended.
+func (r *Round) awaitTransactions(ctx context.Context, xid uint64) error {
+	return r.await(ctx, slotmonitor.VerifyTransaction, func(ctx context.Context) (bool, error) {
+		ended, err := outboxsql.OldRows(ctx, r.SQL)
+		return ended.XID >= xid, err
+	})
+}
+
+// awaitConfirmed returns when the bridge claims that every row that is visible now is stored or parked. So a round yields to a backlog.
+func (r *Round) awaitConfirmed(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	lsn, err := outboxsql.InsertLSN(bounded, r.SQL)
+	if err != nil {
+		return fmt.Errorf("read the end of the WAL: %w", err)
+	}
+	_ = outboxsql.FlushWAL(bounded, r.SQL, lsn) // without it, the wait only takes longer
+	return r.await(ctx, slotmonitor.VerifyBacklog, func(ctx context.Context) (confirmed bool, err error) {
+		const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
+		err = r.SQL.QueryRow(ctx, query, r.Source.Slot.Slot, lsn.String()).Scan(&confirmed)
+		if err != nil || !confirmed {
+			return false, err
+		}
+		cp, err := r.readCheckpoint(ctx)
+		if err != nil {
+			return false, err
+		}
+		// A new slot is confirmed from its beginning, before the rows that are older than it are published.
+		return cp.Phase == "" && cp.Confirmable >= lsn, nil
+	})
+}
+
+// await returns when a condition holds. It asks less and less often.
+func (r *Round) await(ctx context.Context, reason string, holds func(context.Context) (bool, error)) error {
+	for pause := 200 * time.Millisecond; ; pause = min(pause+pause/4, 5*time.Second) {
+		bounded, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+		yes, err := holds(bounded)
+		cancel()
+		if err != nil || yes {
+			return err
+		}
+		if err := r.Waiting(reason); err != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// read calls do in a transaction that hardly waits for locks, and that uses an index even if the statistics are old.
+func (r *Round) read(ctx context.Context, do func(context.Context, pgx.Tx) error) error {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	return outboxsql.Reading(ctx, r.SQL, func(tx pgx.Tx) error {
+		limits := outboxsql.SetLocal("statement_timeout = 20s", "lock_timeout = 1s", "jit = off", "enable_seqscan = off", "enable_bitmapscan = off")
+		if _, err := tx.Exec(ctx, limits); err != nil {
+			return err
+		}
+		return do(ctx, tx)
+	})
+}

@@ -1,0 +1,138 @@
+package selfcheck
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+)
+
+// rows holds the rows of an outbox that one pass compares.
+type rows struct {
+	within outboxsql.Range
+	// seenAt is a time of the server at which they were all committed.
+	seenAt time.Time
+	// tooMany is set if some did not fit into memory, because they have the same order value.
+	tooMany bool
+	// unmatched holds the transaction id of each row that is not found yet, by its encoded id. That is 0 if another record accounts for the row.
+	unmatched map[string]uint64
+	// excusedUpTo is a time up to which rows may lack a message for a known reason that names no ids.
+	excusedUpTo time.Time
+
+	// found counts the rows whose messages were read.
+	found int64
+	// mostlyBy is the stream sequence up to which nine in ten were found. The messages of the next rows are likely to come after it.
+	mostlyBy uint64
+	// removed is the highest stream sequence that the search has found without a message, or 0.
+	removed uint64
+}
+
+// idOf returns the encoded id in a key (event.AppendKey). The time in a key is ignored, because created_at can change.
+func idOf(key string) string {
+	id, _, _ := strings.Cut(key, "@")
+	return id
+}
+
+// readRows reads about the next most rows below the cut.
+func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
+	o.rows = rows{
+		within:    outboxsql.Range{Column: o.scope.Column, After: o.record.After, UpTo: o.highest},
+		unmatched: map[string]uint64{}, excusedUpTo: o.record.Forgotten, mostlyBy: o.record.ReadFrom,
+	}
+	if o.highest == "" || o.highest == o.record.After {
+		return nil
+	}
+	accounted, err := r.accountedFor(ctx, o)
+	if err != nil {
+		return err
+	}
+	t := o.table
+	query := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(), ", CASE WHEN ", accounted, " THEN 0 ELSE ", outboxsql.RowXID, " END",
+		t.From(), " WHERE ", t.InRange(o.rows.within), " ORDER BY 1 FETCH FIRST ", most, " ROWS WITH TIES")
+	var key []byte
+	read := 0
+	take := func(row decoder.Tuple) (err error) {
+		read++
+		if read == most {
+			o.rows.within.UpTo = string(row[0].Data)
+		}
+		switch id := row[1]; {
+		case id.Kind == decoder.ValueNull || !outboxsql.IsTrue(row[2]):
+		case len(o.rows.unmatched) >= most+missing.MostKeys:
+			o.rows.tooMany = true
+		default:
+			key = event.AppendKey(key[:0], id.Data, event.Undated)
+			o.rows.unmatched[string(key)], err = strconv.ParseUint(string(row[3].Data), 10, 64)
+		}
+		return err
+	}
+	return r.read(ctx, func(ctx context.Context, tx pgx.Tx) error {
+		if err := outboxsql.Rows(ctx, tx, query, nil, take); err != nil {
+			return err
+		}
+		return tx.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&o.rows.seenAt)
+	})
+}
+
+// accountedFor returns the condition for the rows that are reported as unsent already, or that an operator has left out with their partition.
+func (r *Round) accountedFor(ctx context.Context, o *outbox) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	counter := unsent.Counter{Source: r.Source, Timeout: source.AnswerTimeout / 2}
+	boundary, err := counter.Boundary(ctx, r.SQL, r.NATS, o.source, o.table)
+	if err != nil {
+		return "", err
+	}
+	boundary.Missing = outboxsql.MissingRows{} // a new row may have the id of a listed one
+	terms := []string{rowstate.Of(o.table, rowstate.Records{Boundary: boundary}).Only(rowstate.NotSent).Any()}
+	attached, err := o.table.Attachments(ctx, r.SQL)
+	for _, a := range attached {
+		if a.Released {
+			terms = append(terms, fmt.Sprint("t.tableoid = ", a.OID))
+		}
+	}
+	return outboxsql.Or(terms...), err
+}
+
+// excuse drops the rows that are parked or discarded, and notes the reasons for a missing message that name no ids.
+func (r *Round) excuse(ctx context.Context, outboxes []*outbox) error {
+	parked, err := parking.List(ctx, r.NATS, r.Source.Config.Source.Name)
+	if err != nil {
+		return err
+	}
+	dismissed, err := r.Source.Records(r.NATS).DismissedAt(ctx)
+	if err != nil {
+		return err
+	}
+	for _, o := range outboxes {
+		o.rows.excuseUpTo(dismissed)
+		for _, row := range parked {
+			switch {
+			case row.Table != o.name || row.State == parking.Released:
+			case row.Key == "":
+				o.rows.excuseUpTo(row.Content.CommittedAt)
+			default:
+				delete(o.rows.unmatched, idOf(row.Key))
+			}
+		}
+	}
+	return nil
+}
+
+func (r *rows) excuseUpTo(at time.Time) {
+	if at.After(r.excusedUpTo) {
+		r.excusedUpTo = at
+	}
+}

@@ -1,0 +1,78 @@
+package slotmonitor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Verification is what continuous verification has shown about an outbox.
+type Verification struct {
+	Table string `json:"table"`
+	// Rows counts the rows that were found in the stream since Since. UpTo is the time up to which they were written.
+	Rows  int64     `json:"rows"`
+	Since time.Time `json:"since,omitzero"`
+	UpTo  time.Time `json:"up_to,omitzero"`
+	// Reason is set if rows are not verified, and Why explains it.
+	Reason string `json:"reason,omitempty"`
+	Why    string `json:"why,omitempty"`
+}
+
+// The reasons why rows are not verified. They are values in JSON, and labels of a metric.
+const (
+	VerifyOff         = "off"
+	VerifyNotBegun    = "not_begun"
+	VerifyRowsDeleted = "rows_deleted"
+	VerifyConsumed    = "consumed"
+	VerifyNoTable     = "no_table"
+	VerifyNoSelect    = "no_select"
+	VerifyNoColumn    = "no_column"
+	VerifyNoIndex     = "no_index"
+	VerifyRemoved     = "removed"
+	VerifyInDoubt     = "in_doubt"
+	VerifyMissing     = "missing"
+	VerifyTransaction = "transaction"
+	VerifyBacklog     = "backlog"
+	VerifyFailed      = "failed"
+)
+
+var whyUnverified = map[string]string{
+	VerifyOff:         "not verified, because slot.verify_interval is 0",
+	VerifyNotBegun:    "not verified yet",
+	VerifyRowsDeleted: "cannot be verified, because the application deletes its rows at once",
+	VerifyConsumed:    "cannot be verified, because its stream removes consumed messages",
+	VerifyNoTable:     "cannot be verified, because the table is missing or does not fit the configuration",
+	VerifyNoSelect:    "cannot be verified, because the bridge's role lacks SELECT on it, or row security hides rows",
+	VerifyNoColumn:    "cannot be verified, because it has neither an order column nor created_at",
+	VerifyNoIndex:     "cannot be verified, because it is large, and no index begins with its order column or created_at",
+	VerifyRemoved:     "some new rows could not be verified, because the stream had already removed messages",
+	VerifyInDoubt:     "some new rows could not be verified; tidegate verify compares them",
+	VerifyMissing:     "some rows were not found in the stream",
+	VerifyTransaction: "verification waits for a long transaction to end",
+	VerifyBacklog:     "verification waits until the bridge has caught up",
+	VerifyFailed:      "the last attempt to verify has failed",
+}
+
+// Because returns v with a reason, which may be empty.
+func (v Verification) Because(reason string) Verification {
+	v.Reason = reason
+	v.Why = whyUnverified[reason]
+	return v
+}
+
+// String returns the evidence and the reason, without the table's name.
+func (v Verification) String() string {
+	var parts []string
+	switch upTo := v.UpTo.UTC().Format(time.RFC3339); {
+	case v.Rows == 1:
+		parts = append(parts, "1 new row was found in the stream, up to "+upTo)
+	case v.Rows > 1:
+		parts = append(parts, fmt.Sprintf("%d new rows were found in the stream, up to %s", v.Rows, upTo))
+	case v.Why == "":
+		return "no new row was compared since " + v.Since.UTC().Format(time.RFC3339)
+	}
+	if v.Why != "" {
+		parts = append(parts, v.Why)
+	}
+	return strings.Join(parts, "; ")
+}

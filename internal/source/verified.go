@@ -1,0 +1,88 @@
+package source
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+)
+
+// Verified records how far package selfcheck has compared an outbox with its stream, and what it has found. It is stored as JSON. Its times
+// are those of PostgreSQL.
+type Verified struct {
+	Scope VerifiedScope `json:"scope,omitzero"`
+	// Only is the filter with which rows were compared. The record says nothing about other rows.
+	Only map[string][]string `json:"only,omitempty"`
+
+	// After is the value of Scope.Column above which rows are yet to be compared. It is empty if all are.
+	After string `json:"after,omitempty"`
+	// ReadFrom is the stream sequence after which their messages are looked for first.
+	ReadFrom uint64 `json:"read_from,omitempty"`
+	// Last and Earlier are the cuts of the last two complete rounds.
+	Last    Cut `json:"last,omitzero"`
+	Earlier Cut `json:"earlier,omitzero"`
+
+	// Found counts the rows that were found since Since. No row that was compared since then was missing or in doubt.
+	Found int64     `json:"found,omitempty"`
+	Since time.Time `json:"since,omitzero"`
+	// UpTo is the time of the last cut that had new rows, all of which were found.
+	UpTo time.Time `json:"up_to,omitzero"`
+	// Lapse is the reason why the newest rows were not verified, and Obstacle why none can be. See slotmonitor.Verification.
+	Lapse    string `json:"lapse,omitempty"`
+	Obstacle string `json:"obstacle,omitempty"`
+
+	Missing outboxsql.MissingRows `json:"missing,omitzero"`
+	// Forgotten is when the youngest row was committed that an operator has discarded and forgotten.
+	Forgotten time.Time `json:"forgotten,omitzero"`
+}
+
+// VerifiedScope holds what the positions in a record refer to. When it changes, verification begins anew.
+type VerifiedScope struct {
+	Keys   outboxsql.KeyForm `json:"keys"`
+	Column string            `json:"column"`
+	Type   uint32            `json:"type"`
+	Stream string            `json:"stream"`
+	// Accepted names the history of both servers: it is when a restore or a loss was last accepted, in Unix microseconds.
+	Accepted int64 `json:"accepted"`
+}
+
+// Cut is a moment in a stream and in the database. A row of the transaction XID, or of a later one, is stored after the stream sequence Seq.
+type Cut struct {
+	Seq uint64    `json:"seq"`
+	XID uint64    `json:"xid"`
+	At  time.Time `json:"at"`
+}
+
+// ReadVerified returns the record of a table. It is zero if there is none.
+func (r Records) ReadVerified(ctx context.Context, table string) (Verified, error) {
+	v, _, err := readRecord[Verified](ctx, r.conn, parking.VerifiedKey(r.source.Config.Source.Name, table))
+	return v, err
+}
+
+// ChangeVerified is ChangeBoundary for that record.
+func (r Records) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
+	return changeRecord(ctx, r.conn, parking.VerifiedKey(r.source.Config.Source.Name, table), change)
+}
+
+// DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
+func (r Records) DropMissing(ctx context.Context, o *Outbox, rows outboxsql.MissingRows) error {
+	if rows.IsZero() {
+		return nil
+	}
+	return r.ChangeVerified(ctx, o.Table.Name, func(v Verified) Verified {
+		v.Missing = v.Missing.Without(rows)
+		return v
+	})
+}
+
+// RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
+func (r Records) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
+	return r.ChangeVerified(ctx, table, func(v Verified) Verified {
+		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
+		if mayBeAhead && committed.After(v.Forgotten) {
+			v.Forgotten = committed
+		}
+		return v
+	})
+}
