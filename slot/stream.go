@@ -124,6 +124,9 @@ func (s *Stream) change(h Handler, body []byte) error {
 	if err != nil {
 		return err
 	}
+	if isStreamAbort(data) {
+		return nil
+	}
 	if err := s.decode(data); err != nil {
 		return fmt.Errorf("decode message at %s: %w", walStart, err)
 	}
@@ -140,6 +143,10 @@ func (s *Stream) change(h Handler, body []byte) error {
 	s.fresh = true
 	return h.Handle(&s.msg, walStart)
 }
+
+// isStreamAbort reports whether a message is Stream Abort, with its two transaction ids. PostgreSQL 18 sends it even with protocol 1, for a
+// large transaction that was rolled back. It has sent no row of that transaction, so there is nothing to undo.
+func isStreamAbort(data []byte) bool { return len(data) == 9 && data[0] == 'A' }
 
 func (s *Stream) keepalive(h Handler, body []byte) error {
 	walEnd, reply, err := wire.Keepalive(body)

@@ -25,6 +25,22 @@ func TestOnlyCommittedRowsArrive(t *testing.T) {
 	r.stop(t)
 }
 
+// PostgreSQL 18 sends Stream Abort for such a transaction, although the session has not asked for streaming.
+func TestLargeRollbackWithASavepointIsPassedOver(t *testing.T) {
+	c := newSlot(t, testkit.SharedPostgres(t))
+	database := testkit.Value[string](t, c.URL, "SELECT quote_ident(current_database())")
+	testkit.Exec(t, c.URL, "CREATE TABLE other (n int); ALTER DATABASE "+database+" SET logical_decoding_work_mem = '64kB'")
+	insert(t, c, "before")
+	testkit.Exec(t, c.URL, `BEGIN; INSERT INTO other SELECT generate_series(1, 300);
+		SAVEPOINT s; INSERT INTO other SELECT generate_series(1, 100); INSERT INTO outbox (payload) VALUES ('never'); RELEASE s;
+		INSERT INTO other SELECT generate_series(1, 3000); ROLLBACK`)
+	insert(t, c, "after")
+	rec := &recorder{}
+	r := startSession(t, c, rec)
+	wantRows(t, awaitRows(t, rec, 2), "before", "after")
+	r.stop(t)
+}
+
 func TestRowsWrittenBeforeTheSessionArrive(t *testing.T) {
 	c := newSlot(t, testkit.SharedPostgres(t))
 	insert(t, c, "one", "two")
