@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
@@ -34,6 +35,9 @@ type catalogRow struct {
 	oid  uint32
 	xmin string
 }
+
+// remote stands for the persistence of a foreign partition, and of a table that Citus distributes.
+const remote = "remote"
 
 type catalogTable struct {
 	oid         uint32
@@ -97,6 +101,8 @@ func (c *Catalog) Compare(now *Catalog) error {
 		switch {
 		case is == nil || is.oid != was.oid:
 			return drift(name, "it was replaced: dropped or renamed, then recreated")
+		case is.persistence != was.persistence && strings.Contains(was.persistence+is.persistence, remote):
+			return drift(name, "it had a foreign partition, or Citus distributed it")
 		case is.persistence != was.persistence:
 			return drift(name, "it, or a partition of it, is unlogged, or was for a time")
 		case is.children != "" && is.children != was.children:
@@ -164,10 +170,11 @@ func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 
 // catalogSQL returns the query for the server's version. Publications can include schemas from PostgreSQL 15 on.
 func catalogSQL(conn *pgx.Conn) string {
+	sharded := pgcatalog.Sharded("wanted.oid")
 	if major := majorVersion(conn.PgConn()); major > 0 && major < 15 {
-		return fmt.Sprintf(catalogQuery, "")
+		return fmt.Sprintf(catalogQuery, sharded, "")
 	}
-	return fmt.Sprintf(catalogQuery, catalogSchemas)
+	return fmt.Sprintf(catalogQuery, sharded, catalogSchemas)
 }
 
 // catalogQuery selects the rows with their versions. If a transaction has replaced, deleted or locked a row, or tried to,
@@ -197,7 +204,10 @@ WITH RECURSIVE pub AS (
 	SELECT 'children', name, oid, '0', '0', coalesce((SELECT string_agg(inhrelid::text, ' ' ORDER BY inhrelid) FROM pg_inherits WHERE inhparent = wanted.oid), '0')
 	  FROM wanted WHERE inherited
 	UNION ALL
-	SELECT 'part', p.name, c.oid, '0', '0', c.relpersistence::text FROM parts p JOIN pg_class c USING (oid) WHERE c.relpersistence <> 'p'
+	SELECT 'part', p.name, c.oid, '0', '0', CASE c.relkind WHEN 'f' THEN '` + remote + `' ELSE c.relpersistence::text END
+	  FROM parts p JOIN pg_class c USING (oid) WHERE c.relpersistence <> 'p' OR c.relkind = 'f'
+	UNION ALL
+	SELECT 'part', name, oid, '0', '0', '` + remote + `' FROM wanted WHERE %s
 	UNION ALL
 	SELECT 'cover', r.name, pr.oid, pr.xmin, pr.xmax, ''
 	  FROM roots r JOIN pg_publication_rel pr ON pr.prrelid = r.oid JOIN pub ON pub.oid = pr.prpubid %s

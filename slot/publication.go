@@ -38,6 +38,9 @@ func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []stri
 		if err == nil && publish == inserts {
 			err = checkChildren(ctx, conn, table)
 		}
+		if err == nil && publish == inserts {
+			err = checkRemote(ctx, conn, table)
+		}
 		if err != nil {
 			return false, named("check table "+table, classify(err, c))
 		}

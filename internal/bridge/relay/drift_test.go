@@ -168,6 +168,25 @@ func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
 	}
 }
 
+// The drift is remembered, although the catalog keeps no trace of it.
+func TestRowsOnAnotherServerStopTheBridge(t *testing.T) {
+	t.Parallel()
+	for seen, tc := range map[string]struct{ do, undo string }{
+		"outbox_far is a foreign table": {testkit.ForeignServer + "CREATE FOREIGN TABLE outbox_far PARTITION OF outbox DEFAULT SERVER far", "DROP FOREIGN TABLE outbox_far"},
+		"Citus keeps its rows":          {testkit.CitusCatalog + "INSERT INTO pg_dist_partition VALUES ('outbox')", "DELETE FROM pg_dist_partition"},
+	} {
+		t.Run(seen, func(t *testing.T) {
+			t.Parallel()
+			d := newDriftEnv(t, partitionedTable)
+			before := d.execInTx(t, tc.do)
+			_ = d.wantDrift(t, before, seen)
+			testkit.Exec(t, d.url, tc.undo)
+			d.Bridge = inprocess.Start(t, d.cfg)
+			d.repairAndContinue(t, d.wantDrift(t, before, "it had a foreign partition, or Citus distributed it"))
+		})
+	}
+}
+
 // From PostgreSQL 13 to 17, a slot cannot get past a row that was written while the publication did not exist.
 func TestStuckSlotErrorExplainsHowToReplaceTheSlot(t *testing.T) {
 	t.Parallel()

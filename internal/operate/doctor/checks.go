@@ -170,8 +170,8 @@ func tableChecks() []check {
 	sql, server, writable := connected(), inspected(), primary()
 	return []check{
 		{
-			"table", "whether each outbox is a table whose rows reach the WAL under its name", "rows of an unlogged table, or of one that inherits from the outbox, are never published",
-			"`ALTER TABLE … SET LOGGED`, or `source.kind: poll`",
+			"table", "whether each outbox is a table whose rows reach the WAL under its name", "rows of an unlogged, foreign or distributed table, or of one that inherits from the outbox, are never published",
+			"`ALTER TABLE … SET LOGGED`, or what the finding says",
 			[]need{withSlot(), sql, server},
 			checkTables,
 		},

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -177,7 +178,13 @@ func (m *Maintainer) open(ctx context.Context, o *source.Outbox) (*outbox, error
 	}
 	t := &outbox{name: sql.Quoted(), sql: sql, source: o}
 	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}, KeptRows: []KeptRows{}}
+	var sharded bool
+	if err := m.read.QueryRow(ctx, "SELECT "+pgcatalog.Sharded("$1::text::regclass::oid"), t.name).Scan(&sharded); err != nil {
+		return nil, fmt.Errorf("check whether Citus distributes %s: %w", t.Table, err)
+	}
 	switch {
+	case sharded && !m.Source.Polls():
+		t.Kept = pgcatalog.ShardedSeen
 	case m.Source.Config.Retention.Keep == 0:
 		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"
 	case o.Config.Rows == "deleted":

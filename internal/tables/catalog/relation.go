@@ -28,6 +28,8 @@ type Relation struct {
 	NotFull   string      // see pgcatalog.NotFull
 	// PrefersKey is set from PostgreSQL 18 on, where a virtual generated column makes UPDATE fail under REPLICA IDENTITY FULL.
 	PrefersKey bool
+	// Sharded is the result of pgcatalog.Sharded.
+	Sharded bool
 }
 
 // Attribute is a column of a Relation.
@@ -89,11 +91,12 @@ func ReadRelation(ctx context.Context, q outboxsql.Querier, name string) (*Relat
 			WHERE p.oid <> c.oid AND p.oid IN (SELECT pg_partition_ancestors(c.oid))),
 		array(SELECT format('%s.%I', p.relnamespace::regnamespace, p.relname) FROM pg_inherits JOIN pg_class p ON p.oid = inhrelid
 			WHERE inhparent = c.oid AND NOT p.relispartition),
-		current_setting('server_version_num')::int >= 180000
+		current_setting('server_version_num')::int >= 180000, ` + pgcatalog.Sharded("c.oid") + `
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
 	schema, table, _ := strings.Cut(name, ".")
 	r := &Relation{Name: name}
-	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children, &r.PrefersKey)
+	err := q.QueryRow(ctx, query, schema, table).Scan(&r.OID, &r.Role, &r.Hidden, &r.NotFull, &r.Columns, &r.Keys, &r.Parts, &r.Ancestors, &r.Children,
+		&r.PrefersKey, &r.Sharded)
 	if errors.Is(err, pgx.ErrNoRows) {
 		err = outboxsql.ErrMissing
 	}

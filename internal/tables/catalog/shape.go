@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -124,6 +125,9 @@ func alter(action string, tables ...string) string {
 }
 
 func (r *Relation) checkKind() error {
+	if r.Sharded {
+		return r.refuse(pgcatalog.ShardedSeen, pgcatalog.ShardedFix)
+	}
 	if len(r.Children) > 0 {
 		return r.refuse(r.Children[0]+" inherits from it, and no key is unique across both",
 			"list the tables that inherit from it in tables instead; its own rows cannot be published")

@@ -57,6 +57,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 		{seen: "does not exist", advice: true},
 		{sql: "CREATE VIEW @ AS SELECT 1 AS id", seen: "is a view", advice: true},
 		{sql: "CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w; CREATE FOREIGN TABLE @ () SERVER s", seen: "foreign table", advice: true},
+		{sql: plain + testkit.CitusCatalog + "INSERT INTO pg_dist_partition VALUES ($$@$$)", seen: "Citus", advice: true},
 		{sql: plain + "ALTER TABLE @ DROP name", seen: "no column name", advice: true},
 		{sql: layer + "ALTER TABLE @ ADD g geography", seen: "several geometry columns", advice: true},
 		{sql: layer, geometry: "name", seen: "no geometry or geography column name", advice: true},

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -20,9 +21,9 @@ type Versions struct {
 }
 
 // An update gives a catalog row a new xmin. Sums and counts are far cheaper than lists.
-const versionsSQL = `
+var versionsSQL = `
 WITH RECURSIVE wanted AS (
-	SELECT w.n, c.oid, concat_ws(' ', s.xmin, row_security_active(c.oid)) AS own
+	SELECT w.n, c.oid, concat_ws(' ', s.xmin, row_security_active(c.oid), ` + pgcatalog.Sharded("c.oid") + `) AS own
 	  FROM unnest($1::name[], $2::name[]) WITH ORDINALITY w(schema, name, n), pg_namespace s,
 	       LATERAL (SELECT oid FROM pg_class WHERE relname = w.name AND relnamespace = s.oid OFFSET 0) c
 	 WHERE s.nspname = w.schema
