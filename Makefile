@@ -167,7 +167,8 @@ test-release: setup ## install, upgrade and remove the Debian package of dist/ o
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
 RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer bin/released/8e3129e8/tidegate bin/released/8e3129e8/consumer \
-	bin/released/70b98081/tidegate bin/released/70b98081/consumer bin/released/2b9f8d18/tidegate bin/released/2b9f8d18/consumer
+	bin/released/70b98081/tidegate bin/released/70b98081/consumer bin/released/2b9f8d18/tidegate bin/released/2b9f8d18/consumer \
+	bin/released/5b5eae35/tidegate bin/released/5b5eae35/consumer
 
 test-upgrade: setup $(RELEASED) ## upgrade from every release and go back to those of format 3 under load, and count lost events (needs the git history)
 	go test -count=1 -vet=off -parallel 3 -timeout 15m -v -tags upgrade $(FLAGS) ./test/upgrade
@@ -191,11 +192,12 @@ recoveries: programs ## cause every pair of incidents beside supervised bridges,
 	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel $(or $(AT_ONCE),10) -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
 
-retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
+retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate bin/released/5b5eae35/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
 	$(RETENTION)
 	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/70b98081/tidegate $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/2b9f8d18/tidegate $(RETENTION)
+	UPGRADE_FROM=$(CURDIR)/bin/released/5b5eae35/tidegate $(RETENTION)
 
 RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 -skip TestRoutine $(FLAGS) ./test/retention
 

@@ -26,7 +26,7 @@ func plainScript(t *testing.T) string {
 func TestUpRepairsAnyHistory(t *testing.T) {
 	want := describe(t, newCaptureTest(t).conn)
 	steps := []string{
-		released(t, "format2"), released(t, "format3"), script(t), plainScript(t),
+		released(t, "format2"), released(t, "format3"), released(t, "release050"), script(t), plainScript(t),
 		released(t, "release040") + "DELETE FROM tidegate.schema_version WHERE version_id > 7", // 0.4.0 itself locks 0.3.0 out
 		"DROP TABLE IF EXISTS outbox", "DROP TABLE IF EXISTS feature_outbox", "DROP SCHEMA IF EXISTS tidegate CASCADE",
 		"DROP FUNCTION IF EXISTS tidegate.emit", "DROP FUNCTION IF EXISTS tidegate.place", "DROP FUNCTION IF EXISTS tidegate.previous_place",

@@ -174,7 +174,7 @@ func TestUpgradeBehindALongTransactionLetsTheApplicationWrite(t *testing.T) {
 }
 
 func TestReleasedTablesAndTriggersKeepWorking(t *testing.T) {
-	for _, format := range []string{"format2", "format3", "release040"} {
+	for _, format := range []string{"format2", "format3", "release040", "release050"} {
 		t.Run(format, func(t *testing.T) { checkTablesAndTriggers(t, format) })
 	}
 }
@@ -183,7 +183,8 @@ func checkTablesAndTriggers(t *testing.T, format string) {
 	c := databaseAfter(t, released(t, format))
 	fresh := newCaptureTest(t)
 	const table = "CREATE TABLE orders (id int PRIMARY KEY, total int, version int)"
-	c.exec(table, released(t, format+"_capture"), "INSERT INTO orders VALUES (1, 10, 1)")
+	triggers := strings.Replace(format, "release050", "release040", 1) // both write the same
+	c.exec(table, released(t, triggers+"_capture"), "INSERT INTO orders VALUES (1, 10, 1)")
 	up(t, c.url, migrations.Options{})
 	c.exec("UPDATE orders SET total = 20, version = 2",
 		"ALTER TABLE outbox RENAME TO away", "UPDATE orders SET total = 30, version = 3", "ALTER TABLE away RENAME TO outbox")

@@ -67,8 +67,14 @@ var release040 = release{
 	subjects: []string{partitioned},
 }
 
+// release050 adds the records of ids: see release050_test.go.
+var release050 = release{
+	commit: "5b5eae35", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040}
+var ofFormat3 = []release{format3, release030, release040, release050}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {

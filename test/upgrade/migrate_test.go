@@ -15,18 +15,19 @@ func TestReleasesTakeTurnsInMigrating(t *testing.T) {
 	for _, from := range append([]release{format2}, ofFormat3...) {
 		t.Run(from.commit, func(t *testing.T) {
 			s := install(t, from, "poll")
+			samePlace := from.commit == release050.commit // it has today's tidegate.place
 			for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
 				s.migrate(p, "up")
 				s.migrate(p, "status")
 				code, out := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "capture", "public.features", "--url", s.url}})
-				warns := p == s.today && from.commit != release040.commit
+				warns := p == s.today && from.commit != release040.commit && !samePlace
 				if code != 0 || strings.Contains(out, "0.3.0") != warns {
 					t.Fatalf("%s: exit code %d:\n%s", p.Path(), code, out)
 				}
 				_, script := p.Run(t, timeout, testkit.Call{Args: []string{"migrate", "sql"}})
 				s.exec(script)
 				_, out = s.today.Run(t, timeout, testkit.Call{Args: []string{"doctor"}, Config: s.config})
-				if strings.Contains(out, "tidegate.place is of") != (p == s.old) {
+				if strings.Contains(out, "tidegate.place is of") != (p == s.old && !samePlace) {
 					t.Errorf("doctor after %s:\n%s", p.Path(), out)
 				}
 			}

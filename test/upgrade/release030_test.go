@@ -55,7 +55,7 @@ func (s *system) setField(r record, name string, value any) {
 	must(s, err)
 	text, err := json.Marshal(fields)
 	must(s, err)
-	_, err = s.js.Publish(s.Context(), "$KV."+r.bucket+"."+r.key, text)
+	_, err = s.js.Publish(s.Context(), s.entry(r).Subject, text)
 	must(s, err)
 }
 
