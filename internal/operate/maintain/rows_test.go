@@ -103,3 +103,13 @@ func TestOnlyPublishedOldRowsAreDeleted(t *testing.T) {
 		t.Errorf("without NATS: %v, %d rows left of 11", err, rowCount(t, s))
 	}
 }
+
+func TestRowsOfADistributedOutboxAreKept(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, env.Options{})
+	testkit.Exec(t, s.URL, insertOld, 3)
+	testkit.Exec(t, s.URL, testkit.CitusCatalog+"INSERT INTO pg_dist_partition VALUES ('outbox')")
+	if r := run(t, maintainer(t, s)); r.Deleted != 0 || !strings.Contains(r.Kept, "Citus") {
+		t.Errorf("deleted %d rows: %q", r.Deleted, r.Kept)
+	}
+}
