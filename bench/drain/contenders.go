@@ -21,6 +21,9 @@ type pass struct {
 	round   int
 	slot    string
 	peak    int64 // bytes of memory, of the last drainChanges
+	// bridgeCPU is the CPU time of the bridge of whileStreaming, and writersCPU that of the sessions of commitAndReceive, in seconds.
+	bridgeCPU  float64
+	writersCPU [committers]float64
 }
 
 // figures are the measurements of one pass. CPU and memory are 0 if the system does not report them.

@@ -29,6 +29,8 @@ type delays struct {
 	rate     int
 	bridge   string
 	p50, p99 []float64 // ms
+	// cpu is what the bridge, its PostgreSQL sessions and nats-server use for an event, in µs.
+	cpu []float64
 }
 
 // measureLatency lets each bridge publish single rows that are committed at fixed rates. It measures the time from when the commit
@@ -59,6 +61,8 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 			r := o.bridges()[i%(1+len(o.rivals))]
 			p := &pass{environment: e, backlog: b, options: o, round: round + 1, slot: fmt.Sprintf("latency_%d_%d", round, i)}
 			var took []time.Duration
+			nats := e.followNATS()
+			sessionsBefore := endedChildrenSeconds(e.postgres.PID())
 			err := p.whileStreaming(ctx, r, func() (err error) {
 				took, err = p.commitAndReceive(ctx, d.rate)
 				return err
@@ -66,6 +70,12 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 			if err != nil {
 				return fmt.Errorf("%s at %d commits a second: %w", r.name, d.rate, err)
 			}
+			nats.look()
+			cpu := p.bridgeCPU + nats.cpu + endedChildrenSeconds(e.postgres.PID()) - sessionsBefore
+			for _, writer := range p.writersCPU {
+				cpu -= writer
+			}
+			d.cpu = append(d.cpu, cpu*1e6/float64(during(warmUp+o.duration, d.rate)))
 			slices.Sort(took)
 			d.p50 = append(d.p50, took[len(took)/2].Seconds()*1000)
 			d.p99 = append(d.p99, took[len(took)*99/100].Seconds()*1000)
@@ -73,9 +83,9 @@ func measureLatency(ctx context.Context, o *options, say func(string, ...any), o
 		}
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "commits/s\tbridge\tp50 ms (min to max)\tp99 ms (min to max)\t")
+	fmt.Fprintln(w, "commits/s\tbridge\tp50 ms (min to max)\tp99 ms (min to max)\tCPU µs/event\t")
 	for _, d := range results {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t\n", d.rate, d.bridge, ranged(2, d.p50), ranged(2, d.p99))
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t\n", d.rate, d.bridge, ranged(2, d.p50), ranged(2, d.p99), ranged(0, d.cpu))
 	}
 	return w.Flush()
 }
@@ -103,6 +113,7 @@ func (p *pass) whileStreaming(ctx context.Context, r rival, do func() error) err
 	if err := do(); err != nil {
 		return err
 	}
+	p.bridgeCPU = cpuSeconds(proc.pid())
 	if err := proc.stop(); err != nil {
 		return err
 	}
@@ -154,6 +165,7 @@ func (p *pass) commitAndReceive(ctx context.Context, rate int) ([]time.Duration,
 				}
 				committed[n] = time.Now()
 			}
+			p.writersCPU[first] = cpuSeconds(int(conn.PgConn().PID()))
 			return nil
 		})
 	}

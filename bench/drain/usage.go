@@ -12,14 +12,19 @@ import (
 const clockTicks = 100
 
 // cpuSeconds returns the CPU time that a process has used so far, or 0 if there is no /proc or the process has ended.
-func cpuSeconds(pid int) float64 {
+func cpuSeconds(pid int) float64 { return statSeconds(pid, 11, 12) }
+
+// endedChildrenSeconds is cpuSeconds for the children of a process that have ended.
+func endedChildrenSeconds(pid int) float64 { return statSeconds(pid, 13, 14) }
+
+// statSeconds adds two fields of /proc/PID/stat, which are counted from the one after the name.
+func statSeconds(pid, user, system int) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
 	_, rest, _ := strings.Cut(string(text), ") ") // the process name before it may contain spaces
 	fields := strings.Fields(rest)
-	const user, system = 11, 12
 	if len(fields) <= system {
 		return 0
 	}
