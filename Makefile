@@ -73,6 +73,7 @@ SLOW := \
 	./internal/bridge/wal/parker \
 	./internal/operate/accept \
 	./internal/bridge/unsent \
+	./internal/bridge/selfcheck \
 	./internal/operate/maintain \
 	./internal/operate/console \
 	./internal/bridge/wal/format1 \
