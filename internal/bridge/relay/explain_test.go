@@ -93,6 +93,29 @@ func TestExplainFindsARowInEveryState(t *testing.T) {
 	wantState(t, e.Config, rowID(t, e, "5"), explain.StateWaiting, "no bridge is running")
 }
 
+func TestExplainSearchesOnlyTheEndOfTheStreamForAParkedRow(t *testing.T) {
+	t.Parallel()
+	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
+	e.StartStreaming(t)
+	e.Insert("a", 1, 10)
+	e.Insert("a", 2, 2000)
+	e.Insert("a", 3, 10)
+	e.WantStates("parked 2, waiting 3")
+	e.WantEvents("a", "1")
+	for range 600 {
+		if _, err := e.JS.Publish(t.Context(), "outbox.other", nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantState(t, e.Config, rowID(t, e, "1"), explain.StatePublished, "sequence 1")
+	for n, state := range map[string]string{"2": "parked", "3": explain.StateWaiting} {
+		x := wantState(t, e.Config, rowID(t, e, n), state, "")
+		if got := strings.Join(x.Notes, "; "); got != "stream OUTBOX was searched only from sequence 102 on" {
+			t.Errorf("row %s has the notes %q", n, got)
+		}
+	}
+}
+
 // wantStored compares the explained message with the stored one, except for headers that only the replication stream provides.
 func wantStored(t *testing.T, e *inprocess.Parking, x *explain.Explanation) {
 	t.Helper()

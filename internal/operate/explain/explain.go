@@ -77,6 +77,8 @@ type explaining struct {
 	dueAt    string          // the time for which it waits, or ""
 	as       missing.PublishedAs
 	seen     map[string]uint64 // by subject: the last stream sequence that was searched without finding the row
+	// blocked is set if the parked rows show why the row is not published.
+	blocked bool
 }
 
 // Row looks for a row in its table, in its stream, and among the parked rows. ref is the outbox id, or "schema.table:id" if

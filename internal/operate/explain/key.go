@@ -34,13 +34,14 @@ func (x *explaining) explainKey(ctx context.Context) error {
 	if err := x.readKey(ctx, ledger.Tables[out.Table].Signature.Geometry); err != nil {
 		return err
 	}
+	if err := x.findObstacles(ctx); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	x.blocked = out.Parked != nil
 	newest, err := x.findChanges(ctx)
 	if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
 		out.Notes = append(out.Notes, "there is no stream "+out.Stream)
 	} else if err != nil {
-		return errorpolicy.FromNATS(err)
-	}
-	if err := x.findObstacles(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	if s := ledger.Status(out.Table); s.State != changes.Streaming {
@@ -105,7 +106,7 @@ func (x *explaining) findChanges(ctx context.Context) (newest *publish.Message, 
 		return nil, err
 	}
 	exists := false
-	for m, err := range stream.Read(ctx, max(state.First, 1)-1, state.Last) {
+	for m, err := range stream.Read(ctx, x.searchAfter(state), state.Last) {
 		if err != nil {
 			return nil, err
 		}

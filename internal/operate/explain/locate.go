@@ -77,13 +77,13 @@ const (
 	confirmPatience = 3 * time.Second // a little longer than a checkpoint and a status update take
 )
 
-// find looks for the row in the stream and among the parked rows.
+// find looks for the row among the parked rows, and then in the stream.
 func (x *explaining) find(ctx context.Context) (known bool, err error) {
 	x.out.Notes = nil
-	if err := x.findCopies(ctx); err != nil {
+	if err := x.findParked(ctx); err != nil {
 		return false, err
 	}
-	if err := x.findParked(ctx); err != nil {
+	if err := x.findCopies(ctx); err != nil {
 		return false, err
 	}
 	switch {
@@ -110,7 +110,7 @@ func (x *explaining) find(ctx context.Context) (known bool, err error) {
 // or the server may map subjects. Repeated searches only read what was stored since the last one.
 func (x *explaining) findCopies(ctx context.Context) error {
 	subjects := []string{">"}
-	if x.out.Message != nil {
+	if x.out.Message != nil && !x.blocked {
 		subjects = append([]string{x.out.Message.Subject}, subjects...)
 	}
 	for _, subject := range subjects {
@@ -142,7 +142,7 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 	if after > x.state.Last { // the stream was deleted and created again
 		after = 0
 	}
-	for m, err := range stream.Read(ctx, max(x.state.First, 1, after+1)-1, x.state.Last) {
+	for m, err := range stream.Read(ctx, max(after, x.searchAfter(x.state)), x.state.Last) {
 		if err != nil {
 			return err
 		}
@@ -151,6 +151,28 @@ func (x *explaining) search(ctx context.Context, subject string) error {
 		}
 	}
 	return nil
+}
+
+// blockedSearch is how many of a stream's last messages are searched for a blocked row, which may just have been released.
+const blockedSearch = 500
+
+// searchAfter returns the stream sequence after which a search begins. It adds a note if that leaves messages out.
+func (x *explaining) searchAfter(state publish.State) uint64 {
+	if !x.blocked || state.Messages <= blockedSearch {
+		return max(state.First, 1) - 1
+	}
+	after := state.Last - blockedSearch
+	x.out.Notes = append(x.out.Notes, fmt.Sprintf("stream %s was searched only from sequence %d on", x.out.Stream, after+1))
+	return after
+}
+
+// isUnpublished reports whether r, which may be nil, waits to be published for the first time.
+func isUnpublished(r *parking.Row) bool { return r != nil && r.State.Unresolved() && r.Run == "" }
+
+// blocksAggregate reports whether r is an unpublished row of the same aggregate.
+func (x *explaining) blocksAggregate(r *parking.Row) bool {
+	key := event.AggregateKey(nil, x.out.Table, x.event.AggregateType, x.event.AggregateID)
+	return isUnpublished(r) && r.Aggregate == parking.AggregateOf(key)
 }
 
 // isCopy reports whether m is the row's own message. If the row is not in its table, only its id is known, which other rows may
@@ -168,11 +190,15 @@ func (x *explaining) findParked(ctx context.Context) error {
 		x.out.Notes = append(x.out.Notes, "cannot read the parked rows: "+err.Error())
 		return nil //nolint:nilerr // the note says so
 	}
+	// With polling, the rows behind a parked one wait in their table.
+	waitsInTable := x.Source.Polls() && x.pending && slices.ContainsFunc(rows, x.blocksAggregate)
 	undated := string(event.AppendKey(nil, x.event.ID, event.Undated)) // if it was parked without its created_at
 	rows = slices.DeleteFunc(rows, func(r *parking.Row) bool {
 		return r.State == parking.Released || x.event.Key != nil && !x.as.MayHaveHad(string(x.event.Key), r.Key) && (r.Key != undated || !r.State.Unresolved())
 	})
 	x.out.Parked, err = parking.Find(rows, x.out.Table+":"+x.out.ID)
+	markedSince := x.Source.Polls() && x.marked // a restored bucket may still list such a row
+	x.blocked = waitsInTable || (isUnpublished(x.out.Parked) && !markedSince)
 	if errors.Is(err, parking.ErrAmbiguous) {
 		x.out.Notes = append(x.out.Notes, err.Error())
 		return nil
