@@ -130,6 +130,24 @@ func (s *Stream) searchLast(ctx context.Context, subject string, after, last uin
 	return after, nil
 }
 
+// LastBefore returns the stream sequence of the last message up to last that was stored before t, or 0. It reads few messages.
+func (s *Stream) LastBefore(ctx context.Context, t time.Time, last uint64) (uint64, error) {
+	var found uint64
+	for found < last {
+		middle := last - (last-found)/2
+		m, err := s.conn.getMsg(ctx, s.Name, msgGet{Seq: middle, NextFor: ">"})
+		if err != nil {
+			return 0, err
+		}
+		if m != nil && m.Seq <= last && m.At.Before(t) {
+			found = max(m.Seq, middle)
+		} else {
+			last = middle - 1
+		}
+	}
+	return found, nil
+}
+
 // subjectsToRead returns the subjects under which the source's messages may be stored. It asks the server, because the stream may
 // have got a subject transform since it was opened.
 func (s *Stream) subjectsToRead(ctx context.Context) ([]string, error) {

@@ -61,6 +61,9 @@ type Comparison struct {
 	// Recent compares only the rows that the last comparison with this Memory has found missing or doubtful, and newer ones. Then only the
 	// missing and the doubtful rows are counted completely.
 	Recent bool
+	// StoredSince leaves out the messages that were stored well before it, unless a row would then be missing or left out. It needs a window
+	// with a start, and no Memory. The result cannot settle a boundary.
+	StoredSince time.Time
 	// OnlyMissing leaves out the check of the order.
 	OnlyMissing bool
 	// Gap adds rows to a window without a start, and has those counted that are left out. It may be nil, and a window with an end ignores it.
@@ -122,7 +125,7 @@ type Counts struct {
 	Parked      int64 `json:"parked"`       // not stored, but in the bucket of parked rows
 	Unpublished int64 `json:"unpublished"`  // a polling source has not published them yet
 	NotDue      int64 `json:"not_due"`      // the time in outboxes[].due has not come: not judged
-	Late        int64 `json:"late"`         // messages that are marked as late
+	Late        int64 `json:"late"`         // messages that are marked as late, except those of the initial copy
 	Redelivered int64 `json:"redelivered"`  // messages of deliberate redeliveries
 	Superseded  int64 `json:"superseded"`   // not stored, but a later row of the aggregate is, in a stream that keeps only the newest
 	Older       int64 `json:"older"`        // rows older than the stream's first message: not judged
@@ -224,7 +227,7 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 		r.found.sides = append(r.found.sides, opened)
 		r.found.Tables = append(r.found.Tables, Counts{Table: s.Table.Name, Stream: s.Stream.Name})
 	}
-	for _, step := range []func(context.Context) error{r.readStreams, r.readTables, r.join, r.checkOrder} {
+	for _, step := range []func(context.Context) error{r.readStreams, r.readTables, r.readSkipped, r.join, r.checkOrder} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -242,6 +245,8 @@ type run struct {
 	key    []byte
 	// floor becomes Memory.floor, and nextXID is the lowest transaction id above all that Tx sees.
 	floor, nextXID uint64
+	// skipped is set if StoredSince has left messages out.
+	skipped bool
 }
 
 // open reads the states of the streams, and creates the temporary files.
@@ -266,8 +271,8 @@ func (r *run) open(ctx context.Context) (err error) {
 	}
 	r.Recent = r.Recent && r.Memory.floor > 0
 	r.found.recent = r.Recent
-	if r.rows, err = newSpool(r.Dir, r.Memory.seed); err == nil {
-		r.found.missing, err = newSpool(r.Dir, r.Memory.seed)
+	if r.rows, err = newSpool(r.Dir, r.Memory.seed, buckets); err == nil {
+		r.found.missing, err = newSpool(r.Dir, r.Memory.seed, buckets)
 	}
 	return err
 }

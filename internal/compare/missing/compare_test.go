@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -167,6 +168,46 @@ func TestEveryPlantedFaultIsReportedWithItsID(t *testing.T) {
 	}
 	if counts != want {
 		t.Errorf("counted %+v\nwant    %+v", counts, want)
+	}
+}
+
+func TestInitialCopyIsNotLate(t *testing.T) {
+	s := newSetup(t, 2, jetstream.StreamConfig{})
+	s.put(late(message(2), event.LateInitial), late(message(1), event.LateRepair))
+	if counts, _ := s.compare(nil); counts.Late != 1 {
+		t.Errorf("%+v", counts)
+	}
+}
+
+func TestLargeTableIsComparedInLittleMemory(t *testing.T) {
+	testkit.Long(t)
+	heapFor := func(rows int) uint64 {
+		s := newSetup(t, rows, jetstream.StreamConfig{})
+		s.putRows(1, 100)
+		var stats runtime.MemStats
+		counts, findings := s.compare(func(c *missing.Comparison) {
+			c.Parked = func(_, key string) bool { // it is asked while the row's part is in memory
+				if event.KeyID(key) == "101" {
+					runtime.GC()
+					runtime.ReadMemStats(&stats)
+				}
+				return false
+			}
+		})
+		if len(findings) != rows-100 {
+			t.Fatalf("%d findings, %+v", len(findings), counts)
+		}
+		for i, got := range findings {
+			if want := fmt.Sprint("missing ", 101+i); got != want {
+				t.Fatalf("found %s, want %s", got, want)
+			}
+		}
+		return stats.HeapAlloc
+	}
+	small := heapFor(200_000)
+	large := heapFor(800_000)
+	if large > small+1<<20 {
+		t.Errorf("the heap grows from %d to %d bytes", small, large)
 	}
 }
 

@@ -9,10 +9,13 @@ import (
 )
 
 // A stream keeps only the events of one aggregate in order. So a row that follows the row of the stream's first message may have been stored
-// before it, and have expired. Such a row is at the edge, and counts as older.
+// before it, and have expired. Such a row is at the edge, and counts as older. That needs evidence, because a lost row looks the same.
 
 // edgeSpan is how long after a later row of another aggregate a row is assumed to be stored at most.
 const edgeSpan = time.Minute
+
+// peerSpan is how soon after the table's first message another one is stored if both were in flight together. Its row is then a peer.
+const peerSpan = time.Second
 
 // edge holds what shows that a row cannot have been stored before the table's first message.
 type edge struct {
@@ -24,6 +27,14 @@ type edge struct {
 	// firsts is nil until findEdge has run.
 	end    int64
 	firsts map[uint64]int64
+	// lastPeer is the highest row number of a peer.
+	lastPeer int64
+	// peerAge is the age of the newest transaction that has written a peer. With polling, that transaction has marked it.
+	peerAge uint64
+	// removed is how many messages the stream has removed.
+	removed uint64
+	// disproved is set if more rows are at the edge than that.
+	disproved bool
 }
 
 // openEdge gives a table an edge if its earlier messages have expired, or are in another stream. If single messages were deleted, any row may have lost its own.
@@ -36,7 +47,7 @@ func (s *side) openEdge(state publish.State, began time.Time) {
 	if s.t.CreatedName() != "" {
 		expected = outboxsql.Or(expected, s.t.Ready(">", latest(began, s.As.Redated)))
 	}
-	s.edge = &edge{rows: "(" + expected + ") IS NOT TRUE", began: began}
+	s.edge = &edge{rows: "(" + expected + ") IS NOT TRUE", began: began, removed: max(state.First, 1) - 1}
 }
 
 // mayHaveExpired reports whether a selected row without a message is at the edge.
@@ -50,35 +61,68 @@ func (r *run) mayHaveExpired(p *pair) (bool, error) {
 			return false, err
 		}
 	}
-	first, stored := e.firsts[p.aggregateID]
-	within := p.rowNumber < e.end && (p.rowNumber > e.start || r.found.sides[p.side].t.Due == "")
-	return (within || r.found.sides[p.side].order.ByVersion) && (!stored || p.rowNumber < first), nil
+	return !e.disproved && r.found.sides[p.side].isAtEdge(p), nil
 }
 
-// findEdge sets start, end and firsts. That takes a pass over all buckets, which most comparisons do not need.
-func (r *run) findEdge(side int, e *edge) error {
-	e.end, e.firsts = math.MaxInt64, map[uint64]int64{}
-	until := e.began.Add(edgeSpan).UnixMicro()
-	lowest := uint64(math.MaxUint64) // stream sequence
-	for bucket := range buckets {
-		b, err := r.load(bucket, func(int, Finding) {})
-		if err != nil {
-			return err
-		}
-		for _, p := range b.pairs {
-			if p.side != side || p.inOrderAt == 0 {
-				continue
-			}
-			if p.seq < lowest {
-				lowest, e.start = p.seq, p.rowNumber
-			}
-			switch first, known := e.firsts[p.storedAggregate]; {
-			case p.inOrderAt > until:
-				e.end = min(e.end, p.rowNumber)
-			case !known || p.rowNumber < first:
-				e.firsts[p.storedAggregate] = p.rowNumber
-			}
-		}
+// isAtEdge reports whether a row may have been stored before the table's first message.
+func (s *side) isAtEdge(p *pair) bool {
+	e := s.edge
+	if first, ok := e.firsts[p.aggregateID]; ok && first <= p.rowNumber {
+		return false
 	}
-	return nil
+	// A slot sends a row as soon as it exists, which edge.rows has checked. With polling, the mark shows when it was sent.
+	dated := s.t.CreatedName() != "" && !s.t.Marks
+	oldEnough := dated || p.age >= e.peerAge
+	if s.order.ByVersion { // row numbers do not order different aggregates
+		return oldEnough
+	}
+	within := p.rowNumber < e.end && (p.rowNumber > e.start || s.t.Due == "")
+	return within && (oldEnough || p.rowNumber < e.lastPeer)
+}
+
+// findEdge completes an edge. That takes two passes over all rows, which most comparisons do not need.
+func (r *run) findEdge(side int, e *edge) error {
+	e.end = math.MaxInt64
+	e.peerAge = math.MaxUint64
+	e.firsts = map[uint64]int64{}
+	lowest := uint64(math.MaxUint64) // stream sequence
+	err := r.eachPair(func(p *pair, _ string) {
+		if p.side != side || p.inOrderAt == 0 {
+			return
+		}
+		if p.seq < lowest {
+			lowest = p.seq
+			e.start = p.rowNumber
+		}
+		e.addStored(p)
+	})
+	s := r.found.sides[side]
+	if err != nil || !s.As.Moved.IsZero() { // another stream may have any number of messages
+		return err
+	}
+	var atEdge uint64
+	err = r.eachPair(func(p *pair, key string) {
+		undecided := p.side == side && p.seq == 0 && p.doubt == nearEdge
+		if undecided && s.isAtEdge(p) && !r.isParked(side, key) {
+			atEdge++
+		}
+	})
+	e.disproved = atEdge > e.removed
+	return err
+}
+
+// addStored takes the evidence of a row that was stored in order.
+func (e *edge) addStored(p *pair) {
+	after := time.UnixMicro(p.inOrderAt).Sub(e.began)
+	if after > edgeSpan {
+		e.end = min(e.end, p.rowNumber)
+		return
+	}
+	if after <= peerSpan {
+		e.lastPeer = max(e.lastPeer, p.rowNumber)
+		e.peerAge = min(e.peerAge, p.age)
+	}
+	if first, ok := e.firsts[p.storedAggregate]; !ok || p.rowNumber < first {
+		e.firsts[p.storedAggregate] = p.rowNumber
+	}
 }

@@ -1,6 +1,7 @@
 package missing_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -30,4 +31,39 @@ func TestRowsThatExpiredBeforeEarlierRowsOfOtherAggregatesAreNotMissing(t *testi
 	all := []string{"missing 5", "missing 7", "missing 9", "missing 13", "missing 15"}
 	want(func(c *missing.Comparison) { c.Window.All = true }, 0, all...)
 	want(func(c *missing.Comparison) { c.Gap = &missing.Gap{Since: createdAt(20)} }, 0, all...)
+}
+
+func TestEdgeHidesNoLostRows(t *testing.T) {
+	const marked = "ALTER TABLE outbox ADD published_at timestamptz DEFAULT now()"
+	for name, tc := range map[string]struct {
+		table        string
+		polls        bool
+		removed      int
+		writtenLater bool
+		missing      int64
+	}{
+		"written later, without created_at": {"ALTER TABLE outbox DROP created_at", false, 10, true, 3},
+		"marked later":                      {marked, true, 10, true, 3},
+		"marked with the first message":     {marked, true, 10, false, 0},
+		"more than the stream has removed":  {marked, true, 2, false, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			stored := tc.removed + 2
+			s := newSetup(t, stored+3, jetstream.StreamConfig{MaxMsgs: 2})
+			s.putRows(1, stored)
+			testkit.Exec(t, s.url, tc.table)
+			if tc.writtenLater {
+				testkit.Exec(t, s.url, fmt.Sprint("UPDATE outbox SET id = id WHERE id > ", stored))
+			}
+			counts, _ := s.compare(func(c *missing.Comparison) {
+				spec := &c.Sides[0].Table
+				spec.Marks = tc.polls
+				spec.Optional = []string{"created_at"}
+				spec.Sparse = true
+			})
+			if counts.Missing != tc.missing {
+				t.Errorf("counted %+v, want %d missing", counts, tc.missing)
+			}
+		})
+	}
 }

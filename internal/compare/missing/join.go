@@ -36,7 +36,7 @@ func (p *pair) take(seq uint64, m storedKey, flags uint64) {
 	}
 }
 
-// joined is one bucket: a part of the rows, with their messages.
+// joined is a part of the rows, with their messages.
 type joined struct {
 	index   map[string]int32 // by rowKey
 	pairs   []pair
@@ -66,38 +66,65 @@ type record struct {
 func (r *run) join(ctx context.Context) error {
 	newest := map[uint64]int64{} // by aggregate: the number of its last stored row
 	if slices.ContainsFunc(r.found.sides, func(s *side) bool { return s.limited }) {
-		for bucket := range buckets {
-			b, err := r.load(bucket, func(int, Finding) {})
-			if err != nil {
-				return err
+		err := r.eachPair(func(p *pair, _ string) {
+			if p.seq != 0 && p.rowNumber != 0 && r.found.sides[p.side].limited {
+				newest[p.aggregate] = max(newest[p.aggregate], p.rowNumber)
 			}
-			for _, p := range b.pairs {
-				if p.seq != 0 && p.rowNumber != 0 && r.found.sides[p.side].limited {
-					newest[p.aggregate] = max(newest[p.aggregate], p.rowNumber)
-				}
-			}
-		}
-	}
-	for bucket := range buckets {
-		r.showProgress("comparing the rows with the messages", 0, 0)
-		b, err := r.load(bucket, func(side int, f Finding) {
-			r.found.Tables[side].Duplicated++
-			r.report(f)
 		})
 		if err != nil {
 			return err
 		}
-		if err := r.settle(ctx, bucket, b, newest); err != nil {
+	}
+	for bucket := range buckets {
+		r.showProgress("comparing the rows with the messages", 0, 0)
+		if err := r.joinBucket(ctx, bucket, newest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// load reads a bucket into memory. It reports duplicates to twice, and collects extra messages.
-func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error) {
-	b := &joined{index: map[string]int32{}}
-	err := r.rows.read(bucket, 10, func(n []uint64, key []byte) error {
+// joinBucket counts the findings of a bucket, and stores its missing rows in order.
+func (r *run) joinBucket(ctx context.Context, bucket int, newest map[uint64]int64) error {
+	sorted, err := newSpool(r.Dir, r.rows.seed, r.partsOf(bucket))
+	if err != nil {
+		return err
+	}
+	defer discard(sorted)
+	twice := func(side int, f Finding) {
+		r.found.Tables[side].Duplicated++
+		r.report(f)
+	}
+	err = r.eachPart(bucket, twice, func(i int, b *joined) error {
+		if err := r.settle(ctx, b, newest); err != nil {
+			return err
+		}
+		return b.writeMissing(sorted, i)
+	})
+	if err != nil {
+		return err
+	}
+	return sorted.mergeInto(r.found.missing, bucket)
+}
+
+// writeMissing adds the missing rows to a bucket, in order.
+func (b *joined) writeMissing(to *spool, bucket int) error {
+	slices.SortFunc(b.missing, func(a, b record) int {
+		return cmp.Or(cmp.Compare(a.side, b.side), cmp.Compare(a.ordinal, b.ordinal))
+	})
+	for _, m := range b.missing {
+		if err := to.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// load reads a part into memory. It reports duplicates to twice, and collects extra messages.
+func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joined, error) {
+	size := rows.spool.records[rows.bucket]
+	b := &joined{index: make(map[string]int32, size), pairs: make([]pair, 0, size), keys: make([]string, 0, size)}
+	err := rows.read(func(n []uint64, key []byte) error {
 		index := r.rowKey(int(n[0]), string(key))
 		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
 			return nil
@@ -115,7 +142,7 @@ func (r *run) load(bucket int, twice func(side int, f Finding)) (*joined, error)
 	for i := 0; r.Recent && i < len(b.keys); i++ {
 		recent[undated(b.keys[i])] = true
 	}
-	err = r.Memory.messages.read(bucket, 5, func(n []uint64, key []byte) error {
+	err = messages.read(func(n []uint64, key []byte) error {
 		i, seq, flags := int(n[0]), n[1], n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
@@ -143,12 +170,17 @@ func (b *joined) pair(index, key []byte) *pair {
 	return &b.pairs[len(b.pairs)-1]
 }
 
-// settle counts the findings of a bucket.
-func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint64]int64) error {
-	excused := r.Parked
+// isParked reports whether a row needs no message, because it is parked or discarded.
+func (r *run) isParked(side int, key string) bool {
+	table := r.found.sides[side].Table.Name
 	if r.Discarded != nil {
-		excused = r.Discarded
+		return r.Discarded(table, key)
 	}
+	return r.Parked != nil && r.Parked(table, key)
+}
+
+// settle counts the findings of a part.
+func (r *run) settle(ctx context.Context, b *joined, newest map[uint64]int64) error {
 	for i, p := range b.pairs {
 		r.found.sides[p.side].listed[p.origin] = true
 		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
@@ -158,7 +190,8 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 			r.floor = min(r.floor, max(r.nextXID, p.age+1)-p.age)
 		}
 		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
-		parked, superseded := excused != nil && excused(s.Table.Name, b.keys[i]), s.limited && p.rowNumber <= newest[p.aggregate]
+		parked := r.isParked(p.side, b.keys[i])
+		superseded := s.limited && p.rowNumber <= newest[p.aggregate]
 		expired, err := r.mayHaveExpired(&p)
 		if err != nil {
 			return err
@@ -193,14 +226,6 @@ func (r *run) settle(ctx context.Context, bucket int, b *joined, newest map[uint
 		default:
 			counts.Missing++
 			b.missing = append(b.missing, record{p.side, p.ordinal, b.keys[i], p.at})
-		}
-	}
-	slices.SortFunc(b.missing, func(a, b record) int {
-		return cmp.Or(cmp.Compare(a.side, b.side), cmp.Compare(a.ordinal, b.ordinal))
-	})
-	for _, m := range b.missing {
-		if err := r.found.missing.addTo(bucket, []byte(m.key), uint64(m.side), uint64(m.ordinal), m.at.Table, m.at.Row); err != nil {
-			return err
 		}
 	}
 	if r.Recent {

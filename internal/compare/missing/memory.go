@@ -33,11 +33,7 @@ func (m *Memory) HasRows() bool { return m.complete && m.floor > 0 }
 
 // Close removes the temporary files, and empties m.
 func (m *Memory) Close() {
-	for _, s := range []*spool{m.messages, m.positions} {
-		if s != nil {
-			_ = s.close() // nothing is read from them any more
-		}
-	}
+	discard(m.messages, m.positions)
 	*m = Memory{}
 }
 
@@ -60,8 +56,14 @@ func (m *Memory) open(dir string, sides []TableAndStream, states []publish.State
 	for _, s := range sides {
 		m.sides = append(m.sides, remembered{table: s.Table.Name, stream: s.Stream.Name})
 	}
-	if m.messages, err = newSpool(dir, m.seed); err == nil {
-		m.positions, err = newSpool(dir, m.seed)
+	return m.emptySpools(dir)
+}
+
+// emptySpools replaces the temporary files with empty ones.
+func (m *Memory) emptySpools(dir string) (err error) {
+	discard(m.messages, m.positions)
+	if m.messages, err = newSpool(dir, m.seed, buckets); err == nil {
+		m.positions, err = newSpool(dir, m.seed, buckets)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ type MissingRow struct {
 func (f *Found) MissingOf(name string) iter.Seq2[MissingRow, error] {
 	return func(yield func(MissingRow, error) bool) {
 		side := f.sideOf(name)
-		m, err := f.merge(side)
+		m, err := f.missing.merge(side)
 		if err != nil {
 			yield(MissingRow{}, err)
 			return
@@ -77,10 +77,23 @@ func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, each fu
 // merger merges the missing rows of all buckets into one order.
 type merger []*recordReader
 
-func (f *Found) merge(side int) (merger, error) {
+// mergeInto adds the missing rows of all buckets of s to one bucket of another spool, in order.
+func (s *spool) mergeInto(to *spool, bucket int) error {
+	m, err := s.merge(0)
+	for err == nil && m.Len() > 0 {
+		if err := to.addTo(bucket, m[0].bytes, m[0].numbers...); err != nil {
+			return err
+		}
+		err = m.advance()
+	}
+	return err
+}
+
+// merge returns the missing rows from those of a table on.
+func (s *spool) merge(side int) (merger, error) {
 	var m merger
-	for bucket := range buckets {
-		r, err := f.missing.reader(bucket, 4)
+	for bucket := range s.files {
+		r, err := s.reader(bucket, missingNumbers)
 		if err != nil {
 			return nil, err
 		}

@@ -10,39 +10,86 @@ import (
 // checkOrder finds messages that are stored after a later row of their aggregate. Messages marked as late are not checked. The
 // second message of a row is a duplicate, and not also out of order.
 func (r *run) checkOrder(context.Context) error {
-	type rowKey struct {
-		aggregate uint64
-		position  event.Position
-	}
-	type last struct {
-		position event.Position
-		seq      uint64
-	}
 	if r.Recent || r.OnlyMissing {
 		return nil
 	}
 	for bucket := range buckets {
 		r.showProgress("checking the order", 0, 0)
-		highest, seen := map[uint64]last{}, map[rowKey]bool{}
-		err := r.Memory.positions.read(bucket, 6, func(n []uint64, key []byte) error {
-			i, seq, aggregate := int(n[0]), n[1], n[5]
-			p := event.Position{Timeline: uint32(n[2]), Commit: decoder.LSN(n[3]), Index: uint32(n[4])}
-			if seen[rowKey{aggregate, p}] {
-				return nil
-			}
-			seen[rowKey{aggregate, p}] = true
-			if before := highest[aggregate]; p.Compare(before.position) < 0 {
-				s := r.found.sides[i]
-				r.found.Tables[i].OutOfOrder++
-				r.report(Finding{OutOfOrder, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, before.seq})
-				return nil
-			}
-			highest[aggregate] = last{p, seq}
-			return nil
-		})
-		if err != nil {
+		if err := r.checkBucketOrder(bucket); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (r *run) checkBucketOrder(bucket int) error {
+	all := part{r.Memory.positions, bucket, positionNumbers}
+	// The remainder has chosen the bucket, so it is the same in all records.
+	byAggregate := func(n []uint64, _ []byte) uint64 { return placeOf(n).aggregate / buckets }
+	parts, done, err := all.split(r.Dir, partsFor(all.spool.records[bucket]), byAggregate)
+	if err != nil {
+		return err
+	}
+	defer done()
+	for _, p := range parts {
+		if err := r.checkPartOrder(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkPartOrder remembers only the rows that have an overtaken message, because one aggregate can have any number of rows. A second pass
+// shows whether that message is the row's first.
+func (r *run) checkPartOrder(positions part) error {
+	suspects := map[place]bool{}
+	err := readOrder(positions, func(n []uint64, _ []byte, overtakenBy uint64) {
+		if overtakenBy != 0 {
+			suspects[placeOf(n)] = true
+		}
+	})
+	if err != nil || len(suspects) == 0 {
+		return err
+	}
+	return readOrder(positions, func(n []uint64, key []byte, overtakenBy uint64) {
+		if overtakenBy != 0 && suspects[placeOf(n)] {
+			counts := &r.found.Tables[n[0]]
+			counts.OutOfOrder++
+			r.report(Finding{OutOfOrder, counts.Table, event.KeyID(string(key)), counts.Stream, n[1], overtakenBy})
+		}
+		delete(suspects, placeOf(n))
+	})
+}
+
+// place identifies a row by its position in its aggregate.
+type place struct {
+	aggregate uint64
+	position  event.Position
+}
+
+// placeOf decodes a record of Memory.positions.
+func placeOf(n []uint64) place {
+	return place{n[5], event.Position{Timeline: uint32(n[2]), Commit: decoder.LSN(n[3]), Index: uint32(n[4])}}
+}
+
+// readOrder calls each with every record. overtakenBy is the stream sequence of a later row of its aggregate that was stored before it, or 0.
+func readOrder(positions part, each func(n []uint64, key []byte, overtakenBy uint64)) error {
+	type last struct {
+		position event.Position
+		seq      uint64
+	}
+	highest := map[uint64]last{}
+	return positions.read(func(n []uint64, key []byte) error {
+		row := placeOf(n)
+		before := highest[row.aggregate]
+		if row.position.Compare(before.position) < 0 {
+			each(n, key, before.seq)
+			return nil
+		}
+		if row.position != before.position {
+			highest[row.aggregate] = last{row.position, n[1]}
+		}
+		each(n, key, 0)
+		return nil
+	})
 }

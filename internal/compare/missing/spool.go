@@ -10,16 +10,18 @@ import (
 	"os"
 )
 
-// buckets is the number of parts of a comparison. Each part is compared in memory.
+// buckets is the number of files of a spool. Each is compared by itself.
 const buckets = 64
 
 // spool stores records on disk. Records with the same key are in one bucket, in the order in which they were added. The files
 // have no name, so they disappear with the process, however it ends.
 type spool struct {
 	seed  maphash.Seed
-	files [buckets]*os.File
-	out   [buckets]*bufio.Writer
-	buf   []byte
+	files []*os.File
+	out   []*bufio.Writer
+	// records counts the records of each bucket.
+	records []int
+	buf     []byte
 }
 
 const spoolBuffer = 16 << 10
@@ -37,8 +39,8 @@ func (e *TempFileError) Hint() string {
 
 // newSpool creates the files in dir; "" is the system's directory for temporary files. Spools with the same seed have a key in
 // the same bucket.
-func newSpool(dir string, seed maphash.Seed) (*spool, error) {
-	s := &spool{seed: seed}
+func newSpool(dir string, seed maphash.Seed, files int) (*spool, error) {
+	s := &spool{seed: seed, files: make([]*os.File, files), out: make([]*bufio.Writer, files), records: make([]int, files)}
 	for i := range s.files {
 		f, err := os.CreateTemp(dir, "tidegate-compare-")
 		if err == nil {
@@ -54,10 +56,11 @@ func newSpool(dir string, seed maphash.Seed) (*spool, error) {
 
 // add writes a record to the bucket of its key.
 func (s *spool) add(key, bytes []byte, numbers ...uint64) error {
-	return s.addTo(int(maphash.Bytes(s.seed, key)%buckets), bytes, numbers...)
+	return s.addTo(int(maphash.Bytes(s.seed, key)%uint64(len(s.files))), bytes, numbers...)
 }
 
 func (s *spool) addTo(bucket int, bytes []byte, numbers ...uint64) error {
+	s.records[bucket]++
 	s.buf = s.buf[:0]
 	for _, n := range numbers {
 		s.buf = binary.AppendUvarint(s.buf, n)
@@ -100,6 +103,15 @@ func (s *spool) close() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// discard closes spools from which nothing is read any more. They may be nil.
+func discard(spools ...*spool) {
+	for _, s := range spools {
+		if s != nil {
+			_ = s.close()
+		}
+	}
 }
 
 // recordReader reads records one after another.

@@ -49,7 +49,11 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 		}
 	}
 	if state.Last > before.Last {
-		if err := r.readMessages(ctx, st, state, before.Last, sides); err != nil {
+		skipped, err := r.skipOld(ctx, st, state)
+		if err != nil {
+			return err
+		}
+		if err := r.readMessages(ctx, st, state, max(before.Last, skipped), sides); err != nil {
 			return err
 		}
 	}
@@ -99,11 +103,9 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		flags |= redelivered
 		known.redelivered++
 	}
-	if late != "" {
-		known.late++
-	}
 	if late != "" && late != event.LateInitial {
 		flags |= outOfTurn
+		known.late++
 	}
 	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen

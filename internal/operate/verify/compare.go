@@ -221,6 +221,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		Begun:         v.Source.Config.Slot.Snapshot == "skip" || v.o.gap, // rows older than the first slot may never have been published
 		DeletedBefore: v.Source.DeletedBefore(time.Now()),
 	}
+	if v.o.Memory == nil { // a repair has one, and needs every message to settle the boundaries
+		c.StoredSince = v.o.Window.Since
+	}
 	if v.Source.Polls() {
 		if c.Discarded, err = v.Source.Records(v.conn).DiscardedRows(ctx); err != nil {
 			return nil, err
