@@ -32,7 +32,7 @@ func checkRemote(ctx context.Context, conn *pgx.Conn, table string) error {
 	if foreign == "" {
 		return nil
 	}
-	fix := "replace " + foreign + " with a partition on this server, and insert its unpublished rows into the outbox again"
+	fix := "replace " + foreign + " with a partition on this server, and insert its unpublished rows, however old, into the outbox again"
 	if pollable {
 		// A switch from a slot would mark the omitted rows as published. Polling marks by ctid, which the partitions of a remote table share.
 		fix += " (a source that has never run can use source.kind: poll instead, unless the remote table has partitions itself)"
