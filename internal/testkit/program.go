@@ -17,7 +17,11 @@ import (
 )
 
 // Program is a compiled tidegate.
-type Program struct{ path string }
+type Program struct {
+	path string
+	// foreign is set if it may have been built from other sources.
+	foreign bool
+}
 
 // Binary builds tidegate, once per test binary. If the test runs with the race detector, so does tidegate, and a race
 // fails the test.
@@ -45,7 +49,9 @@ func Build(t testing.TB, pkg string) *Program {
 // ProgramAt returns a program that is built already, such as an earlier release.
 func ProgramAt(t testing.TB, path string) *Program {
 	t.Helper()
-	return program(t, func() (string, error) { return filepath.Abs(path) })
+	p := program(t, func() (string, error) { return filepath.Abs(path) })
+	p.foreign = true
+	return p
 }
 
 var (
@@ -59,7 +65,7 @@ func program(t testing.TB, build func() (string, error)) *Program {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Program{path}
+	return &Program{path: path}
 }
 
 // Path returns the path of the executable.
@@ -99,6 +105,9 @@ func (p *Program) Start(t testing.TB, call Call) *Process {
 	}
 	cmd := exec.Command(p.path, args...)
 	cmd.Env = append(cleanEnv(), "TIDEGATE_HTTP_LISTEN="+http)
+	if p.VerifiesOften() && slices.Contains(args, "run") {
+		cmd.Env = append(cmd.Env, "TIDEGATE_SLOT_VERIFY_INTERVAL=1s")
+	}
 	for _, name := range slices.Sorted(maps.Keys(call.Env)) {
 		cmd.Env = append(cmd.Env, name+"="+call.Env[name])
 	}
@@ -130,6 +139,9 @@ func (p *Process) finish(t testing.TB) {
 	log := p.Log()
 	if strings.Contains(log, "WARNING: DATA RACE") {
 		t.Errorf("%s has a data race", p.name)
+	}
+	if forbidsAlarms {
+		wantNoAlarm(t, log)
 	}
 	if t.Failed() {
 		t.Logf("the end of the output of %s %v:\n%s", p.name, p.cmd.Args[1:], tail(log, shownLines))

@@ -13,5 +13,5 @@ func Self(t testing.TB) *Program {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Program{path}
+	return &Program{path: path}
 }

@@ -19,6 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testkit.ForbidFalseAlarms()
 	if len(os.Args) != 4 || os.Args[1] != instanceArg {
 		testkit.Main(m)
 	} else if err := runInstance(os.Args[2], os.Args[3]); err != nil {

@@ -18,6 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testkit.ForbidFalseAlarms()
 	flag.Parse()
 	if !isSet("test.parallel") { // the faults mostly wait, so more of them than there are cores can run at once
 		_ = flag.Set("test.parallel", "4")

@@ -73,7 +73,7 @@ func (p *production) wantEnd(process *testkit.Process, code int, text string) {
 }
 
 // renewed matches what a running owner changes by itself: its checkpoint or claim, and so the sequences of its buckets.
-var renewed = regexp.MustCompile(`(?m)^.*(\$KV\.tidegate\.app|poll\.app\.|KV_tidegate(_parked)?\b.*sequence).*\n?`)
+var renewed = regexp.MustCompile(`(?m)^.*(\$KV\.tidegate\.app|poll\.app\.|answer\.app\.verified\.|KV_tidegate(_parked)?\b.*sequence).*\n?`)
 
 // wantRefused runs commands at once, and compares a database and production's NATS before and after.
 func (p *production) wantRefused(url, config string, code int, text string, commands ...string) {

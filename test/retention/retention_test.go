@@ -16,7 +16,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
+func TestMain(m *testing.M) {
+	testkit.ForbidFalseAlarms()
+	testkit.Main(m)
+}
 
 const timeout = time.Minute
 

@@ -46,8 +46,9 @@ var uneditedKeys = map[string][]string{
 		"nats.context", "nats.creds_file", "nats.nkey_file", "nats.token", "nats.jetstream_domain",
 		"nats.tls.ca", "nats.tls.cert", "nats.tls.key", "nats.tls.first",
 	},
-	"another kind needs another table": {"outboxes[].kind"},
-	"every process has another value":  {"http.listen"},
+	"another kind needs another table":  {"outboxes[].kind"},
+	"every process has another value":   {"http.listen"},
+	"the suite sets it for each bridge": {"slot.verify_interval"},
 }
 
 // keyChanges are edits of the configuration. Those that follow a change of the database are in databaseChanges.

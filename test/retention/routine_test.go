@@ -207,12 +207,29 @@ func (r *routine) begin() {
 	r.startBridge()
 	r.writeEvents(streamHolds)
 	r.awaitStored()
+	if !r.Mode.Polls() && r.Program.VerifiesOften() {
+		r.awaitVerified()
+	}
 	switch r.expiry {
 	case expireByAge:
 		r.expireAll()
 	case expireByCount:
 		r.limitMessages(streamHolds)
 	}
+}
+
+// awaitVerified waits until the bridge has found rows in the stream. Without that, the absence of an alarm would prove nothing.
+func (r *routine) awaitVerified() {
+	awaitPage := func(text string) {
+		testkit.Eventually(r, timeout, func() bool {
+			_, page := r.bridge.Get(r, "/status")
+			_, verified, _ := strings.Cut(page, `"verified"`)
+			return strings.Contains(verified, text)
+		}, "the bridge's verification shows %s", text)
+	}
+	awaitPage(`"since"`) // a slow start leaves the beginning to the first round
+	r.awaitStored()
+	awaitPage(`"up_to"`)
 }
 
 // newName returns a name that the history has not used.
