@@ -215,10 +215,10 @@ func (s *session) write(name, text string) {
 	}
 }
 
-// start runs the bridge until it has logged a text.
+// start runs the bridge until it has logged a text. It begins no round of verification, whose result would depend on the clock.
 func (s *session) start(logged string) *testkit.Process {
 	s.t.Helper()
-	p := testkit.Command(s.t, s.env(), "sh", "-c", "cd && exec tidegate run")
+	p := testkit.Command(s.t, s.env(), "sh", "-c", "cd && TIDEGATE_SLOT_VERIFY_INTERVAL=1h exec tidegate run")
 	p.WaitLog(s.t, time.Minute, logged)
 	return p
 }

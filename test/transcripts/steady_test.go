@@ -29,6 +29,8 @@ var varying = []struct {
 	{regexp.MustCompile(`-?\b[\d.]+(\s+)(?:B|KiB|MiB)\b`), "48${1}KiB"},
 	{regexp.MustCompile(`\b(?:\d+m\d+s|[\d.]+[mµ]?s)\b`), "3s"},
 	{regexp.MustCompile(`(?m)^.*publishing.* rows per second\n`), ""},
+	{regexp.MustCompile(`not verified yet|no new row was compared since\s+\S+`), "…"}, // a slow start leaves the beginning to the first round
+	{regexp.MustCompile(`the result cannot be read: .*(?:\n {10,}.*)*`), "…"},         // it replaces those some time after NATS has stopped
 	{regexp.MustCompile(`; full in \S+`), ""},
 	{regexp.MustCompile(`at most \d rows`), "at most 2 rows"},
 	{regexp.MustCompile(`has(\s+)2000\d{3}`), "has${1}2000384"},
