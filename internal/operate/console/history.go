@@ -53,7 +53,7 @@ func (s *Server) sampleIdle(ctx context.Context) {
 	}
 	reading, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	f, _ := s.readSource(reading)
+	f, _, _ := s.readSource(reading)
 	s.pages.mu.Lock()
 	defer s.pages.mu.Unlock()
 	s.pages.history.add(sampleOf(time.Now(), &f))

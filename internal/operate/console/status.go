@@ -32,6 +32,14 @@ type statusJSON struct {
 	Backlog  *backlogJSON `json:"backlog"`
 	Tables   []tableJSON  `json:"tables,omitempty"`
 	Sample   sample       `json:"sample"`
+	// Verified is empty with polling.
+	Verified []verifiedJSON `json:"verified,omitempty"`
+}
+
+type verifiedJSON struct {
+	slotmonitor.Verification
+	// Text is the sentence that tidegate status prints.
+	Text string `json:"text"`
 }
 
 type tableJSON struct {
@@ -106,7 +114,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 		both    sync.WaitGroup
 	)
 	both.Go(func() { out.NATS = s.readNATS(ctx, &nats) })
-	both.Go(func() { f, out.Tables = s.readSource(ctx) })
+	both.Go(func() { f, out.Tables, out.Verified = s.readSource(ctx) })
 	both.Wait()
 	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
 	out.At, out.Latency = time.Now().UTC(), t.percentiles(time.Now())
@@ -131,15 +139,18 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 }
 
 // readSource reads the state of the bridge and of PostgreSQL.
-func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []tableJSON) {
+func (s *Server) readSource(ctx context.Context) (f status.Facts, tables []tableJSON, verified []verifiedJSON) {
 	if s.config.Polls() {
-		return status.ReadPolled(ctx, s.src, s.Options.Bridge).Facts, nil
+		return status.ReadPolled(ctx, s.src, s.Options.Bridge).Facts, nil, nil
 	}
 	st := status.Read(ctx, s.config, s.Options.Bridge)
 	for _, t := range st.Tables {
 		tables = append(tables, tableJSON{t, st.Facts.TableState(t), t.Copied(), st.TablesSaved})
 	}
-	return st.Facts, tables
+	for _, v := range st.Verified {
+		verified = append(verified, verifiedJSON{v, v.String()})
+	}
+	return st.Facts, tables, verified
 }
 
 func (s *Server) readNATS(ctx context.Context, f *status.Facts) natsJSON {

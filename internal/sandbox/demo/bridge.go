@@ -30,7 +30,7 @@ const (
 const settings = `# The configuration of the demo's bridge.
 source: {name: %s, kind: %s}
 postgres: {url: %q}
-slot: {name: tidegate_demo, publication: tidegate_demo}
+slot: {name: tidegate_demo, publication: tidegate_demo, verify_interval: 1s}
 streams:
   - name: OUTBOX
 %soutboxes:

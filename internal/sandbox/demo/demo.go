@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -79,6 +80,11 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	l := newLedger()
 	o.say("to connect:\nexport DATABASE_URL='%s' NATS_URL='%s'", e.appURL, e.natsURL)
 	layer, err := o.follow(ctx, e, bridge, l)
+	var verified []slotmonitor.Verification
+	if err == nil {
+		committed, _, _ := l.counts()
+		verified = bridge.awaitVerified(context.WithoutCancel(ctx), committed)
+	}
 	if stopErr := bridge.stop(); stopErr != nil {
 		err = stopErr // it caused the other error
 	}
@@ -90,6 +96,8 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 		return nil, err
 	}
 	summary.Layer = layer
+	summary.Verified = verified
+	summary.polled = bridge.cfg.Polls()
 	latency := l.latency(0.50, 0.99)
 	summary.P50, summary.P99 = Milliseconds(latency[0]), Milliseconds(latency[1])
 	_, _, summary.RolledBack = l.counts()

@@ -88,6 +88,11 @@ func TestDemoPublishesEveryCommittedRowOnce(t *testing.T) {
 			if err := json.Unmarshal([]byte(out.String()), &s); err != nil {
 				t.Fatalf("%v in %s", err, &out)
 			}
+			hasEvidence := len(s.Verified) == 2 && s.Verified[0].Rows > 0 && s.Verified[1].Rows > 0
+			hasSlot := s.Layer != nil
+			if hasEvidence != hasSlot {
+				t.Errorf("the bridge has verified %v", s.Verified)
+			}
 			if s.Committed < 200 || s.Published != s.Committed || s.RolledBack == 0 {
 				t.Errorf("%+v", s)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -24,6 +25,10 @@ type Summary struct {
 	Misplaced  int `json:"misplaced"` // messages published under another aggregate than their row's
 
 	Layer *Layer `json:"layer,omitempty"` // nil with polling
+
+	// Verified is what the bridge has found when it checked its own work. It is nil with polling.
+	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	polled   bool
 
 	P50    Milliseconds `json:"commit_to_stream_p50_ms"`
 	P99    Milliseconds `json:"commit_to_stream_p99_ms"`
@@ -69,6 +74,12 @@ func (s *Summary) print(w io.Writer) error {
 	}
 	if l := s.Layer; l != nil {
 		facts.Add("layer", "%d rows rebuilt from %d messages, without an outbox; %d differ", l.Rows, l.Messages, l.Different)
+	}
+	for _, v := range s.Verified {
+		facts.Add("verified", "%s: %s", v.Table, v)
+	}
+	if s.polled {
+		facts.Add("verified", "only by this demo; polling marks a row after the stream has acknowledged it")
 	}
 	facts.Add("commit to stream", "p50 %v, p99 %v", s.P50, s.P99)
 	facts.AddAll("examples", s.Examples...)

@@ -18,8 +18,29 @@ export function Overview() {
         {hello?.polls ? <Backlog backlog={status.backlog} /> : status.wal?.lost ? <Lost /> : <Retained wal={status.wal ?? {}} />}
         <Rate status={status} />
       </div>
+      {status.verified && <Verified outboxes={status.verified} />}
       {status.tables && <Tables tables={status.tables} />}
     </div>
+  );
+}
+
+function Verified({ outboxes }) {
+  return (
+    <section class="card">
+      <header>
+        <h2>Verification</h2>
+      </header>
+      <table class="headers">
+        <tbody>
+          {outboxes.map((o) => (
+            <tr key={o.table}>
+              <th scope="row">{o.table}</th>
+              <td>{o.text}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
   );
 }
 

@@ -1,0 +1,28 @@
+package demo
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+// awaitVerified returns the bridge's own evidence once it covers a number of rows, or what there is after a while. It is nil with polling.
+func (r *running) awaitVerified(ctx context.Context, rows int) []slotmonitor.Verification {
+	if r.cfg.Polls() {
+		return nil
+	}
+	began := time.Now()
+	for {
+		outboxes := status.Read(ctx, r.cfg, r.cfg.HTTP.Listen).Verified
+		var found int64
+		for _, o := range outboxes {
+			found += o.Rows
+		}
+		if found >= int64(rows) || time.Since(began) > quiet {
+			return outboxes
+		}
+		time.Sleep(r.cfg.Slot.VerifyInterval / 4)
+	}
+}
