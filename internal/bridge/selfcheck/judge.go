@@ -64,11 +64,14 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 		o.record = o.advance(stored, v, source.MostIDs(r.NATS))
 		return o.record
 	})
-	if outdated { // the next round compares these rows again
+	switch {
+	case outdated: // the next round compares these rows again
 		o.done = true
-	} else if len(v.missing) > 0 {
+	case len(v.missing) > 0:
 		r.Source.Log.Warn("new rows were not found in the stream", "table", o.name, "rows", len(v.missing), "ids", v.missing[:min(len(v.missing), mostLogged)],
 			"hint", "tidegate status shows what to do")
+	case v.lapse != "" && v.lapse != began.Lapse:
+		r.Source.Log.Info("some new rows could not be verified", "table", o.name, "reason", v.lapse)
 	}
 	o.rows = rows{}
 	return err

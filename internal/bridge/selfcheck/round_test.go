@@ -226,8 +226,10 @@ func TestMissingRowsAreKeptUntilTheyAreRecovered(t *testing.T) {
 			t.Parallel()
 			c := start(t, "ALTER TABLE outbox ALTER created_at SET DEFAULT now() - interval '30 days'")
 			c.exec(loseSQL(rows) + insertSQL("order", "a", 5))
+			maintainer := map[string]string{"TIDEGATE_POSTGRES_URL": c.URL, "TIDEGATE_RETENTION_KEEP": "192h", "TIDEGATE_SLOT_VERIFY_INTERVAL": "30s"}
+			command(t, c.System, maintainer, "maintain") // before the bridge has compared them
 			c.verify()
-			command(t, c.System, map[string]string{"TIDEGATE_POSTGRES_URL": c.URL, "TIDEGATE_RETENTION_KEEP": "192h"}, "maintain")
+			command(t, c.System, maintainer, "maintain")
 			if kept, lost := c.Rows(t), len(c.lost()); kept != rows || lost != rows {
 				t.Fatalf("maintain has kept %d rows, %d of them lost; want %d", kept, lost, rows)
 			}

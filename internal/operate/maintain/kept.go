@@ -65,6 +65,11 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	}
 	records := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
 	records.Boundary.Parts = nil // see requireSent
+	uncompared, err := m.missingUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, records).Only(rowstate.NotSent, rowstate.Unknown).Any())
+	if err != nil {
+		return err
+	}
+	records.Boundary.Missing.IDs = slices.Concat(records.Boundary.Missing.IDs, uncompared)
 	rules := rowstate.Of(t.sql, records)
 	bypassed := rules.Only(rowstate.NotSent, rowstate.Unknown)
 	notStored, err := m.notStored(ctx, conn, t, bypassed.Any())
