@@ -26,9 +26,13 @@ func (t *Table) names() []string {
 func (t *Table) All() string { return List(t.names(), Column) }
 
 // Read calls each with every Unpublished row, in the table's order. The tuple is valid only during the call.
+// If a rewrite hides rows from the snapshot, Read fails before the first call, so that no row overtakes a hidden one.
 func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, decoder.Tuple) error) error {
 	t, err := OpenToRead(ctx, tx, s)
 	if err != nil {
+		return err
+	}
+	if err := t.requireNoHiddenRows(ctx, tx); err != nil {
 		return err
 	}
 	sql := "SELECT " + t.All() + t.From() + " WHERE " + t.Unpublished()

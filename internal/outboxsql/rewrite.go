@@ -15,28 +15,44 @@ import (
 type files struct {
 	digest string
 	before uint64 // every rewrite had a lower transaction id
-	stale  bool   // a rewrite is newer than the snapshot
 }
 
 func (t *Table) readFiles(ctx context.Context, q Querier) (f files, err error) {
 	const rewritten = " FILTER (WHERE relfilenode <> t.oid)"
 	query := "SELECT coalesce(left(encode(sha256((string_agg(relfilenode::text, ' ' ORDER BY t.oid)" + rewritten + ")::bytea), 'hex'), 16), ''), " +
-		"coalesce(max(" + RowXID + ")" + rewritten + " + 1, 0), coalesce(bool_or(relfilenode <> pg_relation_filenode(t.oid)), false) " +
+		"coalesce(max(" + RowXID + ")" + rewritten + " + 1, 0) " +
 		"FROM pg_class t WHERE relkind = 'r' AND t.oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ")"
-	if err := q.QueryRow(ctx, query, t.Name).Scan(&f.digest, &f.before, &f.stale); err != nil {
+	if err := q.QueryRow(ctx, query, t.Name).Scan(&f.digest, &f.before); err != nil {
 		return f, fmt.Errorf("read the files of %s: %w", t.Name, err)
 	}
 	return f, nil
 }
 
-// RequireCurrent returns an error if the table was rewritten after the snapshot of tx was taken. It then looks empty, or changed. tx must
-// have read the table, so that it holds a lock.
+// RequireCurrent returns an error if the table was rewritten or replaced after the snapshot of tx was taken. It then looks empty, or
+// changed. tx must have read the table, so that it holds a lock.
 func (t *Table) RequireCurrent(ctx context.Context, tx pgx.Tx) error {
-	f, err := t.readFiles(ctx, tx)
-	if err == nil && f.stale { // as a serialization failure, which is retried
+	return t.requireSameFiles(ctx, tx, "true")
+}
+
+// requireNoHiddenRows is RequireCurrent, but allows new files that are empty. A newer snapshot would find no rows in them either.
+func (t *Table) requireNoHiddenRows(ctx context.Context, tx pgx.Tx) error {
+	return t.requireSameFiles(ctx, tx, "pg_relation_size(oid) > 0")
+}
+
+// requireSameFiles compares pg_class, which shows the snapshot, with functions that show the present. matters is a condition for the
+// table or partition that has a new file.
+func (t *Table) requireSameFiles(ctx context.Context, tx pgx.Tx, matters string) error {
+	query := `SELECT to_regclass($2)::oid IS DISTINCT FROM (` + oidOfName + `) OR EXISTS (
+		SELECT FROM (` + pgcatalog.Parts("to_regclass($2)") + `) AS part
+		 WHERE (SELECT CASE WHEN relfilenode <> pg_relation_filenode(oid) THEN ` + matters + ` END FROM pg_class WHERE oid = part.id))`
+	var stale bool
+	if err := tx.QueryRow(ctx, query, t.Name, t.Quoted()).Scan(&stale); err != nil {
+		return fmt.Errorf("read the files of %s: %w", t.Name, err)
+	}
+	if stale { // as a serialization failure, which is retried
 		return &pgconn.PgError{Severity: "ERROR", Code: "40001", Message: "table " + t.Name + " was rewritten while it was read"}
 	}
-	return err
+	return nil
 }
 
 // withRewrite sets b.RewrittenBefore.

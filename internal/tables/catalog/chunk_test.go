@@ -115,3 +115,30 @@ func TestASparseFilterUsesItsIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestChunkThatHasWaitedForAMigrationIsNotTakenForEmpty(t *testing.T) {
+	for _, migration := range []string{
+		"ALTER TABLE c ALTER other TYPE bigint",
+		"TRUNCATE part; INSERT INTO c VALUES (1)",
+		"CREATE TABLE d AS TABLE c; ALTER TABLE c RENAME TO old; ALTER TABLE d RENAME TO c",
+	} {
+		url := testkit.SharedPostgres(t).PlainDatabase(t)
+		testkit.Exec(t, url, `CREATE TABLE c (k int PRIMARY KEY, v text, other int) PARTITION BY LIST (k);
+			CREATE TABLE part PARTITION OF c DEFAULT; INSERT INTO c VALUES (1)`)
+		conn := testkit.Connect(t, url)
+		shape, err := catalog.ReadShape(t.Context(), conn, "public.c", []string{"v"}, nil, "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// ReadChunk continues this transaction, so its snapshot is older than the migration.
+		if _, err := conn.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1"); err != nil {
+			t.Fatal(err)
+		}
+		testkit.Exec(t, url, migration)
+		c, err := catalog.ReadChunk(t.Context(), conn, catalog.ChunkQuery{Shape: shape, Rows: 10, Bytes: 1000})
+		noticed := err == nil && c.Rewritten || err != nil && strings.Contains(err.Error(), "it was replaced")
+		if !noticed {
+			t.Errorf("%s: %+v, %v", migration, c, err)
+		}
+	}
+}

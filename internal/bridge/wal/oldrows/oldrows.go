@@ -26,7 +26,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
-			err := outboxsql.Read(ctx, tx, o.Spec(), func(b *event.Binding, row decoder.Tuple) error {
+			err := readAndUnlock(ctx, tx, o, func(b *event.Binding, row decoder.Tuple) error {
 				if count++; count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
@@ -39,6 +39,19 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 		s.Log.Info("initial copy: all rows read", "rows", count)
 		return nil
 	})
+}
+
+// readAndUnlock reads an outbox within a savepoint, whose rollback releases the table's locks. Otherwise a migration of this table, and
+// every statement behind it, would wait until all other outboxes are copied.
+func readAndUnlock(ctx context.Context, tx pgx.Tx, o *source.Outbox, each func(*event.Binding, decoder.Tuple) error) error {
+	savepoint, err := tx.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	if err := outboxsql.Read(ctx, savepoint, o.Spec(), each); err != nil {
+		return err
+	}
+	return savepoint.Rollback(ctx)
 }
 
 // withSnapshot calls do with a transaction that sees the slot's exported snapshot.

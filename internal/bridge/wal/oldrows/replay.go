@@ -2,9 +2,11 @@ package oldrows
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -136,6 +138,9 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		Memory: r.Memory, Recent: true, OnlyMissing: true, Dismissed: dismissed,
 		Window: r.Window, Begun: !r.Window.Recovery || b.Config.Slot.Snapshot == "skip", Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
 	})
+	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
+		return nil, err
+	}
 	return found, errorpolicy.FromNATS(err)
 }
 
