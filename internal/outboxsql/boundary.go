@@ -50,6 +50,11 @@ type Selection struct {
 	Done    string              `json:"done,omitempty"`
 }
 
+// Selection returns the table's present selection.
+func (t *Table) Selection() Selection {
+	return Selection{t.Only, t.Published.Column, t.Published.Pending, t.Published.Done}
+}
+
 // Within reports whether an earlier selection has every row of s.
 func (s Selection) Within(earlier Selection) bool {
 	subset := func(some, all []string) bool {
@@ -73,7 +78,7 @@ func (s Selection) Within(earlier Selection) bool {
 
 // NewBoundary returns the boundary of a table whose rows are all accounted for.
 func (t *Table) NewBoundary(ctx context.Context, q Querier) (Boundary, error) {
-	b := Boundary{Of: Identity{ID: t.IDName()}, Selection: Selection{t.Only, t.Published.Column, t.Published.Pending, t.Published.Done}}
+	b := Boundary{Of: Identity{ID: t.IDName()}, Selection: t.Selection()}
 	const query = "SELECT d.oid, (" + oidOfName + ") FROM pg_database d WHERE datname = current_database()"
 	if err := q.QueryRow(ctx, query, t.Name).Scan(&b.Of.Database, &b.Of.Table); err != nil {
 		return b, fmt.Errorf("identify table %s: %w", t.Name, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
@@ -119,11 +120,6 @@ func (b *Relay) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range b.Resources.Source.Outboxes {
-		if _, err := b.Resources.Source.Records(b.Resources.Conn).RecordIDs(ctx, sql, o); err != nil {
-			return err
-		}
-	}
 	state := format1.State{Source: b.Resources.Source, SQL: sql, NATS: b.Resources.Conn, Checkpoint: cp}
 	if err := state.Upgrade(ctx, b.Resources.Checkpoints, srv); err != nil {
 		return err
@@ -188,16 +184,14 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 			return err
 		}
 	}
-	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
-		return err
-	}
-	if err := b.recordBoundaries(ctx, sql, &o, cp); err != nil {
-		return err
-	}
-	if lostHistory {
-		if err := b.endLostHistory(ctx, sql, next); err != nil {
+	boundaries := b.prepareBoundaries(sql, &o, cp)
+	o.KeepRecords = boundaries.KeepSelections
+	o.Record = func(ctx context.Context) error {
+		defer source.CloseSQL(ctx, sql)
+		if err := b.recordOutboxes(ctx, sql, next, cp, boundaries); err != nil || !lostHistory {
 			return err
 		}
+		return b.endLostHistory(ctx, sql, next)
 	}
 	if err := b.planTables(ctx, sql, &o, cp, reading, lostHistory); err != nil {
 		return err
@@ -207,7 +201,6 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	if err := s.ReadTables(ctx, sql); err != nil {
 		return err
 	}
-	source.CloseSQL(ctx, sql)
 	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
 		if err := pipeline.SavePhase(ctx, b.Resources, nil, next, streams); err != nil {
 			return err
@@ -224,6 +217,21 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		b.featuresFrom = s.WALEnd() // the publication was checked before this LSN was read
 	}
 	return err
+}
+
+// recordOutboxes stores how this instance publishes its outboxes, and from which rows on. The session calls it when it holds the slot,
+// because an instance with another configuration may win the slot instead.
+func (b *Relay) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder) error {
+	for _, o := range b.Resources.Source.Outboxes {
+		if _, err := b.Resources.Source.Records(b.Resources.Conn).RecordIDs(ctx, sql, o); err != nil {
+			return err
+		}
+	}
+	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
+		return err
+	}
+	b.beginVerifying(ctx, boundaries.Checkpoint)
+	return boundaries.RecordBoundaries(ctx)
 }
 
 func connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, error) {

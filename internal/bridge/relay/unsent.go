@@ -41,9 +41,9 @@ func (w *unsentWatch) restartAfter() decoder.LSN {
 	return 0
 }
 
-// recordBoundaries records which rows the slot does not send, before a session begins.
-func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) error {
-	start := unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
+// prepareBoundaries tells the count of unsent rows where a session begins, and returns the recorder of its boundaries.
+func (b *Relay) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) *unsent.Recorder {
+	start := &unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
 		start.Checkpoint = nil
 	}
@@ -55,8 +55,7 @@ func (b *Relay) recordBoundaries(ctx context.Context, sql *pgx.Conn, o *pipeline
 	} else {
 		b.unsent.began.Store(uint64(o.Found.Confirmed))
 	}
-	b.beginVerifying(ctx, start.Checkpoint)
-	return start.RecordBoundaries(ctx)
+	return start
 }
 
 // watchUnsent counts and reports the rows that nothing will publish, while this instance is active and until ctx ends.

@@ -33,6 +33,9 @@ type Recorder struct {
 	Replay bool
 	// Replaced is set if the database was upgraded, or restored from a dump. Both attach every partition anew.
 	Replaced bool
+
+	// recorded holds the selection with which RecordBoundaries has found each outbox.
+	recorded map[*source.Outbox]outboxsql.Selection
 }
 
 // IsNew reports whether a checkpoint shows that the slot has not published an outbox before.
@@ -41,8 +44,10 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 	return json.Unmarshal(cp.Catalog, &known) == nil && !slices.Contains(known.Names(), o.Table.Name)
 }
 
-// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies.
+// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. The caller must hold the
+// slot: until then, an instance with other settings may pass over rows.
 func (s *Recorder) RecordBoundaries(ctx context.Context) error {
+	s.recorded = map[*source.Outbox]outboxsql.Selection{}
 	for _, o := range s.Source.Kept() {
 		t, err := o.Fitting(ctx, s.SQL)
 		if err != nil {
@@ -51,6 +56,7 @@ func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 		if t == nil {
 			continue
 		}
+		s.recorded[o] = t.Selection()
 		if s.Checkpoint == nil || IsNew(s.Checkpoint, o) {
 			err = s.join(ctx, o, t)
 		} else {
@@ -121,6 +127,11 @@ func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	if err != nil {
 		return err
 	}
+	return s.update(ctx, o, t, stored)
+}
+
+// update replaces a stored boundary with one for the present table and settings.
+func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) error {
 	b, err := t.NewBoundary(ctx, s.SQL)
 	if err != nil {
 		return err
@@ -196,7 +207,7 @@ func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 	if b, err = t.NewBoundary(ctx, s.SQL); err != nil {
 		return b, rows, err
 	}
-	attached, err := t.Attachments(ctx, s.SQL)
+	attached, err := s.attachments(ctx, t)
 	if err != nil {
 		return b, rows, err
 	}
@@ -211,6 +222,20 @@ func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 	sets, err := s.describe(ctx, t, withheld, where)
 	b.Withheld = sets[0]
 	return b, sets[1], err
+}
+
+// attachments returns the attached partitions of a table. With a first copy, these are the ones in its snapshot, because the copy may not
+// see the rows of a later one.
+func (s *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outboxsql.Attachment, error) {
+	if s.Snapshot == "" {
+		return t.Attachments(ctx, s.SQL)
+	}
+	tx, err := beginRead(ctx, s.SQL, s.Snapshot, describeFor)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	return t.Attachments(ctx, tx)
 }
 
 // describeFor is how long a start may read a table.

@@ -42,6 +42,12 @@ type Options struct {
 	// RestartAfter returns an LSN after whose confirmation the session ends with ErrTablesChanged, or 0. It may be nil.
 	RestartAfter func() decoder.LSN
 
+	// Record stores the records that describe what this session publishes. It is called once the slot is held, and before a row is
+	// taken or a checkpoint is saved. It may be nil.
+	Record func(context.Context) error
+	// KeepRecords runs while the session publishes. Its context ends before the slot is released. It may be nil.
+	KeepRecords func(context.Context)
+
 	Postgres   Postgres
 	Parker     func(*Session) Parker
 	OldRows    OldRows // publishes rows that are older than the slot, in the modes that read tables
@@ -296,6 +302,11 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	start(s.watchStreams)
 	if s.saved.Tables != nil {
 		start(s.watchTables)
+	}
+	if s.o.KeepRecords != nil {
+		holding, stop := context.WithCancel(ctx)
+		defer stop()
+		s.Spawn(func(context.Context) { s.o.KeepRecords(holding) })
 	}
 	settled := make(chan struct{})
 	defer close(settled)

@@ -54,6 +54,11 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	if resume != (cp != nil && cp.Phase == "") || resume && (!bytes.Equal(cp.Catalog, s.o.Baseline) || !bytes.Equal(cp.Tables, s.o.Tables.Saved)) {
 		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
+	if s.o.Record != nil {
+		if err := s.o.Record(ctx); err != nil {
+			return err
+		}
+	}
 	sys, end := s.replication.System(), s.replication.Progress().WALEnd
 	if s.ledger = s.o.Tables.ledger(end); !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
 		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}

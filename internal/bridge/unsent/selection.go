@@ -1,0 +1,48 @@
+package unsent
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// KeepSelections restores the selections that RecordBoundaries has stored, until ctx ends. The caller must hold the slot.
+//
+// Releases up to 0.5.0 store their selection even if they then fail to get the slot. A wider one would vouch for rows that this session
+// passes over, and a narrower one would make tidegate maintain keep every row. That happens just after a takeover, so the checks get rarer.
+func (s *Recorder) KeepSelections(ctx context.Context) {
+	for delay := time.Second / 2; retry.Sleep(ctx, delay) == nil; delay = min(2*delay, 5*time.Minute) {
+		for o, own := range s.recorded {
+			stored, err := s.Source.Records(s.NATS).ReadBoundary(ctx, o)
+			if err != nil {
+				break // the session reports a server that is down
+			}
+			isOwn := own.Within(stored.Selection) && stored.Selection.Within(own)
+			if isOwn || stored.Of == (outboxsql.Identity{}) {
+				continue
+			}
+			if err := s.restoreSelection(ctx, o, stored); err != nil && ctx.Err() == nil {
+				s.Source.Log.Warn("cannot record which rows this instance selects; retrying", "table", o.Table.Name, "error", err)
+			}
+		}
+	}
+}
+
+// restoreSelection updates a boundary as a start would. The connection and the snapshot of the start no longer exist.
+func (s *Recorder) restoreSelection(ctx context.Context, o *source.Outbox, stored outboxsql.Boundary) error {
+	sql, err := slot.ConnectSQL(ctx, s.Source.Slot, "unsent")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	t, err := o.Fitting(ctx, sql)
+	if t == nil {
+		return err
+	}
+	now := Recorder{Source: s.Source, NATS: s.NATS, SQL: sql}
+	return now.update(ctx, o, t, stored)
+}
