@@ -60,6 +60,7 @@ const replayPoll = time.Second
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
 	b.Resources.Metrics.Active.Set(0)
+	b.Resources.Copying.Store(true)
 	b.Resources.Health.Report(health.ProblemSession, why.Error()) // no process holds the slot, so nothing is published
 	b.Resources.Health.SetRole(health.RoleStandby, why.Error())
 	if b.replaySeenAt != why.since {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
@@ -169,4 +170,24 @@ func TestStatusNamesTheSlowStage(t *testing.T) {
 func isStreaming(st relay.Status) bool {
 	reads := st.Bridge.Role == "active" && st.Slot != nil && st.Slot.Active
 	return reads && st.Slot.Backlog != nil && st.Slot.Backlog.Rows.Known()
+}
+
+func TestStandbyOfAnInterruptedReplayCallsTheBacklogUnknown(t *testing.T) {
+	t.Parallel()
+	s := env.New(t, env.Options{Config: inprocess.Config, Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "32MB")}})
+	first := s.Start(t)
+	s.AwaitConfirmed(t, time.Minute)
+	env.Stop(t, first)
+	s.LoseSlot(t)
+	replay, resume := startPaused(t, inprocess.Load(t, s.Config+"slot: {on_lost: replay}\n", nil), "created the slot")
+	replay.Cancel()
+	resume()
+	endCleanly(t, replay)
+	standby := startMonitored(t, inprocess.Load(t, s.Config, nil))
+	st := awaitStatus(t, standby, "a standby with a backlog", func(st relay.Status) bool {
+		return st.Bridge.Role == string(health.RoleStandby) && st.Slot != nil && st.Slot.Backlog != nil
+	})
+	if !strings.Contains(st.Slot.Backlog.Why, "is not complete") {
+		t.Errorf("the backlog is %+v", st.Slot.Backlog)
+	}
 }
