@@ -39,7 +39,7 @@ func TestInstanceThatLosesTheSlotRecordsNothing(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Config: onlyOrders, Setup: "CREATE TABLE second (LIKE outbox INCLUDING ALL, sent_at timestamptz)"})
 	first := s.Start(t)
-	s.AwaitConfirmed(t, time.Minute)
+	first.WaitLog(t, time.Minute, "initial copy complete")
 	env.Stop(t, first)
 	wider := strings.NewReplacer(
 		"[order]", "[order, cart]",

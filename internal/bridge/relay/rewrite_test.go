@@ -59,7 +59,7 @@ func TestOlderRowsOfATableThatIsRewrittenAfterTheSnapshotArePublished(t *testing
 			testkit.Exec(t, s.URL, "INSERT INTO outbox VALUES (1)")
 			if replays {
 				first := s.Start(t)
-				s.AwaitConfirmed(t, time.Minute)
+				first.WaitLog(t, time.Minute, "initial copy complete")
 				env.Stop(t, first)
 				s.LoseSlot(t)
 			}

@@ -176,7 +176,7 @@ func TestStandbyOfAnInterruptedReplayCallsTheBacklogUnknown(t *testing.T) {
 	t.Parallel()
 	s := env.New(t, env.Options{Config: inprocess.Config, Postgres: []testkit.PGOption{testkit.Conf("max_slot_wal_keep_size", "32MB")}})
 	first := s.Start(t)
-	s.AwaitConfirmed(t, time.Minute)
+	first.WaitLog(t, time.Minute, "initial copy complete")
 	env.Stop(t, first)
 	s.LoseSlot(t)
 	replay, resume := startPaused(t, inprocess.Load(t, s.Config+"slot: {on_lost: replay}\n", nil), "created the slot")
