@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
-// awaitVerified returns the bridge's own evidence once it covers a number of rows, or what there is after a while. It is nil with polling.
+// awaitVerified returns the bridge's own evidence once it covers a number of rows, or the evidence so far after a while. It is nil with polling.
 func (r *running) awaitVerified(ctx context.Context, rows int) []slotmonitor.Verification {
 	if r.cfg.Polls() {
 		return nil
@@ -23,6 +24,8 @@ func (r *running) awaitVerified(ctx context.Context, rows int) []slotmonitor.Ver
 		if found >= int64(rows) || time.Since(began) > quiet {
 			return outboxes
 		}
-		time.Sleep(r.cfg.Slot.VerifyInterval / 4)
+		if retry.Sleep(ctx, r.cfg.Slot.VerifyInterval/4) != nil {
+			return outboxes
+		}
 	}
 }
