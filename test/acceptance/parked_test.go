@@ -56,4 +56,11 @@ func TestOperatorResolvesParkedRows(t *testing.T) {
 	if report := s.compare(t); report.Missing != 1 || report.Duplicate != 0 || report.OutOfOrder != 0 {
 		t.Errorf("not only the discarded row is missing: %v", report)
 	}
+
+	bridge = s.start(t)
+	code, out := s.bin.Run(t, 60*time.Second, testkit.Call{Args: []string{"replay", "--redeliver", "--all", "--unordered"}, Config: s.config})
+	if code != 0 || !strings.Contains(out, "Left out 1 row") || s.messages(t) != 8 {
+		t.Errorf("a redelivery does not leave out the discarded row: code %d, %d messages:\n%s", code, s.messages(t), out)
+	}
+	stop(t, bridge)
 }

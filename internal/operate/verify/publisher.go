@@ -40,6 +40,9 @@ type Published struct {
 	Given   int64             // requested so far
 	Total   int64             // to publish; 0 if that is not known
 	Refused map[string]string // why rows cannot be published, by "schema.table:id"
+
+	// Discarded counts the selected rows that a redelivery has left out, because an operator has discarded them.
+	Discarded int64
 }
 
 // wanted is a row to publish.

@@ -26,7 +26,7 @@ type Redelivery struct {
 }
 
 // Redeliver publishes the rows of a window again, in the order of the tables, under message ids of their own and marked
-// Tidegate-Late: replay. Errors are *exitcode.Error.
+// Tidegate-Late: replay. It leaves out discarded rows. Errors are *exitcode.Error.
 func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published, err error) {
 	if err := v.Source.RequireKeptRows("replay"); err != nil {
 		return done, err
@@ -36,24 +36,27 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 		return done, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	return p.publish(ctx, v.chosen(ctx, r), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
+	var discarded int64
+	done, err = p.publish(ctx, v.chosen(ctx, r, &discarded), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
+	done.Discarded = discarded
+	return done, err
 }
 
-// Count counts the rows of a window.
-func (v *Verifier) Count(ctx context.Context, w missing.Window) (n int64, err error) {
-	for _, err := range v.chosen(ctx, Redelivery{Window: w}) {
+// Count counts the rows of a window that Redeliver would publish, and those that it would leave out.
+func (v *Verifier) Count(ctx context.Context, w missing.Window) (n, discarded int64, err error) {
+	for _, err := range v.chosen(ctx, Redelivery{Window: w}, &discarded) {
 		if err != nil {
-			return n, errorpolicy.ToExit(err)
+			return n, discarded, errorpolicy.ToExit(err)
 		}
 		n++
 	}
-	return n, nil
+	return n, discarded, nil
 }
 
-// chosen yields the rows of a window, read in one snapshot.
-func (v *Verifier) chosen(ctx context.Context, r Redelivery) iter.Seq2[wanted, error] {
+// chosen yields the rows of a window, read in one snapshot. Discarded rows are only counted.
+func (v *Verifier) chosen(ctx context.Context, r Redelivery, discarded *int64) iter.Seq2[wanted, error] {
 	return func(yield func(wanted, error) bool) {
-		err := v.eachChosen(ctx, r, func(w wanted) error {
+		err := v.eachChosen(ctx, r, discarded, func(w wanted) error {
 			if !yield(w, nil) {
 				return errEnough
 			}
@@ -67,13 +70,17 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery) iter.Seq2[wanted, e
 
 var errEnough = errors.New("enough")
 
-func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wanted) error) error {
+func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, discarded *int64, each func(wanted) error) error {
 	conn, err := slot.ConnectSQL(ctx, v.Source.Slot, "replay")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, conn)
 	if err := v.dialNATS(ctx); err != nil {
+		return err
+	}
+	isDiscarded, err := v.Source.Records(v.conn).DiscardedRows(ctx)
+	if err != nil {
 		return err
 	}
 	tx, err := outboxsql.BeginRead(ctx, conn)
@@ -87,6 +94,10 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, each func(wante
 			return err
 		}
 		err = missing.Select(ctx, tx, side, r.Window, func(key string) error {
+			if isDiscarded(o.Table.Name, key) {
+				*discarded++
+				return nil
+			}
 			return each(wanted{o.Table.Name, key})
 		})
 		if err != nil {
