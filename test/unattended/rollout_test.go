@@ -86,7 +86,9 @@ func TestFaultyConfigurationsDoNotRollOut(t *testing.T) {
 			{"denied stream", withStream("DENIED", "new"), "CREATE.DENIED"},
 		}
 		if !mode.Polls() {
+			testkit.Exec(t, d.URL, "CREATE PUBLICATION fit FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root = true)")
 			mistakes = append(mistakes,
+				edit{"existing publication", []string{"slot: {", "slot: {publication: fit, "}, "the active bridge reads publication"},
 				edit{"publication", []string{"slot: {", "slot: {publication: other, "}, "publication other"},
 				edit{"table without grants", []string{"slot: {", "tables: [{table: public.piers, columns: [id]}]\nslot: {"}, "public.piers"},
 				edit{"replication URL", []string{"postgres: {", "postgres: {replication_url: 'postgres://x@" + closed.Address() + "/x', "}, "127.0.0.1"})

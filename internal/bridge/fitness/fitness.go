@@ -45,6 +45,9 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := src.EnsurePublication(ctx, sql, src.Slot.Tables, false); err != nil {
 		return nil, err
 	}
+	if err := checkSamePublication(src, cp); err != nil {
+		return nil, err
+	}
 	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
 		return nil, err
 	}

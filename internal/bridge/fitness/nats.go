@@ -101,7 +101,7 @@ func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, 
 			}
 		}
 	}
-	return c.mayPublish(ctx, conn, c.api()+"STREAM."+request+"."+stream)
+	return c.mayPublish(ctx, conn, source.API(conn)+"STREAM."+request+"."+stream)
 }
 
 // otherStream returns a stream other than own that takes messages of a subject, or "".
@@ -115,25 +115,20 @@ func otherStream(ctx context.Context, conn *publish.Conn, own, subject string) (
 	return other, names.Err()
 }
 
-// api returns the prefix of the JetStream API.
-func (c *Checker) api() string {
-	return strings.TrimSuffix("$JS."+c.config.NATS.JetStreamDomain, ".") + ".API."
-}
-
 // checkGrants checks that the user may publish events, check them, and save its progress.
 func (c *Checker) checkGrants(ctx context.Context, src *source.Source, conn *publish.Conn) error {
 	var subjects []string
 	for _, o := range src.All() {
 		if o.Refused == nil {
-			subjects = append(subjects, o.Route.Subjects(), c.api()+"STREAM.MSG.GET."+o.StreamName)
+			subjects = append(subjects, o.Route.Subjects(), source.API(conn)+"STREAM.MSG.GET."+o.StreamName)
 		}
 	}
 	if !src.Polls() {
 		key := "$KV." + publish.Bucket + "." + c.config.Source.Name
-		if c.config.NATS.JetStreamDomain != "" {
-			key = c.api() + key
+		if source.API(conn) != source.LocalAPI {
+			key = source.API(conn) + key
 		}
-		subjects = append(subjects, key, c.api()+"STREAM.INFO."+publish.ParkedStream)
+		subjects = append(subjects, key, source.API(conn)+"STREAM.INFO."+publish.ParkedStream)
 	}
 	return c.mayPublish(ctx, conn, subjects...)
 }

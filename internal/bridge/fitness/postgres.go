@@ -21,6 +21,26 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
+// checkSamePublication refuses another publication than the checkpoint's, because a takeover would end with drift.
+func checkSamePublication(src *source.Source, cp *publish.Checkpoint) error {
+	if cp.Catalog == nil {
+		return nil
+	}
+	var saved slot.Catalog
+	if err := json.Unmarshal(cp.Catalog, &saved); err != nil {
+		return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+	}
+	baseline := saved.Only(src.Slot.Tables)
+	if baseline == nil || baseline.Publication() == src.Slot.Publication {
+		return nil
+	}
+	return &slot.RefusedError{
+		Check: "publication " + src.Slot.Publication,
+		Seen:  "the active bridge reads publication " + baseline.Publication() + ", and a takeover cannot change that",
+		Fix:   "set slot.publication: " + baseline.Publication() + "; or stop all bridges, and run tidegate recover with the new configuration",
+	}
+}
+
 // checkOutboxes checks the columns of the outboxes.
 func checkOutboxes(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn, cp *publish.Checkpoint) (shared []string, err error) {
 	for _, o := range src.Outboxes {

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -152,7 +152,7 @@ func (f *Facts) directGetFix(s store) (fix []Step) {
 	if !c.AllowDirect {
 		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", shquote.Word(s.name)))
 	}
-	subject := strings.TrimSuffix("$JS."+f.nats.JetStream().Options().Domain, ".") + ".API.DIRECT.GET." + s.name
+	subject := source.API(f.nats) + "DIRECT.GET." + s.name
 	if f.grants != nil && !f.grants.Publish.Allows(subject) {
 		fix = append(fix, step(Do, "allow the user to publish to %s", subject))
 	}
