@@ -85,10 +85,18 @@ func (f *Facts) patroniNamesNoReplica() bool {
 }
 
 // awaitPatroni gives Patroni one round to name a replica that has just connected, as after a switchover.
+// It then reads the server again, because a bridge may have taken or moved the slot meanwhile.
 func (f *Facts) awaitPatroni(ctx context.Context) {
-	if len(f.database.standbys) == 0 {
+	if len(f.database.standbys) == 0 || !f.patroniNamesNoReplica() {
 		return
 	}
+	f.awaitNamedReplica(ctx)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	f.server, f.serverErr = f.readServer(ctx)
+}
+
+func (f *Facts) awaitNamedReplica(ctx context.Context) {
 	end := time.Now().Add(patroniRound)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(gatherTimeout)) // a cancelled statement would close the connection
 	defer cancel()
