@@ -70,6 +70,9 @@ type Outbox struct {
 	geometry       string   // the value of tables[].geometry that was found for a table that does not set it
 	storedUnder    []string // see RecallSubjects
 	unnamedLogged  bool
+
+	// routing is the digest of the table settings that the checkpoint has, or "".
+	routing string
 }
 
 // New returns the source for a configuration that config.Load has validated. Errors are *exitcode.Error.

@@ -114,6 +114,7 @@ func (s *Source) DescribeTablesOf(ctx context.Context, q outboxsql.Querier, cp *
 	}
 	for _, o := range s.Tables {
 		o.geometry = ledger.Tables[o.Changes.Table].Signature.Geometry
+		o.routing = ledger.Tables[o.Changes.Table].Signature.Routing
 	}
 	return s.DescribeTables(ctx, q)
 }

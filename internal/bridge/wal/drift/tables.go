@@ -94,7 +94,8 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 			seen, err = w.see(ctx, sql, m, shape)
 		}
 		if err == nil {
-			seen.Signature.Geometry, seen.Signature.Routing = source.GeometryOf(shape), o.Changes.Routing(shape.Geometry >= 0)
+			seen.Signature.Geometry = source.GeometryOf(shape)
+			seen.Signature.Routing = o.Routing(shape)
 			seen.Lacking = shape.LackingValue()
 			if parts := len(shape.Parts) - 1; parts > room {
 				seen.Signature.Shape = ""
