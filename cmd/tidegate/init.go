@@ -31,6 +31,8 @@ type initFlags struct {
 	mayBeAway bool
 	// former is the source kind of the file that --force overwrites, or "".
 	former string
+	// name is the value for source.name, or "".
+	name string
 }
 
 func newInitCmd(s *settings) *cobra.Command {
@@ -61,6 +63,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringArrayVar(&f.outboxes, "outbox", nil, "with --url: take this table instead of searching; may be repeated")
 	flags.StringArrayVar(&f.tables, "table", nil, "with --url: publish the changes of this table or GIS layer, which needs no outbox, or of all tables of 'schema.*'; may be repeated")
 	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default that of the file; else wal, unless the provider allows no slot or rows are due later)")
+	flags.StringVar(&f.name, "source-name", "", "the source's name, which is part of every message id (default the database's name)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
 	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind")
 	flags.BoolVar(&f.annotated, "annotated", false, "write every key with its explanation and default, not only what was decided")
@@ -98,6 +101,10 @@ func (f *initFlags) check(asJSON bool) error {
 		return usage("--url writes a new configuration, but --sql and --nats read an existing one", "first tidegate init --url, then tidegate init --sql")
 	case reads && (asJSON || f.annotated || f.kind != "" || f.passwordFile != ""):
 		return usage("--json, --annotated, --source-kind and --password-file apply to a new configuration, not to --sql or --nats", "leave them out")
+	case reads && f.name != "":
+		return usage("--source-name applies to a new configuration, not to --sql or --nats", "leave it out")
+	case f.name != "" && !sourceName.MatchString(f.name):
+		return usage("--source-name must be 1 to 64 letters, digits, _ or -", "use --source-name "+suggestSource(f.name))
 	case f.passwordFile != "" && f.role == "":
 		return usage("--password-file needs a role", "add --role "+grants.DefaultName)
 	case f.url == "" && len(f.outboxes) > 0:
@@ -164,6 +171,9 @@ func (f *initFlags) writeConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 	d.Annotated = f.annotated
 	maps.Copy(d.Values, given.Values)
+	if f.name != "" {
+		d.Values["source.name"] = f.name
+	}
 	d.Notes = append(d.Notes, given.Notes...)
 	newPasswordFile, err := f.addPassword(&d, r)
 	if err != nil {
