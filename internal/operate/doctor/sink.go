@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -97,7 +98,7 @@ func (f *Facts) inDomain() string {
 // checkPermissions compares the permissions that the server reports for the user with those that the bridge needs. If
 // the server does not report them, it uses the permission errors of the earlier requests.
 func checkPermissions(_ context.Context, f *Facts) []Finding {
-	need, err := grants.NATS(f.config)
+	need, err := grants.NATSAt(f.config, source.API(f.nats))
 	if err != nil {
 		return one(unseen("which permissions the bridge needs", err))
 	}

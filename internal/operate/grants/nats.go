@@ -34,11 +34,19 @@ type Permissions struct {
 // NATS returns the permissions that the bridge needs for a configuration. It fails only on an invalid subject template, which
 // config.Load refuses.
 func NATS(c *config.Config) (*Permissions, error) {
-	p := &Permissions{User: User{Name: cmp.Or(c.NATS.User, DefaultName)}}
-	api := "$JS.API."
+	api := localAPI
 	if d := c.NATS.JetStreamDomain; d != "" {
 		api = "$JS." + d + ".API."
 	}
+	return NATSAt(c, api)
+}
+
+// localAPI begins the subjects of JetStream's API without a domain.
+const localAPI = "$JS.API."
+
+// NATSAt is NATS for the prefix of JetStream's API that a connection uses.
+func NATSAt(c *config.Config, api string) (*Permissions, error) {
+	p := &Permissions{User: User{Name: cmp.Or(c.NATS.User, DefaultName)}}
 	for _, s := range c.Streams {
 		if err := p.stream(c, s, api); err != nil {
 			return nil, err
@@ -55,7 +63,7 @@ func NATS(c *config.Config) (*Permissions, error) {
 	p.publish(api+"STREAM.NAMES", "tidegate doctor: finds streams with overlapping subjects")
 	p.publish(publish.InfoSubject, "tidegate doctor: reads this user's permissions")
 	p.Subscribe = []Subject{{cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", "acknowledgements and API replies"}}
-	p.denyOthers(c)
+	p.denyOthers(c, api)
 	p.Operator = operator(c, api)
 	return p, nil
 }
@@ -71,7 +79,7 @@ func OperatorInbox(bridge string) string {
 
 func operator(c *config.Config, api string) User {
 	u := User{Name: DefaultName + "_operator"}
-	u.publish(parkedKey(c, api, parking.RequestPrefix(c.Source.Name)), "requests to retry, discard or forget rows")
+	u.publish(parkedKey(api, parking.RequestPrefix(c.Source.Name)), "requests to retry, discard or forget rows")
 	u.publish(api+"STREAM.INFO."+publish.ParkedStream, "finds the bucket of parked rows")
 	u.publish(api+"STREAM.MSG.GET."+publish.ParkedStream, "reads parked rows, and replies to requests")
 	u.publish(api+"CONSUMER.CREATE."+publish.ParkedStream+".>", "lists parked rows")
@@ -91,9 +99,9 @@ func operator(c *config.Config, api string) User {
 
 // parkedKey returns the subject for keys with a prefix in the bucket of parked rows. With a JetStream domain, keys are written
 // through the API's prefix.
-func parkedKey(c *config.Config, api, prefix string) string {
+func parkedKey(api, prefix string) string {
 	key := "$KV." + publish.ParkedBucket + "." + prefix + ".>"
-	if c.NATS.JetStreamDomain != "" {
+	if api != localAPI {
 		key = api + key
 	}
 	return key
@@ -104,16 +112,16 @@ const sharedInbox = "_INBOX"
 
 // denyOthers lists the subjects that would let another client forge an event, a checkpoint or an acknowledgement, delete what
 // is stored, or read parked rows.
-func (p *Permissions) denyOthers(c *config.Config) {
+func (p *Permissions) denyOthers(c *config.Config, api string) {
 	deny := func(subject, what string) { p.OthersPublish = append(p.OthersPublish, Subject{subject, what}) }
 	for _, s := range p.Publish {
 		if strings.HasPrefix(s.For, eventsOf) {
 			deny(s.Name, s.For)
 		}
 	}
-	apis := []string{"$JS.API."}
-	if d := c.NATS.JetStreamDomain; d != "" {
-		apis = append(apis, "$JS."+d+".API.")
+	apis := []string{localAPI}
+	if api != localAPI {
+		apis = append(apis, api)
 		deny(apis[1]+"$KV."+publish.Bucket+".>", "checkpoints")
 		deny(apis[1]+"$KV."+publish.ParkedBucket+".>", "parked rows and requests about them")
 	}
@@ -179,7 +187,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 func (p *Permissions) checkpoint(c *config.Config, api string) {
 	const stream = "KV_" + publish.Bucket
 	key := "$KV." + publish.Bucket + "." + c.Source.Name
-	if c.NATS.JetStreamDomain != "" {
+	if api != localAPI {
 		key = api + key
 	}
 	p.publish(key, "writes the checkpoint")
@@ -199,7 +207,7 @@ func (p *Permissions) parked(c *config.Config, api string) {
 			}
 			purpose = "notes which rows are being published"
 		}
-		p.publish(parkedKey(c, api, prefix), purpose)
+		p.publish(parkedKey(api, prefix), purpose)
 	}
 	p.publish(api+"STREAM.INFO."+publish.ParkedStream, "finds the bucket of parked rows")
 	p.publish(api+"STREAM.MSG.GET."+publish.ParkedStream, "reads a parked row, or a request")
