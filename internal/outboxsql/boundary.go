@@ -21,6 +21,8 @@ type Boundary struct {
 	// Parts holds the attached partitions that were examined, by OID.
 	Parts   map[uint32]Attached `json:"parts,omitempty"`
 	Skipped Skipped             `json:"skipped,omitzero"`
+	// Left is how far the slot had come when the outbox was taken out of the configuration.
+	Left Moment `json:"left,omitzero"`
 
 	// Missing has a record of its own, because older releases would drop it from this one.
 	Missing MissingRows `json:"-"`

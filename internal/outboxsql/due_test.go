@@ -116,7 +116,10 @@ func TestTakeoverLeavesOutRowsThatAreNotDue(t *testing.T) {
 	conn := testkit.Connect(t, url)
 	opened := openDelayed(t, conn, delayedSpec("due"))
 	var k outboxsql.Takeover
-	if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) { k, err = opened.ReadTakeover(t.Context(), tx); return err }); err != nil {
+	if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
+		k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{})
+		return err
+	}); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Exec(t, url, "INSERT INTO outbox (created_at) VALUES ('2020-01-01'); UPDATE outbox SET published_at = now()")

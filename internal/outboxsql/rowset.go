@@ -24,8 +24,32 @@ type RowSet struct {
 	Column string    `json:"column,omitempty"`
 	UpTo   string    `json:"up_to,omitempty"`
 	Until  time.Time `json:"until,omitzero"`
+	// After, unless it is zero, leaves out the rows that were committed by then.
+	After Moment `json:"after,omitzero"`
 	// All means every row, also future ones. It is never stored.
 	All bool `json:"-"`
+}
+
+// Moment is a point in the progress of a slot. It is stored as JSON.
+type Moment struct {
+	// XID is a transaction id below which every transaction had ended, or 0.
+	XID uint64 `json:"xid,omitempty"`
+	// At is the time of the last commit.
+	At time.Time `json:"at"`
+}
+
+// after returns the condition for the rows that may have been committed after a moment.
+func (t *Table) after(m Moment) string {
+	written := fmt.Sprint(RowXID, " >= ", m.XID)
+	if t.CreatedName() == "" {
+		return written
+	}
+	created := "(" + t.Created(">", m.At) + ") IS NOT FALSE"
+	if m.XID == 0 {
+		return created
+	}
+	// An update or a rewrite makes an old row look new, so a transaction is taken to last a day at most.
+	return Or(created, And(written, t.Created(">", m.At.Add(-24*time.Hour))))
 }
 
 // IsZero reports whether the set is empty.
@@ -43,6 +67,10 @@ func (t *Table) In(s RowSet) string {
 	switch {
 	case s.All:
 		return "true"
+	case !s.After.At.IsZero():
+		whole := s
+		whole.After = Moment{}
+		return "(" + And(t.In(whole), t.after(s.After)) + ")"
 	case s.XID == 0:
 		return t.listed(s.IDs)
 	}

@@ -38,14 +38,43 @@ const longestID = 100
 // settled returns the condition for our rows that are done, or in a third state.
 func (t *Table) settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
 
-// ReadTakeover describes the rows that are not pending now. tx must have the settings AsReplicated.
-func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx) (Takeover, error) {
+// Beginning describes the oldest events that a source has left in a stream. It is zero at a first start.
+type Beginning struct {
+	// IDs holds the ids of the table's first events.
+	IDs []string
+	// At is when the source's first event was stored.
+	At time.Time
+}
+
+// precedes returns the condition for the rows before a beginning. If the rows of its events are deleted, its time decides.
+func (t *Table) precedes(b Beginning) string {
+	if b.At.IsZero() {
+		return "true"
+	}
+	column := t.CreatedName()
+	byTime := "false"
+	if column != "" {
+		byTime = t.Created("<", b.At)
+	}
+	if !t.order.guessed && !t.order.ByVersion && len(t.leading()) > 0 {
+		column = t.leading()[0]
+	}
+	if column == "" {
+		return "false"
+	}
+	key := "t." + t.sortKey(column)
+	first := "SELECT " + key + t.From() + " WHERE " + t.HasID(b.IDs) + " ORDER BY 1 LIMIT 1"
+	return "coalesce(" + key + " < (" + first + "), " + byTime + ")"
+}
+
+// ReadTakeover describes the rows before a beginning that are not pending now. tx must have the settings AsReplicated.
+func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (Takeover, error) {
 	k := Takeover{UpTo: map[string]string{}}
 	columns := []string{t.CreatedName()}
 	if !t.order.guessed {
 		columns = append(append(columns, t.Due), t.leading()...)
 	}
-	from := t.From() + " WHERE " + t.settled()
+	from := t.From() + " WHERE " + And(t.settled(), t.precedes(began))
 	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {
 		return k, err
 	}

@@ -22,7 +22,10 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	})
 	var k outboxsql.Takeover
 	if err == nil {
-		err = outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) { k, err = opened.ReadTakeover(t.Context(), tx); return err })
+		err = outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
+			k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{})
+			return err
+		})
 	}
 	if err != nil {
 		t.Fatal(err)

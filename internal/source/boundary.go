@@ -35,6 +35,16 @@ func (r Records) ChangeBoundary(ctx context.Context, o *Outbox, change func(outb
 	})
 }
 
+// RecordLeft notes in the boundary of a table, if it has one, that the slot no longer publishes it.
+func (r Records) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
+	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, table), func(b outboxsql.Boundary) outboxsql.Boundary {
+		if b.Of != (outboxsql.Identity{}) {
+			b.Left = left
+		}
+		return b
+	})
+}
+
 // Settle removes the rows that are accounted for from the records of an outbox.
 func (r Records) Settle(ctx context.Context, o *Outbox, s outboxsql.Settlement) error {
 	if err := r.ChangeBoundary(ctx, o, s.Apply); err != nil {

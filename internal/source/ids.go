@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -12,8 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -118,7 +115,7 @@ func (r Records) RecordIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missi
 }
 
 // CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
-// renamed, its id was replaced, or a polling source has another name. So it does if polling would take marked rows for pending ones, or
+// renamed, its id was replaced, or the source has another name. So it does if polling would take marked rows for pending ones, or
 // read a row under two names. It changes nothing.
 func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	if err := r.source.checkNested(ctx, sql); err != nil {
@@ -128,47 +125,29 @@ func (r Records) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
+	started, err := r.hasProgress(ctx, all)
+	if err != nil {
+		return err
+	}
+	streams := r.newTracer()
 	for _, o := range r.source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
-		if t != nil {
-			err = r.checkIDsOf(ctx, sql, t, all)
+		if err != nil {
+			return err
 		}
-		if t != nil && err == nil && r.source.Polls() {
-			err = r.checkPolledName(ctx, sql, t, o.StreamName)
+		if t == nil {
+			continue
 		}
-		if t != nil && err == nil && r.source.Polls() {
+		names := nameCheck{records: r, sql: sql, tracer: streams, ids: all, outbox: o, table: t}
+		err = names.checkFormerTable(ctx)
+		if err == nil && !started {
+			err = names.checkFormerSource(ctx)
+		}
+		if err == nil && r.source.Polls() {
 			err = r.checkPolledMark(ctx, sql, t)
 		}
 		if err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-func (r Records) checkIDsOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, all idRecords) error {
-	now, err := t.KeyForm(ctx, sql)
-	if err != nil {
-		return err
-	}
-	refuse := func(was missing.PublishedAs, why, fix string) error {
-		return &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("check outbox %s: %s, so its rows would get other message ids", t.Name, why),
-			Hint: fmt.Sprintf("%s. To go on with other ids, follow %s, with: nats kv del %s %s",
-				fix, idsPage, publish.ParkedBucket, parking.IDsKey(r.source.Config.Source.Name, was.Table)),
-		}
-	}
-	switch was, known := all.byTable[t.Name]; {
-	case now.MovesID(was.Keys):
-		return refuse(was, "it was published with the id column "+was.Keys.ID.Name, "set outboxes[].columns.id: "+config.InlineYAML(was.Keys.ID.Name))
-	case now.RetypesID(was.Keys):
-		return refuse(was, "the type of its id has changed between an integer and uuid", "restore the former type and values of column "+now.ID.Name)
-	case known: // after a restore from a dump, it may have the former OID of another outbox
-		return nil
-	}
-	for _, was := range all.byTable {
-		if now.SameTable(was.Keys) {
-			return refuse(was, "it was published as "+was.Table+", and renamed since", r.source.renameBack(was.Table))
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package source
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -57,4 +58,16 @@ func changeRecord[T any](ctx context.Context, conn *publish.Conn, key string, ch
 			return errorpolicy.FromNATS(err)
 		}
 	}
+}
+
+// getJSON reads a key of the bucket of parked rows into v. A key that is missing, or cannot be decoded, leaves v as it is.
+func (r Records) getJSON(ctx context.Context, key string, v any) error {
+	m, err := r.conn.Get(ctx, key)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	if m != nil {
+		_ = json.Unmarshal(m.Data, v)
+	}
+	return errorpolicy.FromNATS(err)
 }

@@ -36,7 +36,7 @@ func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
-func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bool, error)) error {
+func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
 	key, revision := parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), uint64(0)
 	stored, err := r.conn.Get(ctx, key)
 	if err != nil {
@@ -48,7 +48,7 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bo
 		}
 		revision = stored.Seq
 	}
-	data, err := r.source.readTakeover(ctx, o)
+	data, err := r.source.readTakeover(ctx, o, began)
 	if data == nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, first func() (bo
 }
 
 // readTakeover returns an outboxsql.Takeover as JSON, or nil if the table cannot be read as configured.
-func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
+func (s *Source) readTakeover(ctx context.Context, o *Outbox, began outboxsql.Beginning) ([]byte, error) {
 	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox) ([]byte, error) {
 	if may, err := t.MayRead(ctx, tx); s.Polls() && (err != nil || !may) { // the poller reports the missing privilege
 		return nil, err
 	}
-	k, err := t.ReadTakeover(ctx, tx)
+	k, err := t.ReadTakeover(ctx, tx, began)
 	refusal := (*pgconn.PgError)(nil)
 	switch {
 	case errors.As(err, &refusal) && refusal.Code == "42501": // a slot needs no privilege on the table

@@ -3,11 +3,8 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -15,70 +12,19 @@ import (
 // MarksWithoutMessages is why a polling source takes an empty NATS for one that has lost its data.
 const MarksWithoutMessages = "rows are marked as published, but NATS has no record or message of this source"
 
-// FindWiped is for a polling source that NATS has no record of. Only tidegate marks the rows of a table that tidegate migrate has created. So if
-// such a table has marks, and its stream is empty, NATS has lost its data: wiped names these streams. takeovers holds the other outboxes whose
-// streams are empty. Their marks are those of another relay.
-func (r Records) FindWiped(ctx context.Context) (wiped []string, takeovers []*Outbox, err error) {
-	sql, err := slot.ConnectSQL(ctx, r.source.Slot, "takeover")
+// OpenPolledGap opens a gap of PolledLives, unless a recovery has done so already. It could not close one that is written again.
+func (r Records) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
+	open, err := r.readGap(ctx)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	defer CloseSQL(ctx, sql)
-	for _, o := range r.source.Kept() {
-		t, err := o.Fitting(ctx, sql)
-		if err != nil {
-			return nil, nil, err
-		}
-		if t == nil || !t.Has(t.MarkColumn()) {
-			continue
-		}
-		own, err := outboxsql.MadeByMigrate(ctx, sql, t.Name)
-		var marked, readable bool
-		if err == nil && own { // otherwise the poller reports the missing privilege
-			readable, err = t.MayRead(ctx, sql)
-		}
-		if err == nil && readable { // before the stream is read, because another instance marks rows only after it has stored them
-			err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("look for marked rows of %s: %w", o.Table.Name, err)
-		}
-		switch empty, err := r.isEmpty(ctx, o.StreamName); {
-		case err != nil:
-			return nil, nil, errorpolicy.FromNATS(err)
-		case !empty:
-		case !own:
-			takeovers = append(takeovers, o)
-		case marked:
-			wiped = append(wiped, o.StreamName)
-		}
+	covered := true
+	for stream, loss := range gap.Losses {
+		known, ok := open.Losses[stream]
+		covered = covered && ok && (known.Whole || !loss.Whole)
 	}
-	return wiped, takeovers, nil
-}
-
-// isEmpty reports whether a stream is missing, or has neither an event of the source nor removed any message.
-func (r Records) isEmpty(ctx context.Context, name string) (bool, error) {
-	subjects := r.source.Subjects(name)
-	st, err := r.conn.OpenStream(ctx, name, subjects)
-	if errorpolicy.IsLost(err) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	state, err := st.Info(ctx)
-	if err != nil || state.First > 1 {
-		return false, err
-	}
-	last, err := r.conn.LastEvent(ctx, name, subjects, r.source.Config.Source.Name)
-	return last == nil, err
-}
-
-// OpenWipedGap opens a gap for all rows of some streams.
-func (r Records) OpenWipedGap(ctx context.Context, streams []string) error {
-	gap := &missing.Gap{Why: MarksWithoutMessages, Losses: map[string]missing.Loss{}}
-	for _, name := range streams {
-		gap.Losses[name] = missing.Loss{Whole: true}
+	if covered {
+		return nil
 	}
 	sql, err := slot.ConnectSQL(ctx, r.source.Slot, "takeover")
 	if err != nil {

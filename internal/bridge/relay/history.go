@@ -8,8 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -31,35 +29,11 @@ func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipelin
 	case o.Found != nil:
 		return false, nil
 	}
-	gap, err := b.gapOfEarlierSlot(ctx)
+	gap, err := records.GapOfEarlierSlot(ctx)
 	if gap == nil {
 		return false, err
 	}
 	return true, records.RecordGap(ctx, gap)
-}
-
-// gapOfEarlierSlot returns a gap if NATS shows that a slot has published the source, by an event or a boundary.
-func (b *Relay) gapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
-	r := b.Resources
-	records := r.Source.Records(r.Conn)
-	since, err := records.LastPublished(ctx)
-	if err != nil {
-		return nil, errorpolicy.FromNATS(err)
-	}
-	if !since.IsZero() {
-		return &missing.Gap{Why: source.HistoryLost, Since: since}, nil
-	}
-	var gap *missing.Gap
-	for _, o := range r.Source.Kept() {
-		stored, err := records.ReadBoundary(ctx, o)
-		if err != nil {
-			return nil, err
-		}
-		if stored.Of != (outboxsql.Identity{}) {
-			gap = missing.Gap{Why: source.HistoryLost, Losses: map[string]missing.Loss{o.StreamName: {Whole: true}}}.With(gap)
-		}
-	}
-	return gap, nil
 }
 
 // endLostHistory completes the records of recordLostHistory, once the slot and the boundaries exist.

@@ -2,10 +2,11 @@ package relay
 
 import (
 	"context"
-	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -17,7 +18,7 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 	first := isFirst(next)
 	for _, o := range b.Resources.Source.Outboxes {
 		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
-			if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, func() (bool, error) { return first, nil }); err != nil {
+			if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
 		}
@@ -25,25 +26,23 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 	return nil
 }
 
-// recordPolledTakeovers does the same for a polling source. If its marks show that NATS has lost its data, it opens a gap instead.
+// recordPolledTakeovers does the same for a polling source. If NATS has lost the records of an earlier life, it opens a gap.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	records := b.Resources.Source.Records(b.Resources.Conn)
-	first, err := records.NeverPolled(ctx)
-	var wiped []string
-	var takeovers []*source.Outbox
+	neverPolled := func() (bool, error) { return records.NeverPolled(ctx) }
+	first, err := neverPolled()
+	var lives map[*source.Outbox]source.PolledLife
+	var lost *missing.Gap
 	if err == nil && first {
-		wiped, takeovers, err = records.FindWiped(ctx)
+		lives, lost, err = records.PolledLives(ctx)
+	}
+	if lost != nil {
+		err = records.OpenPolledGap(ctx, lost)
 	}
 	if err != nil {
 		return err
 	}
 	gap, err := records.ReadGap(ctx)
-	// A recovery may have opened the gap already. It could not close one that is written again.
-	if err == nil && slices.ContainsFunc(wiped, func(stream string) bool { return gap == nil || !gap.Losses[stream].Whole }) {
-		if err = records.OpenWipedGap(ctx, wiped); err == nil {
-			gap, err = records.ReadGap(ctx)
-		}
-	}
 	if err != nil {
 		return err
 	}
@@ -52,16 +51,20 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		past := lives[o]
+		namesMark := o.Spec().Published.Column != ""
+		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
 		switch {
 		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
-			if o.Spec().Published.Column != "" {
+			if namesMark {
 				err = records.RecordNoTakeover(ctx, o)
 			}
-		case first && gap != nil && gap.Losses[o.StreamName].Whole && (gap.Why != source.MarksWithoutMessages || !slices.Contains(takeovers, o)): // the marks are our own
+		case past.Life == earlier.Published && past.TakesOver:
+			err = records.RecordTakeover(ctx, o, past.Began, neverPolled)
+		case past.Life == earlier.Published, streamLost && (!gap.IsFromMarks() || !past.TakesOver): // the marks are our own
 			err = records.RecordNoTakeover(ctx, o)
-		// The record also tells new rows with an unknown status from old ones.
-		case o.Spec().Published.Column != "" || slices.Contains(takeovers, o):
-			err = records.RecordTakeover(ctx, o, func() (bool, error) { return records.NeverPolled(ctx) })
+		case namesMark || past.TakesOver: // the record also tells new rows with an unknown status from old ones
+			err = records.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 		}
 		if err != nil {
 			return err

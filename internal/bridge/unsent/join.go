@@ -47,6 +47,7 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 // RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. The caller must hold the
 // slot: until then, an instance with other settings may pass over rows.
 func (s *Recorder) RecordBoundaries(ctx context.Context) error {
+	s.recordLeaving(ctx)
 	s.recorded = map[*source.Outbox]outboxsql.Selection{}
 	for _, o := range s.Source.Kept() {
 		t, err := o.Fitting(ctx, s.SQL)
@@ -78,6 +79,9 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	b, joined, err := s.read(ctx, t, unsent, false)
 	if b.Joined = joined; err == nil && unsent != "false" {
 		err = s.addOpenTransactions(ctx, &b)
+	}
+	if err == nil && s.Checkpoint != nil {
+		err = s.rejoin(ctx, o, &b)
 	}
 	if err == nil && s.Checkpoint == nil && s.Source.Config.Slot.Snapshot == "skip" {
 		b.Skipped, err = s.countSkipped(ctx, t)

@@ -12,6 +12,8 @@ type Facts struct {
 	Released bool
 	// Events means that the stream holds an event of it.
 	Events bool
+	// BucketKept means that the bucket of its records is older than its last event, so NATS has not lost it since.
+	BucketKept bool
 	// Records means that a slot or a lesser record of it is left, such as a boundary, or an id record that names the stream.
 	Records bool
 	// OwnMarks means that rows have a mark that only tidegate sets.
@@ -33,6 +35,8 @@ const (
 	Continues Life = "continues"
 	// Renamed would store its events again, under other message ids.
 	Renamed Life = "renamed"
+	// Removed has published events, and an operator has deleted its progress.
+	Removed Life = "removed"
 	// Published has lost its progress. The stream shows how far it came at least.
 	Published Life = "published"
 	// Recorded has lost its progress, and no event shows how far it came.
@@ -48,6 +52,8 @@ func Judge(f Facts) Life {
 		return Renamed
 	case f.Progress:
 		return Continues
+	case f.Events && f.BucketKept:
+		return Removed
 	case f.Events:
 		return Published
 	case f.OwnMarks && !f.Trimmed:

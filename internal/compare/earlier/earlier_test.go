@@ -16,6 +16,7 @@ func TestJudge(t *testing.T) {
 		{"table took the name of another outbox", Facts{OtherName: true, Progress: true, Events: true}, Renamed, true},
 		{"source removed, then renamed", Facts{OtherName: true, Released: true}, None, false},
 		{"stream restored without its bucket", Facts{Events: true, OwnMarks: true, Trimmed: true}, Published, true},
+		{"start after remove", Facts{Events: true, BucketKept: true, OwnMarks: true}, Removed, true},
 		{"slot and checkpoint lost", Facts{Events: true, Records: true}, Published, true},
 		{"quiet source, or outbox listed again", Facts{Records: true}, Recorded, true},
 		{"NATS lost everything", Facts{OwnMarks: true}, Wiped, true},

@@ -187,6 +187,9 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	}
 	a.doubted, a.replaced = a.findDoubted(cp, srv), history.Relate(cp, srv) == history.OtherDatabase
 	a.setDivergences(cp, srv, found, drifted)
+	if err := a.findUnused(ctx, cp); err != nil {
+		return err
+	}
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, found))
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -37,7 +36,7 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	return a.findPolledGap(ctx)
 }
 
-// findPolledGap finds the rows that the streams have lost. Without the bucket, only a missing stream shows a loss.
+// findPolledGap finds the rows that the streams have lost. Without the bucket, only the traces of an earlier life show a loss.
 func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	forgot, err := a.source.Records(a.conn).NeverPolled(ctx)
 	if err != nil {
@@ -48,9 +47,9 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	if err != nil && !noBucket {
 		return errorpolicy.FromNATS(err)
 	}
-	var wiped []string
+	var past *missing.Gap
 	if forgot {
-		if wiped, _, err = a.source.Records(a.conn).FindWiped(ctx); err != nil {
+		if _, past, err = a.source.Records(a.conn).PolledLives(ctx); err != nil {
 			return err
 		}
 	}
@@ -65,9 +64,9 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 		} else if forgot && st == nil && len(a.source.Subjects(sc.Name)) > 0 {
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
 			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
-		} else if forgot && slices.Contains(wiped, sc.Name) {
-			a.addLoss(sc.Name, missing.Loss{Whole: true})
-			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+source.MarksWithoutMessages))
+		} else if past != nil && past.Losses[sc.Name] != (missing.Loss{}) {
+			a.addLoss(sc.Name, past.Losses[sc.Name])
+			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+past.Why))
 		}
 	}
 	if noBucket && used {

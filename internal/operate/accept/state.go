@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -75,9 +76,7 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 	case relation == history.SlotAhead && s.Phase == incident.Streaming:
 		add(incident.SlotAhead, "it is confirmed up to %s, and the checkpoint ends at %s; NATS was restored, or the slot was replaced", srv.Confirmed, cp.Confirmable)
 	}
-	s.Unused = cp == nil && s.Slot == incident.Missing
 	for _, st := range streams {
-		s.Unused = s.Unused && (st.Last == 0 || st.Name == publish.ParkedStream)
 		if st.Lost != nil && st.Name == publish.ParkedStream {
 			add(incident.BucketLost, "%s", st.Lost.Reason)
 		} else if st.Lost != nil {
@@ -91,6 +90,16 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 		add(incident.HistoryDiverged, "%s", a.Findings[0].What)
 	}
 	s.ForeignEvents = int64(len(a.Events))
+}
+
+// findUnused notes whether the source has left no trace. The events of other sources in its streams are none.
+func (a *Acceptance) findUnused(ctx context.Context, cp *publish.Checkpoint) error {
+	if cp != nil || a.State.Slot != incident.Missing {
+		return nil
+	}
+	life, err := a.source.Records(a.conn).LifeInNATS(ctx)
+	a.State.Unused = life == earlier.None
+	return err
 }
 
 // checkDrift is Monitor.CheckSince. A publication that still leaves rows out is a finding too, and the State gets the statement that fixes it.

@@ -1,0 +1,65 @@
+package unsent
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// recordLeaving records how far the slot has published the outboxes that the configuration no longer lists. Without that record, more of
+// their rows count as unsent when they return.
+func (s *Recorder) recordLeaving(ctx context.Context) {
+	var known slot.Catalog
+	if s.Checkpoint == nil || json.Unmarshal(s.Checkpoint.Catalog, &known) != nil {
+		return
+	}
+	left := outboxsql.Moment{XID: history.HorizonOf(s.Checkpoint).XID, At: s.Checkpoint.CommittedAt}
+	for _, table := range known.Names() {
+		if slices.Contains(s.Source.Slot.Tables, table) {
+			continue
+		}
+		if err := s.Source.Records(s.NATS).RecordLeft(ctx, table, left); err != nil {
+			s.Source.Log.Warn("cannot record how far a removed outbox was published", "table", table, "error", err)
+		}
+	}
+}
+
+// rejoin corrects the new boundary of an outbox that the slot has published before. Only the rows since then are unsent. The older ones
+// are unproven.
+func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
+	records := s.Source.Records(s.NATS)
+	stored, err := records.ReadBoundary(ctx, o)
+	if err != nil {
+		return err
+	}
+	left := stored.Left
+	if stored.Of != b.Of { // after a restore from a dump, transaction ids say nothing
+		left.XID = 0
+	}
+	var facts earlier.Facts
+	switch {
+	case !stored.Joined.IsZero(): // the rows of an earlier absence are still unsent
+		left = stored.Joined.After
+		facts.Records = !left.At.IsZero()
+	case !left.At.IsZero():
+		facts.Records = true
+	default:
+		left.At, err = records.LastSent(ctx, o)
+		facts.Events = !left.At.IsZero()
+	}
+	if err != nil || b.Joined.IsZero() || !earlier.Judge(facts).IsProven() {
+		return err
+	}
+	b.Unknown = b.Joined
+	b.Joined.After = left
+	if stored.Of == b.Of {
+		b.Parts = stored.Parts
+	}
+	return nil
+}

@@ -1,0 +1,226 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// nameCheck looks for another name under which the rows of an outbox were published.
+type nameCheck struct {
+	records Records
+	sql     *pgx.Conn
+	tracer  tracer
+	ids     idRecords
+	outbox  *Outbox
+	table   *outboxsql.Table
+}
+
+// otherSource is what NATS has of an outbox of another source.
+type otherSource struct {
+	name       publishedName
+	events     []trace
+	polled     bool
+	checkpoint *publish.Checkpoint
+	// released is set if an operator has removed the source, or deleted releaseKey.
+	released bool
+	// releaseKey is "" if the bucket of parked rows does not exist.
+	releaseKey string
+}
+
+// hasProgress reports whether NATS has recorded that the source has started.
+func (r Records) hasProgress(ctx context.Context, ids idRecords) (bool, error) {
+	if r.source.Polls() {
+		never, err := r.NeverPolled(ctx)
+		return !never, err
+	}
+	if len(ids.revisions) > 0 {
+		return true, nil
+	}
+	cp, err := owner.ReadCheckpoint(ctx, r.conn, r.source.Config.Source.Name)
+	return cp != nil, errorpolicy.FromNATS(err)
+}
+
+// checkFormerSource refuses the first start of a source if another one has published the rows of the outbox.
+func (c nameCheck) checkFormerSource(ctx context.Context) error {
+	own := c.records.nameOf(c.outbox)
+	candidates, err := c.candidates(ctx)
+	if err != nil {
+		return err
+	}
+	bySource := func(a, b publishedName) int { return strings.Compare(a.source, b.source) }
+	for _, name := range slices.SortedFunc(maps.Keys(candidates), bySource) {
+		superseded := newest(candidates[own]).stored.After(newest(candidates[name]).stored)
+		if name.source == own.source || superseded {
+			continue
+		}
+		other := &otherSource{name: name, events: candidates[name]}
+		if err := c.readOther(ctx, other); err != nil {
+			return err
+		}
+		same, err := c.wasPublishedBy(ctx, other)
+		if err != nil {
+			return err
+		}
+		if earlier.Judge(earlier.Facts{OtherName: same, Released: other.released}) == earlier.Renamed {
+			return other.refuse(own)
+		}
+	}
+	return nil
+}
+
+// candidates returns the names in the stream with their events, and the names that the table would have in each recorded source.
+func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, error) {
+	names := map[publishedName][]trace{}
+	for _, pattern := range []string{parking.PolledKey("*"), parking.IDsKey("*", c.table.Name)} {
+		entries, err := c.records.entries(ctx, pattern)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range entries {
+			names[publishedName{strings.Split(m.Key(), ".")[1], c.table.Name}] = nil
+		}
+	}
+	found, err := c.tracer.read(ctx, c.outbox.StreamName)
+	maps.Copy(names, found.byName)
+	return names, err
+}
+
+// readOther adds the records of another source. They also name its last event, which the stream may have removed.
+func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
+	r, name := c.records, other.name.source
+	bucket, err := r.streamInfo(ctx, publish.ParkedStream)
+	if err != nil {
+		return err
+	}
+	var mark, ids *publish.Message
+	if bucket != nil {
+		other.releaseKey = parking.IDsKey(name, other.name.table)
+		if ids, err = r.conn.Get(ctx, other.releaseKey); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+		if mark, err = r.conn.Get(ctx, parking.PolledKey(name)); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	var last struct{ Mark publish.Mark }
+	other.polled = isPolled(mark)
+	if other.polled {
+		other.releaseKey = mark.Key()
+		err = r.getJSON(ctx, parking.StreamRecordKey(name, c.outbox.StreamName), &last)
+	} else {
+		other.checkpoint, _ = owner.ReadCheckpoint(ctx, r.conn, name) // an unreadable checkpoint of another source must not stop this one
+	}
+	idsDeleted := ids != nil && len(ids.Data) == 0
+	switch {
+	case other.checkpoint != nil:
+		last.Mark = other.checkpoint.Streams[c.outbox.StreamName]
+		other.released = idsDeleted
+	case !other.polled:
+		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
+		other.released = removed || idsDeleted || mark != nil
+	}
+	if id, ok := event.ParseMsgID(last.Mark.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
+		other.events = []trace{{key: id.Key}}
+	}
+	return err
+}
+
+// wasPublishedBy reports whether this source would succeed another one, and not work beside it.
+func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool, error) {
+	here, err := owner.Read(ctx, c.sql)
+	if err != nil {
+		return false, err
+	}
+	if other.polled {
+		return c.wasPolledBy(ctx, other, &here)
+	}
+	same, err := hasRowOf(ctx, c.sql, c.table, other.events)
+	if !same || other.checkpoint == nil {
+		return same, err
+	}
+	if beside, err := c.hasSlotHere(ctx, other.checkpoint, &here); beside || err != nil {
+		return false, err
+	}
+	guard := owner.Guard{Source: other.name.source}
+	runsElsewhere, err := guard.Check(ctx, c.records.conn, &here, func(*owner.Server) {})
+	return runsElsewhere == nil, errorpolicy.FromNATS(err)
+}
+
+// hasSlotHere reports whether the slot of a checkpoint exists in this database. If it is this source's slot too, CheckName refuses.
+func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here *owner.Server) (exists bool, err error) {
+	src := c.records.source
+	mayBeNamesake := !src.Polls() && cp.Identity.Slot == src.Slot.Slot && here.Differs(cp)
+	if cp.Identity.DatabaseOID != here.OID || mayBeNamesake {
+		return false, nil
+	}
+	const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND database = current_database())"
+	err = c.sql.QueryRow(ctx, query, cp.Identity.Slot).Scan(&exists)
+	return exists, err
+}
+
+// wasPolledBy is wasPublishedBy for a poller. One that has read this very table in the same way needs no event as proof.
+func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *owner.Server) (bool, error) {
+	r := c.records
+	there, running, err := owner.PolledFrom(ctx, r.conn, other.name.source)
+	if err != nil {
+		return false, errorpolicy.FromNATS(err)
+	}
+	var polled struct{ Mapping string }
+	if err := r.getJSON(ctx, parking.MappingKey(other.name.source, c.table.Name), &polled); err != nil {
+		return false, err
+	}
+	_, unordered := c.table.Order()
+	bothPoll := r.source.Polls() && unordered == nil && polled.Mapping != ""
+	switch {
+	case bothPoll && polled.Mapping != c.table.Polling(false).Mapping():
+		return false, nil
+	case bothPoll && there.Is(here):
+		return c.isUsed(ctx)
+	case running && (there.Is(here) || there.Address != here.Address):
+		return false, nil
+	}
+	return hasRowOf(ctx, c.sql, c.table, other.events)
+}
+
+// isUsed reports whether the stream has had a message, or a row is marked. Neither is so after a developer's reset.
+func (c nameCheck) isUsed(ctx context.Context) (bool, error) {
+	info, err := c.records.streamInfo(ctx, c.outbox.StreamName)
+	if err != nil {
+		return false, err
+	}
+	if info != nil && info.State.LastSeq > 0 {
+		return true, nil
+	}
+	return anyRow(ctx, c.sql, c.table, c.table.Done())
+}
+
+func (o *otherSource) refuse(own publishedName) error {
+	hint := fmt.Sprintf("if the database or the source was renamed, set source: {name: %s}; if it is a copy of that database, give it streams of its own",
+		config.InlineYAML(o.name.source))
+	if o.releaseKey != "" {
+		hint += fmt.Sprintf(". To replace source %s, and go on with other ids: %s", o.name.source, deleteCommand(o.releaseKey))
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage,
+		Err: fmt.Errorf("start source %q for the first time: its outbox %s was already published as source %q, and that name is part of every message id",
+			own.source, own.table, o.name.source),
+		Hint: hint,
+	}
+}
+
+func deleteCommand(key string) string { return "nats kv del " + publish.ParkedBucket + " " + key }

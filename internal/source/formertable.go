@@ -1,0 +1,109 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// checkFormerTable refuses an outbox that this source has published under another name, or with another id.
+func (c nameCheck) checkFormerTable(ctx context.Context) error {
+	name := c.table.Name
+	now, err := c.table.KeyForm(ctx, c.sql)
+	if err != nil {
+		return err
+	}
+	was, known := c.ids.byTable[name]
+	switch {
+	case now.MovesID(was.Keys):
+		return c.refuse("it was published with the id column "+was.Keys.ID.Name, "set outboxes[].columns.id: "+config.InlineYAML(was.Keys.ID.Name), name)
+	case now.RetypesID(was.Keys):
+		return c.refuse("the type of its id has changed between an integer and uuid", "restore the former type and values of column "+now.ID.Name, name)
+	case now.SameTable(was.Keys):
+		return nil
+	}
+	formers, err := c.formerTables(ctx)
+	if err != nil {
+		return err
+	}
+	for _, former := range formers {
+		same, err := c.wasTable(ctx, former, now)
+		if err != nil {
+			return err
+		}
+		if earlier.Judge(earlier.Facts{Progress: known, OtherName: same}) == earlier.Renamed {
+			return c.refuse("it was published as "+former+", and renamed since", c.records.source.renameBack(former), name, former)
+		}
+	}
+	return nil
+}
+
+// formerTables returns the other tables that the source has published, and that no operator has released. If the bucket is lost, only
+// the stream names them.
+func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
+	own := c.records.nameOf(c.outbox)
+	tables := slices.Collect(maps.Keys(c.ids.byTable))
+	bucket, err := c.records.streamInfo(ctx, publish.ParkedStream)
+	if bucket == nil && err == nil {
+		var found streamTraces
+		found, err = c.tracer.read(ctx, c.outbox.StreamName)
+		for name := range found.byName {
+			if name.source == own.source {
+				tables = append(tables, name.table)
+			}
+		}
+	}
+	slices.Sort(tables)
+	return slices.DeleteFunc(tables, func(table string) bool { return table == own.table }), err
+}
+
+// wasTable reports whether the outbox had a former name. A restore from a dump gives it another OID, which may be the former one of
+// another outbox, so the events count too.
+func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.KeyForm) (bool, error) {
+	own := c.records.nameOf(c.outbox)
+	_, known := c.ids.byTable[own.table]
+	sameOID := now.SameTable(c.ids.byTable[former].Keys)
+	listed := slices.ContainsFunc(c.records.source.Outboxes, func(o *Outbox) bool { return o.Table.Name == former })
+	switch {
+	case sameOID && !known:
+		return true, nil
+	case listed && !sameOID:
+		return false, nil
+	}
+	found, err := c.tracer.read(ctx, c.outbox.StreamName)
+	if err != nil {
+		return false, err
+	}
+	ownEvents := found.byName[own]
+	formerEvents := found.byName[publishedName{own.source, former}]
+	hasOwn, err := hasRowOf(ctx, c.sql, c.table, ownEvents)
+	switch {
+	case err != nil:
+		return false, err
+	case hasOwn && !sameOID:
+		return false, nil
+	case !hasOwn && sameOID && !listed:
+		return true, nil
+	}
+	return hasRowOf(ctx, c.sql, c.table, formerEvents)
+}
+
+// refuse returns the error for other message ids. Deleting the id records of some tables allows them.
+func (c nameCheck) refuse(why, fix string, tables ...string) error {
+	joint := ". To go on with other ids, follow " + idsPage + ", with: "
+	for _, table := range tables {
+		if _, ok := c.ids.byTable[table]; ok {
+			fix += joint + deleteCommand(parking.IDsKey(c.records.source.Config.Source.Name, table))
+			joint = " && "
+		}
+	}
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("check outbox %s: %s, so its rows would get other message ids", c.table.Name, why), Hint: fix}
+}

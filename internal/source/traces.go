@@ -1,0 +1,174 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+// tracedMessages is how many messages at the end of a stream are searched for an earlier life.
+const tracedMessages = 100_000
+
+// publishedName is the part of a message id that all rows of an outbox share.
+type publishedName struct{ source, table string }
+
+// trace is what a message says about its row.
+type trace struct {
+	key string
+	// aggregate is the id of the aggregate, or "" if it is not known.
+	aggregate string
+	stored    time.Time
+	// committed is zero unless a slot has sent the row.
+	committed time.Time
+}
+
+// streamTraces holds the events at the end of a stream, oldest first.
+type streamTraces struct {
+	byName  map[publishedName][]trace
+	trimmed bool
+	// partial is set if older messages were not read.
+	partial bool
+}
+
+// tracer reads each stream at most once.
+type tracer struct {
+	records Records
+	streams map[string]streamTraces
+}
+
+func (r Records) newTracer() tracer { return tracer{r, map[string]streamTraces{}} }
+
+// read returns the traces in a stream, which need not exist.
+func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
+	if found, ok := t.streams[stream]; ok {
+		return found, nil
+	}
+	found := streamTraces{byName: map[publishedName][]trace{}}
+	info, err := t.records.streamInfo(ctx, stream)
+	if info == nil || info.State.LastSeq == 0 {
+		return found, err
+	}
+	found.trimmed = info.State.FirstSeq > 1
+	st, err := t.records.conn.OpenStream(ctx, stream, nil)
+	if err != nil {
+		return found, errorpolicy.FromNATS(err)
+	}
+	end := info.State.LastSeq
+	found.partial = end > tracedMessages
+	for m, err := range st.Read(ctx, end-min(end, tracedMessages), end) {
+		if err != nil {
+			return found, errorpolicy.FromNATS(err)
+		}
+		id, ok := event.ParseMsgID(m.MsgID())
+		if !ok || id.Run != "" || m.Header.Get(event.HeaderID) == "" {
+			continue
+		}
+		name := publishedName{id.Source, id.Table}
+		_, aggregate, _ := m.Aggregate()
+		found.byName[name] = append(found.byName[name], trace{strings.Clone(id.Key), strings.Clone(aggregate), m.At, m.CommittedAt()})
+	}
+	t.streams[stream] = found
+	return found, nil
+}
+
+// streamInfo returns nil if the stream does not exist.
+func (r Records) streamInfo(ctx context.Context, name string) (*jetstream.StreamInfo, error) {
+	st, err := r.conn.JetStream().Stream(ctx, name)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	return st.CachedInfo(), nil
+}
+
+// span returns the oldest and the newest event of a source. They are zero if it has none.
+func (s streamTraces) span(source string) (first, last trace) {
+	for name, events := range s.byName {
+		if name.source != source {
+			continue
+		}
+		if first.stored.IsZero() || events[0].stored.Before(first.stored) {
+			first = events[0]
+		}
+		if newest(events).stored.After(last.stored) {
+			last = newest(events)
+		}
+	}
+	return first, last
+}
+
+func newest(events []trace) trace {
+	if len(events) == 0 {
+		return trace{}
+	}
+	return events[len(events)-1]
+}
+
+// LastSent returns when the row of an outbox's newest event was committed. It is zero unless a slot has sent that event.
+func (r Records) LastSent(ctx context.Context, o *Outbox) (time.Time, error) {
+	found, err := r.newTracer().read(ctx, o.StreamName)
+	return newest(found.byName[r.nameOf(o)]).committed, err
+}
+
+func (r Records) nameOf(o *Outbox) publishedName {
+	return publishedName{r.source.Config.Source.Name, o.Table.Name}
+}
+
+// hasRowOf reports whether events were made from rows of a table. It tries a few, because a backup lacks the newest rows. It leaves out
+// the oldest, which tenants may have from a common template.
+func hasRowOf(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, events []trace) (bool, error) {
+	n := len(events)
+	if n == 0 {
+		return false, nil
+	}
+	if may, err := t.MayRead(ctx, sql); !may || err != nil {
+		return false, err
+	}
+	form, err := t.KeyForm(ctx, sql)
+	if err != nil {
+		return false, err
+	}
+	for _, i := range slices.Compact([]int{n - 1, n * 3 / 4, n / 2, n / 4}) {
+		if !form.IsUUID() && !strings.Contains(events[i].key, "@") {
+			continue // every tenant has a row with this number
+		}
+		if has, err := hasRow(ctx, sql, t, events[i]); has || err != nil {
+			return has, err
+		}
+	}
+	return false, nil
+}
+
+func hasRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, of trace) (bool, error) {
+	row, err := outboxsql.One(ctx, sql, t.Spec, []byte(event.KeyID(of.key)), of.key)
+	if outboxsql.NotOfType(err) {
+		return false, nil
+	}
+	if err != nil || row.Values == nil || !row.Ours {
+		return false, err
+	}
+	var found event.Event
+	_ = row.Binding.Fill(&found, row.Values) // the key is filled in any case
+	sameAggregate := of.aggregate == "" || of.aggregate == string(found.AggregateID)
+	return string(found.Key) == of.key && sameAggregate, nil
+}
+
+// anyRow reports whether a row meets a condition, as far as the role may see.
+func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string) (exists bool, err error) {
+	if may, err := t.MayRead(ctx, sql); !may || err != nil {
+		return false, err
+	}
+	err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+where+")").Scan(&exists)
+	return exists, err
+}
