@@ -23,7 +23,7 @@ const ownOutboxes = `CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_ty
 
 func newTenant(t *testing.T, mode env.Mode) tenant {
 	t.Parallel()
-	s := &env.System{PG: testkit.Postgres(t), NATS: testkit.NATS(t), Program: testkit.Binary(t)}
+	s := &env.System{Mode: mode, PG: testkit.Postgres(t), NATS: testkit.NATS(t), Program: testkit.Binary(t)}
 	s.JS = s.NATS.JetStream(t)
 	first := tenant{production: &production{T: t, System: s}, kind: "poll"}
 	if mode == env.Slot {
@@ -34,7 +34,7 @@ func newTenant(t *testing.T, mode env.Mode) tenant {
 
 // neighbor returns another database that shares the stream.
 func (n tenant) neighbor(name string) tenant {
-	s := &env.System{PG: n.PG, NATS: n.NATS, JS: n.JS, Program: n.Program, URL: n.PG.PlainDatabase(n.T)}
+	s := &env.System{Mode: n.Mode, PG: n.PG, NATS: n.NATS, JS: n.JS, Program: n.Program, URL: n.PG.PlainDatabase(n.T)}
 	testkit.Exec(n, s.URL, ownOutboxes)
 	next := tenant{&production{T: n.T, System: s}, name, n.kind}
 	next.list("outbox")
