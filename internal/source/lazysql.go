@@ -19,6 +19,9 @@ type LazySQL struct {
 // LazySQL returns a connection that is not open yet. purpose becomes a part of its application_name.
 func (s *Source) LazySQL(purpose string) LazySQL { return LazySQL{source: s, purpose: purpose} }
 
+// GuardPurpose names the session that a bridge keeps even while it waits. tidegate remove looks for it.
+func (s *Source) GuardPurpose() string { return "bridge_" + s.Config.Source.Name }
+
 // Conn returns the open connection.
 func (l *LazySQL) Conn(ctx context.Context) (*pgx.Conn, error) {
 	if l.conn != nil && !l.conn.IsClosed() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -77,6 +78,13 @@ func (p *production) wantOK(r removal, source string) {
 		code, out = p.Program.Run(p, timeout, status)
 		return code == 0
 	}, "status is not OK: %s", &printed{&out})
+}
+
+// peek reads the slot as a plan does. At the first such read, PostgreSQL may move restart_lsn up to what was confirmed.
+func (p *production) peek() {
+	p.Helper()
+	testkit.Exec(p, p.URL, `SELECT count(*) FROM pg_replication_slots,
+		pg_logical_slot_peek_binary_changes(slot_name, NULL, NULL, 'proto_version', '1', 'publication_names', 'tidegate')`)
 }
 
 type printed struct{ text *string }
@@ -160,6 +168,7 @@ func TestRemoveLeavesNothingOfItsSourceAndAllOfAnother(t *testing.T) {
 		p.wantPublishing()
 
 		env.Stop(t, p.bridge)
+		p.peek()
 		p.wantRefused(p.URL, p.Config, 0, "Nothing was changed", "remove")
 		p.wantRefused(p.URL, p.Config, 2, "remove: ", "remove --yes", "remove --yes app2", "remove --yes app --stream OTHER")
 		p.wantRefused(p.URL, p.Config, 2, "may not have read", "remove --yes app --stream OUTBOX")
@@ -197,18 +206,42 @@ func TestRemoveFromASecondEnvironmentDoesNoHarm(t *testing.T) {
 func TestRemoveNeedsForceForEventsThatExistNowhereElse(t *testing.T) {
 	p := newProduction(t, env.Options{Config: strings.Replace(env.Config, "kind: event", "kind: event, rows: deleted", 1)})
 	env.Stop(t, p.bridge)
+	p.peek()
 	p.wantRefused(p.URL, p.Config, 0, "repeat this command with --yes app", "remove")
 	testkit.Exec(t, p.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('a', '1', 'large', to_jsonb(repeat('x', 2000000))); DELETE FROM outbox")
 	p.wantRefused(p.URL, p.Config, 2, "exist nowhere else", "remove --yes app")
 	p.bridge = p.Start(t)
 	p.AwaitConfirmed(t, timeout)
 	env.Stop(t, p.bridge)
+	p.peek()
 	p.wantRefused(p.URL, p.Config, 2, "parked rows are not published", "remove --yes app")
 
 	testkit.Exec(t, p.URL, "SELECT pg_drop_replication_slot('tidegate')") // as after a kill
 	if r := p.remove(p.Config, "app", "--force"); len(r.Risks) != 1 || len(p.keys("app")) > 0 {
 		t.Errorf("risks %q, keys %q", r.Risks, p.keys("app"))
 	}
+}
+
+func TestRemoveWarnsOfRepeats(t *testing.T) {
+	bothKinds(t, func(t *testing.T, mode env.Mode) {
+		p := newProduction(t, env.Options{Mode: mode})
+		env.Stop(t, p.bridge)
+		p.wantEnd(p.start(p.Config, "remove", "--json", "--stream", env.Stream), 0, "have processed")
+	})
+}
+
+func TestRemoveSeesABridgeWithASlotThatWaitsForNATS(t *testing.T) {
+	p := newProduction(t, env.Options{})
+	env.Stop(t, p.bridge)
+	gone := testkit.NATS(t)
+	cutOff := strings.Replace(p.Config, p.NATS.BridgeURL(), gone.URL(), 1)
+	gone.Stop(t)
+	p.wantEnd(p.start(cutOff, "remove"), exitcode.NATS, "pg_drop_replication_slot('tidegate')")
+	p.start(cutOff, "run")
+	testkit.Eventually(t, timeout, func() bool {
+		return testkit.Value[bool](t, p.URL, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND application_name ~ '_bridge_app$'")
+	}, "the waiting bridge has no session")
+	p.wantEnd(p.start(p.Config, "remove", "--yes", "app"), 2, "_bridge_app")
 }
 
 // It follows docs/running.md.

@@ -101,6 +101,9 @@ func (b *Relay) watchSlot(ctx context.Context) {
 		own := b.own()
 		return &own
 	}
+	o.Connect = func(ctx context.Context) (*pgx.Conn, error) {
+		return slot.ConnectSQL(ctx, source.SlotConfig(b.Resources.Config, b.Resources.Log), b.Resources.Source.GuardPurpose())
+	}
 	o.Again = b.lastReport.again
 	o.Heartbeat, o.HeartbeatInterval = b.Resources.Metrics.Heartbeat, b.Resources.Config.Slot.HeartbeatInterval
 	o.Beats = func() bool { return b.Resources.Health.Readiness().Role == health.RoleActive }

@@ -9,10 +9,12 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -118,6 +120,20 @@ func (r *Removal) readOthers(ctx context.Context) (all []other, err error) {
 		all = append(all, other{Source: name, Identity: publish.Identity{DatabaseOID: server.OID}})
 	}
 	return all, err
+}
+
+// othersNaming returns the other sources with an id record that names a stream. A bridge writes it before its first event.
+func (r *Removal) othersNaming(ctx context.Context, stream string) (names []string, err error) {
+	pattern := parking.IDsKeys("*")
+	m, err := r.nextRecord(ctx, pattern, 0)
+	for ; m != nil; m, err = r.nextRecord(ctx, pattern, m.Seq) {
+		var ids missing.PublishedAs
+		name := strings.Split(m.Key(), ".")[1]
+		if name != r.Source && exactjson.Unmarshal(m.Data, &ids) == nil && ids.Stream == stream {
+			names = append(names, name)
+		}
+	}
+	return names, err
 }
 
 // othersWith returns the other sources that have a key. The pattern has a star in place of the source.

@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -64,6 +65,9 @@ type Removal struct {
 	otherSlot  string       // a logical slot of the database that stays
 	streams    []string     // to delete
 	unproven   string       // why slot and records may be another environment's; "" if they are this server's
+
+	// patroni is set if Patroni manages the server.
+	patroni bool
 }
 
 // Read plans the removal of a source, and of the named streams. It changes nothing. It fails while a bridge of the source runs.
@@ -76,11 +80,11 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 	r.Plan = Plan{Source: cfg.Source.Name, Steps: []Step{}, Risks: []string{}, Uninstall: []string{}, NextStart: []string{}}
 	// The steps are carried out in the order in which they are planned. The records prove whose the others are, so they go last.
 	for _, read := range []func(context.Context) error{
-		r.checkNamedStreams, r.connect, r.readOwner, r.refuseRunning, r.planSlot, r.planStreams, r.planRecords, r.planRoles,
+		r.checkNamedStreams, r.connect, r.readOwner, r.refuseRunning, r.judgeSessions, r.planSlot, r.planStreams, r.planRecords, r.planRoles,
 	} {
 		if err := read(ctx); err != nil {
 			r.Close(ctx)
-			return nil, errorpolicy.ToExit(err)
+			return nil, r.adviseWithoutNATS(errorpolicy.ToExit(err))
 		}
 	}
 	if r.unproven != "" && r.needsProof() {
@@ -100,6 +104,9 @@ func (r *Removal) connect(ctx context.Context) (err error) {
 	}
 	if r.server, err = slot.Inspect(ctx, r.sql, r.source.Slot); err != nil {
 		return err
+	}
+	if err := r.sql.QueryRow(ctx, "SELECT "+slotmonitor.HasPatroni).Scan(&r.patroni); err != nil {
+		return fmt.Errorf("look for Patroni: %w", err)
 	}
 	if r.conn, err = r.source.DialNATS(ctx, publish.Hooks{}); err != nil {
 		return errorpolicy.FromNATS(err)

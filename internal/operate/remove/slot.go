@@ -2,6 +2,7 @@ package remove
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -84,8 +86,38 @@ func (r *Removal) planDrop(ctx context.Context) error {
 	if err := r.sql.QueryRow(ctx, query).Scan(&may); err != nil {
 		return fmt.Errorf("read the rights of the role: %w", err)
 	}
-	r.addSQL("slot "+r.source.Slot.Slot, "SELECT pg_drop_replication_slot("+pgquote.Literal(r.source.Slot.Slot)+")", may)
+	r.addSQL("slot "+r.source.Slot.Slot, r.dropSlot(), may)
+	if r.patroni {
+		r.risk("%s", r.unlistSlot())
+		r.keep("any entry of slot %s in Patroni, which brings the slot back until you remove it", r.source.Slot.Slot)
+	}
 	return nil
+}
+
+func (r *Removal) dropSlot() string {
+	return "SELECT pg_drop_replication_slot(" + pgquote.Literal(r.source.Slot.Slot) + ")"
+}
+
+func (r *Removal) unlistSlot() string {
+	return fmt.Sprintf("Patroni creates slot %[1]s again if it lists it, and WAL then fills the disk. Once the bridge has caught up, remove the entry "+
+		"from your operator's manifest, or with: patronictl edit-config -s slots.%[1]s=null", r.source.Slot.Slot)
+}
+
+// adviseWithoutNATS adds to an error of NATS how to drop the idle slot by hand. Only NATS could prove whose it is.
+func (r *Removal) adviseWithoutNATS(err error) error {
+	failure, coded := errors.AsType[*exitcode.Error](err)
+	if !coded || failure.Code != exitcode.NATS || r.server == nil {
+		return err
+	}
+	if !r.ownsSlot() || r.server.Slot.ActivePID != 0 {
+		return err
+	}
+	hint := fmt.Sprintf("%s. Slot %s retains WAL meanwhile. If NATS is gone for good, no bridge needs the slot, and you give up its unpublished events, run: %s",
+		failure.Hint, r.source.Slot.Slot, r.dropSlot())
+	if r.patroni {
+		hint += "; " + r.unlistSlot()
+	}
+	return &exitcode.Error{Code: failure.Code, Err: failure.Err, Hint: hint}
 }
 
 func (r *Removal) addSQL(what, sql string, may bool) {

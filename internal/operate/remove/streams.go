@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -41,11 +42,11 @@ func (r *Removal) planStreams(ctx context.Context) error {
 		found, err := r.conn.JetStream().Stream(ctx, s.Name)
 		switch {
 		case errors.Is(err, jetstream.ErrStreamNotFound):
-			err = r.foreseeMarks(ctx, s.Name)
+			err = r.foresee(ctx, s.Name, earlier.Facts{})
 		case err != nil:
 			err = errorpolicy.FromNATS(fmt.Errorf("read stream %s: %w", s.Name, err))
 		case slices.Contains(r.streams, s.Name):
-			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foreseeMarks(ctx, s.Name))
+			err = cmp.Or(r.planDelete(ctx, found.CachedInfo()), r.foresee(ctx, s.Name, earlier.Facts{}))
 		default:
 			err = r.keepStream(ctx, s, found.CachedInfo())
 		}
@@ -87,6 +88,11 @@ func (r *Removal) otherWriter(ctx context.Context, info *jetstream.StreamInfo) (
 	if err != nil {
 		return "", err
 	}
+	quiet, err := r.othersNaming(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	writers = append(writers, quiet...)
 	for _, o := range r.others {
 		if o.Streams[name] != nil {
 			writers = append(writers, o.Source)
@@ -124,29 +130,43 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
 	last, err := r.conn.LastEvent(ctx, s.Name, r.source.Subjects(s.Name), r.Source)
-	copies := r.source.Config.Slot.Snapshot == "publish"
-	switch {
-	case last == nil && err == nil && info.State.FirstSeq <= 1:
-		return r.foreseeMarks(ctx, s.Name)
-	case last == nil, r.source.Polls():
-	case r.source.Config.Slot.Snapshot == "":
-		r.NextStart = append(r.NextStart, "stream "+s.Name+" still has events of the source: publish would store their rows again, and skip opens a gap. "+closeGap)
-	case !copies || len(r.source.LeftOut()) > 0:
-		r.NextStart = append(r.NextStart, "a gap opens, because stream "+s.Name+" still has events of the source. "+closeGap)
-	default:
-		r.NextStart = append(r.NextStart, "slot.snapshot: publish stores the rows that are still in the outboxes again, beside their messages in stream "+s.Name+
-			". To avoid that, set slot.snapshot: skip, start the bridge, and run "+incident.Command+" --yes")
+	if err != nil {
+		return errorpolicy.FromNATS(err)
 	}
-	return errorpolicy.FromNATS(err)
+	return r.foresee(ctx, s.Name, earlier.Facts{Events: last != nil, Trimmed: info.State.FirstSeq > 1})
 }
 
-// foreseeMarks says what polling will make of marked rows, if their stream has no event. See Records.FindWiped.
-func (r *Removal) foreseeMarks(ctx context.Context, stream string) error {
+// foresee says what a new start will make of the traces that the removal leaves in a stream.
+func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Facts) error {
+	if r.source.Polls() {
+		return r.foreseeMarks(ctx, stream, left)
+	}
+	snapshot := r.source.Config.Slot.Snapshot
+	hasEvents := earlier.Judge(left) == earlier.Published
+	switch {
+	case !hasEvents && snapshot == "skip":
+	case !hasEvents:
+		r.NextStart = append(r.NextStart, "slot.snapshot: publish sends the rows that are still in the outboxes to stream "+stream+
+			" again, also those that consumers have processed. To avoid that, set slot.snapshot: skip, which leaves out unpublished rows too")
+	case snapshot == "":
+		r.NextStart = append(r.NextStart, "stream "+stream+" still has events of the source: publish would store their rows again, and skip opens a gap. "+closeGap)
+	case snapshot != "publish" || len(r.source.LeftOut()) > 0:
+		r.NextStart = append(r.NextStart, "a gap opens, because stream "+stream+" still has events of the source. "+closeGap)
+	default:
+		r.NextStart = append(r.NextStart, "slot.snapshot: publish stores the rows that are still in the outboxes again, beside their messages in stream "+stream+
+			". To avoid that, set slot.snapshot: skip, start the bridge, and run "+incident.Command+" --yes")
+	}
+	return nil
+}
+
+// foreseeMarks says what polling will make of marked rows.
+func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.Facts) error {
 	for _, o := range r.source.Kept() {
-		if !r.source.Polls() || o.StreamName != stream || !r.hasOwnMarks(ctx, o) {
-			continue
+		left.OwnMarks = o.StreamName == stream && r.hasOwnMarks(ctx, o)
+		if earlier.Judge(left) == earlier.Wiped {
+			r.NextStart = append(r.NextStart, "a gap opens, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+" lacks them. "+
+				closeGap+". Without --dismiss, consumers get the events again that they have processed")
 		}
-		r.NextStart = append(r.NextStart, "a gap opens, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+" lacks them. "+closeGap)
 	}
 	return ctx.Err()
 }

@@ -1,0 +1,48 @@
+package remove
+
+import (
+	"context"
+	"fmt"
+)
+
+// maxSessionName is the length at which PostgreSQL cuts an application_name.
+const maxSessionName = 63
+
+// judgeSessions looks for a bridge that waits, and therefore holds no slot and renews no claim. A waiting poller has no such session.
+func (r *Removal) judgeSessions(ctx context.Context) error {
+	name := r.sessionName(r.source.GuardPurpose())
+	pid, err := r.findSession(ctx, name)
+	if err != nil {
+		return err
+	}
+	// A name that was cut may be another program's.
+	provesBridge := len(name) < maxSessionName
+	if pid != 0 && provesBridge {
+		hint := fmt.Sprintf("stop all its instances first. If the session has outlived its bridge, end it: SELECT pg_terminate_backend(%d)", pid)
+		return refusal(hint, "a bridge of source %s is running: PostgreSQL has its session %s (pid %d)", r.Source, name, pid)
+	}
+	if pid == 0 && r.ownsSlot() {
+		name = r.sessionName("guard") // of a monitor, or of a bridge up to 0.5.0
+		pid, err = r.findSession(ctx, name)
+	}
+	if pid != 0 {
+		r.risk("session %s (pid %d) may be that of a waiting bridge. First stop all bridges of the source, and tidegate monitor", name, pid)
+	}
+	return err
+}
+
+// sessionName returns the application_name that slot.ConnectSQL sets.
+func (r *Removal) sessionName(purpose string) string {
+	name := "tidegate_" + r.source.Slot.Slot + "_" + purpose
+	return name[:min(len(name), maxSessionName)]
+}
+
+// findSession returns the pid of another session of this database with that name, or 0.
+func (r *Removal) findSession(ctx context.Context, name string) (pid int, err error) {
+	const query = `SELECT coalesce(min(pid), 0) FROM pg_stat_activity
+		WHERE datname = current_database() AND application_name = $1 AND pid <> pg_backend_pid()`
+	if err := r.sql.QueryRow(ctx, query, name).Scan(&pid); err != nil {
+		return 0, fmt.Errorf("look for sessions of a bridge: %w", err)
+	}
+	return pid, nil
+}
