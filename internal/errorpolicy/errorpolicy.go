@@ -37,6 +37,12 @@ var (
 	ErrSlotPassed = errors.New("the slot has passed the creation of the features' publication")
 )
 
+// ErrWiped means that a running poller has found NATS empty. It waits until the data is back, or until a recovery.
+var ErrWiped = errors.New("NATS has lost the stream and the records of this source, or cannot read them")
+
+const wipedHint = "leave this bridge running, because a new one would create the stream, and NATS would discard files that it cannot read. " +
+	"Check the storage and the encryption key of NATS. If the data is gone for good, run tidegate recover"
+
 // restarts lists the errors that the next session resolves.
 var restarts = []error{ErrShutdown, ErrConcurrentStart, ErrStalled, ErrPublicationGrew, ErrNoPublication, ErrSlotPassed, slot.ErrSilent, slot.ErrFeaturesAbsent, slot.ErrChangesAbsent}
 
@@ -96,6 +102,8 @@ func Reason(err error) (side, reason string) {
 		return SidePostgres, "frozen"
 	case errors.Is(err, ErrConcurrentStart), is[*slot.ActiveError](err), IsConflict(err):
 		return SidePostgres, "taken"
+	case errors.Is(err, ErrWiped):
+		return SideNATS, publish.ReasonLost
 	case is[NATSError](err), isAnswerOfNATS(err), IsNotCovered(err):
 		_, reason = publish.Classify(err)
 		return SideNATS, reason
@@ -181,6 +189,8 @@ func classifyNATS(err error) (code int, hint string, known bool) {
 		return exitcode.Drift, parted.Hint(), true
 	case errors.As(err, &covered):
 		return exitcode.Drift, covered.Hint(), true
+	case errors.Is(err, ErrWiped):
+		return transient, "", true
 	case IsConflict(err): // another instance has taken over the source: stand by
 		return transient, "", true
 	case errors.As(err, &refused): // the client has stopped reconnecting, even if the cause looks transient

@@ -128,6 +128,9 @@ func Closed(err error) error { return closedError{NATSError{err}} }
 
 // Describe returns the text of an error, and adds its cause where the words of NATS do not name it.
 func Describe(err error) string {
+	if errors.Is(err, ErrWiped) {
+		return err.Error() + "; " + wipedHint
+	}
 	if isFull(err) {
 		return "NATS has no room (" + publish.ReasonStreamFull + "): " + err.Error()
 	}
@@ -155,6 +158,8 @@ func IsSynchronous(err error) bool {
 // WaitingHint returns what an operator can do about an error that a running bridge waits out, or "".
 func WaitingHint(err error) string {
 	switch side, _ := Reason(err); {
+	case errors.Is(err, ErrWiped):
+		return wipedHint
 	case IsSynchronous(err):
 		return "the bridge stays disconnected meanwhile. Patroni sets * while it has no synchronous replica: bring one back. Otherwise name the real standbys"
 	case IsNotCovered(err):

@@ -101,6 +101,8 @@ type watched struct {
 	stored    streamRecord // as last read or written
 	revision  uint64
 	checkedAt time.Time // of the last full check; zero at the start of a session
+	// used is set if this process has used the stream, and no loss was accepted since.
+	used bool
 }
 
 // checkEvery is the interval between full checks of a stream.
@@ -129,6 +131,7 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
 		if w.own.Mark.Seq > 0 { // a batch has written its batch records, so a missing bucket was lost
 			cp.Streams[publish.ParkedStream] = publish.Mark{Seq: 1}
+			w.used = true
 		}
 	}
 	return cp, nil
@@ -165,6 +168,7 @@ func (w *watched) read(ctx context.Context) error {
 	}
 	if w.stored, w.revision = stored, revision; stored.AcceptedAt.After(w.own.AcceptedAt) {
 		w.own = stored
+		w.used = false
 	}
 	return nil
 }
@@ -207,6 +211,7 @@ func (w *watched) acknowledged(m publish.Mark) {
 func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.used = true
 	switch {
 	case w.stored.Disputed || time.Since(w.checkedAt) >= checkEvery:
 		err = w.checkFully(ctx, s)

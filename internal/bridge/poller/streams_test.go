@@ -38,7 +38,6 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 		stopped, quick bool
 	}{
 		"restored":                {lose: func(e *pollEnv, backup string) { e.NATS.Restore(e.t, backup) }, published: "mark", quick: true},
-		"wiped":                   {lose: func(e *pollEnv, _ string) { e.NATS.Restore(e.t, e.t.TempDir()) }, published: "delete"},
 		"purged":                  {lose: purge, published: "mark"},
 		"deleted":                 {lose: remove, published: "delete"},
 		"recreated":               {lose: refill, published: "delete"},

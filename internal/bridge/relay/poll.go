@@ -5,14 +5,20 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // poll publishes without a slot until something fails. Other instances may do the same at the same time.
 func (b *Relay) poll(ctx context.Context) error {
 	if err := b.dialNATS(ctx); err != nil {
+		return err
+	}
+	if err := b.polled.CheckWiped(ctx, b.Resources); err != nil {
 		return err
 	}
 	if err := b.checkPolling(ctx); err != nil {
@@ -33,6 +39,9 @@ func (b *Relay) poll(ctx context.Context) error {
 		err = poller.Run(ctx, b.Resources, &b.polled)
 		stopChecks()
 	}
+	if wiped := b.checkWipedAfter(ctx, err); wiped != nil {
+		return wiped
+	}
 	b.polled.Save(ctx, b.Resources, err)
 	if errors.Is(err, context.Canceled) && b.Resources.Link.State().Up {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -40,6 +49,17 @@ func (b *Relay) poll(ctx context.Context) error {
 		_ = b.Resources.Guard.Release(ctx, b.Resources.Conn) // otherwise the next start may wait for some seconds
 	}
 	return err
+}
+
+// checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not
+// answer whether it has. The next session looks again.
+func (b *Relay) checkWipedAfter(ctx context.Context, cause error) error {
+	if !errors.As(cause, new(*publish.LostError)) && !errors.Is(cause, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), source.AnswerTimeout)
+	defer cancel()
+	return b.polled.CheckWiped(ctx, b.Resources)
 }
 
 // checkPolling finds, before anything is written, whether the source or its rows have another owner.

@@ -193,6 +193,9 @@ func (b *Relay) retrySessions(ctx context.Context) error {
 			err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 		}
 		b.Resources.Health.Report(health.ProblemSession, errorpolicy.Describe(err))
+		if errors.Is(err, errorpolicy.ErrWiped) {
+			b.Resources.Health.Disprove()
+		}
 		log := b.Resources.Log
 		if hint := errorpolicy.WaitingHint(err); hint != "" {
 			log = log.With("hint", hint)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -118,6 +119,9 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 func (a *Acceptance) CreateStreams(ctx context.Context) error {
 	for _, sc := range a.source.Config.Streams {
 		if slices.Contains(a.Absent(), sc.Name) {
+			if err := poller.AcceptWiped(ctx, a.source, a.conn, sc.Name); err != nil {
+				return errorpolicy.ToExit(err)
+			}
 			if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
 				return errorpolicy.ToExit(errorpolicy.FromNATS(err))
 			}

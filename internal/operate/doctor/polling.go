@@ -66,6 +66,9 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		all = append(all, finding)
 	}
 	all = append(all, f.publishedToo(ctx, name)...)
+	if len(all) == 0 && o.Spec().Deletes {
+		return one(ok("it can be polled; with poll.published: delete, events that NATS loses cannot be published again"))
+	}
 	if len(all) == 0 {
 		return one(ok("it can be polled"))
 	}

@@ -73,7 +73,15 @@ func (h *Health) Prove() {
 	h.remove(ProblemSession)
 }
 
-// WasReady reports whether the instance has ever been ready.
+// Disprove makes the instance unready without grace, until the next Prove.
+func (h *Health) Disprove() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.proven = false
+	h.wasReady = false
+}
+
+// WasReady reports whether the instance has been ready since its start, or since Disprove.
 func (h *Health) WasReady() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
