@@ -29,6 +29,8 @@ type record struct {
 	restored  bool      // PostgreSQL was restored
 	readTo    uint64    // the last stream sequence that was read
 	struckAt  time.Time // when the first incident happened
+	// secondName is another source.name that the test has configured, or "".
+	secondName string
 }
 
 // row is a row that was committed to an outbox.
@@ -141,7 +143,10 @@ func (s *system) note(stored *jetstream.RawStreamMsg) *message {
 		s.Fatalf("message %s is of no committed row: %s", m.id, stored.Data)
 	}
 	r := s.rows[payload.N-1]
-	if id, _, _ := strings.Cut(m.id, "@"); id != env.Source+"/"+r.outbox.name+"/"+r.id {
+	id, _, _ := strings.Cut(m.id, "@")
+	ofRow := "/" + r.outbox.name + "/" + r.id
+	underSecondName := s.secondName != "" && id == s.secondName+ofRow
+	if id != env.Source+ofRow && !underSecondName {
 		s.Errorf("message %s has the payload of %s", m.id, r)
 	}
 	m.row, r.messages = r, append(r.messages, m)
