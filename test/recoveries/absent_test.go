@@ -158,6 +158,8 @@ func (s *system) follow(refusal string) {
 	switch {
 	case strings.Contains(refusal, "name: "+env.Source):
 		s.rename(otherName, env.Source)
+	case strings.Contains(refusal, "set slot.snapshot to skip"):
+		s.Env["TIDEGATE_SLOT_SNAPSHOT"] = "skip"
 	case strings.Contains(refusal, "tidegate recover"):
 		s.recoverAsPrinted()
 	case strings.Contains(refusal, "set slot.snapshot to publish"):

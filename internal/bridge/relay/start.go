@@ -92,6 +92,9 @@ func (b *Relay) start(ctx context.Context) error {
 	}
 	found := b.startState(ctx, sql, srv, cp)
 	found.lost = lost
+	if found.hasEvents, err = b.hasEarlierEvents(ctx, srv, cp); err != nil {
+		return err
+	}
 	next, err := found.decide()
 	if replaying := (*replayingError)(nil); errors.As(err, &replaying) {
 		if b.oneShot {
@@ -138,6 +141,22 @@ func (b *Relay) startState(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 		tables:  func() error { return b.checkFirstTables(ctx, sql) },
 		deletes: len(b.Resources.Source.LeftOut()) > 0,
 	}
+}
+
+// hasEarlierEvents reports whether an initial copy could repeat events that the streams hold. It warns if that copy is configured.
+func (b *Relay) hasEarlierEvents(ctx context.Context, srv *slot.Server, cp *publish.Checkpoint) (bool, error) {
+	r := b.Resources
+	if cp != nil || srv.Slot != nil || r.Config.Slot.Snapshot == "skip" {
+		return false, nil
+	}
+	last, err := r.Source.Records(r.Conn).LastPublished(ctx)
+	if err != nil || last.IsZero() {
+		return false, errorpolicy.FromNATS(err)
+	}
+	if r.Config.Slot.Snapshot == "publish" {
+		r.Log.Warn("this source has published before; slot.snapshot: publish stores the events of its remaining rows again, under the same message ids")
+	}
+	return true, nil
 }
 
 // runSession prepares the slot and runs the session. The order matters: the intention is saved before the slot is created, the

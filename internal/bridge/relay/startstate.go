@@ -35,6 +35,8 @@ type startState struct {
 	ordered func(pipeline.StartMode) error
 	// tables returns an error if the published tables do not allow a first start. It may be nil.
 	tables func() error
+	// hasEvents is set if slot and checkpoint are missing, but a stream holds events of the source.
+	hasEvents bool
 }
 
 // decide returns how to start, after checking that this mode is possible.
@@ -108,6 +110,13 @@ func (s startState) first() (pipeline.StartMode, error) {
 		return pipeline.ModeAdopt, nil
 	case total == 0:
 		return pipeline.ModeCopy, nil
+	case s.snapshot == "" && s.hasEvents:
+		return 0, &exitcode.Error{
+			Code: exitcode.Usage,
+			Err:  fmt.Errorf("start source without slot and checkpoint: it has published before, and the outboxes already have rows (%s)", perTable),
+			Hint: "set slot.snapshot to skip, start the bridge, and run tidegate recover for the rows that the streams lack. " +
+				"With slot.snapshot: publish, their events would be stored twice",
+		}
 	case s.snapshot == "":
 		return 0, &exitcode.Error{
 			Code: exitcode.Usage,
