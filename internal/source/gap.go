@@ -135,6 +135,9 @@ const HistoryLost = "the slot and the checkpoint were lost"
 // LastPublished returns when the newest event in the streams was committed, or zero if they hold none.
 func (r Records) LastPublished(ctx context.Context) (at time.Time, err error) {
 	for _, sc := range r.source.Config.Streams {
+		if len(r.source.Subjects(sc.Name)) == 0 { // the source may have no permission for a stream that it does not use
+			continue
+		}
 		last, err := r.conn.LastEvent(ctx, sc.Name, r.source.Subjects(sc.Name), r.source.Config.Source.Name)
 		if err != nil {
 			return at, err
