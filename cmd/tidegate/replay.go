@@ -153,16 +153,16 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 	out := f.settings.out
 	if f.dryRun {
 		end := f.settings.working("counting rows")
-		n, discarded, err := v.Count(ctx, window)
+		n, parked, err := v.Count(ctx, window)
 		end()
 		if err != nil {
 			return err
 		}
 		if *f.json {
-			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "discarded": discarded, "left_out": f.leftOut})
+			return printJSON(cmd.OutOrStdout(), map[string]any{"rows": n, "parked": parked, "left_out": f.leftOut})
 		}
 		out.Verdict(screen.Plain, "", rows(n)+" would be published again. Nothing was changed.")
-		f.printDiscarded(discarded)
+		f.printParked(parked)
 		f.printLeftOut()
 		out.Next("this command without --dry-run publishes them")
 		return nil
@@ -175,21 +175,21 @@ func (f *replayFlags) deliverAgain(ctx context.Context, cmd *cobra.Command, v *v
 		return err
 	}
 	if *f.json {
-		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "discarded": done.Discarded, "left_out": f.leftOut}); err != nil {
+		if err := printJSON(cmd.OutOrStdout(), map[string]any{"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked, "left_out": f.leftOut}); err != nil {
 			return err
 		}
 	}
 	out.Verdict(screen.Good, "", "Published "+rows(done.Rows)+" again.")
 	out.Say("The ids of the new messages end in ;replay=%s, so that consumers can tell them from the first ones.", run)
-	f.printDiscarded(done.Discarded)
+	f.printParked(done.Parked)
 	printRefused(out, done.Refused)
 	f.printLeftOut()
 	return f.settings.conclude(judgePublished(done))
 }
 
-// printDiscarded says how many of the selected rows a redelivery leaves out.
-func (f *replayFlags) printDiscarded(n int64) {
+// printParked says how many of the selected rows a redelivery leaves out.
+func (f *replayFlags) printParked(n int64) {
 	if n > 0 {
-		f.settings.out.Say("Left out %s that an operator has discarded.", rows(n))
+		f.settings.out.Say("Left out %s: parked, waiting or discarded.", rows(n))
 	}
 }

@@ -43,6 +43,9 @@ func TestOperatorResolvesParkedRows(t *testing.T) {
 	explain(3, "is neither in public.outbox, nor in stream OUTBOX, nor among the parked rows", "00000000-0000-0000-0000-000000000000")
 	command(3, "\"Nats-Rollup\" is not allowed", "retry", "--aggregate", "order/1")
 	command(3, "waits behind parked row", "retry", testkit.Value[string](t, s.url, "SELECT 'public.outbox:' || id FROM outbox WHERE aggregate_id = '1' AND event_type = 'b'"))
+	if _, out := s.bin.Run(t, 60*time.Second, testkit.Call{Args: []string{"replay", "--redeliver", "--all", "--dry-run"}, Config: s.config}); !strings.Contains(out, "Left out 4 rows") {
+		t.Errorf("a redelivery copies rows that may yet be discarded:\n%s", out)
+	}
 	command(0, "Discarded 1 row", "discard", "--aggregate", "order/2", "--yes")
 	testkit.Eventually(t, 30*time.Second, func() bool { return s.messages(t) == 2 }, "the row behind the discarded one is published")
 	stop(t, bridge)

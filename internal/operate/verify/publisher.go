@@ -41,8 +41,8 @@ type Published struct {
 	Total   int64             // to publish; 0 if that is not known
 	Refused map[string]string // why rows cannot be published, by "schema.table:id"
 
-	// Discarded counts the selected rows that a redelivery has left out, because an operator has discarded them.
-	Discarded int64
+	// Parked counts the selected rows that a redelivery has left out, because they are parked, waiting or discarded.
+	Parked int64
 }
 
 // wanted is a row to publish.

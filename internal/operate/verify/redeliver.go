@@ -26,7 +26,7 @@ type Redelivery struct {
 }
 
 // Redeliver publishes the rows of a window again, in the order of the tables, under message ids of their own and marked
-// Tidegate-Late: replay. It leaves out discarded rows. Errors are *exitcode.Error.
+// Tidegate-Late: replay. It leaves out discarded rows, and those that may yet be discarded. Errors are *exitcode.Error.
 func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published, err error) {
 	if err := v.Source.RequireKeptRows("replay"); err != nil {
 		return done, err
@@ -36,27 +36,27 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 		return done, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	var discarded int64
-	done, err = p.publish(ctx, v.chosen(ctx, r, &discarded), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
-	done.Discarded = discarded
+	var parked int64
+	done, err = p.publish(ctx, v.chosen(ctx, r, &parked), parking.Request{Late: event.LateReplay, Run: r.Run}, r.Rate, r.OnPublished)
+	done.Parked = parked
 	return done, err
 }
 
 // Count counts the rows of a window that Redeliver would publish, and those that it would leave out.
-func (v *Verifier) Count(ctx context.Context, w missing.Window) (n, discarded int64, err error) {
-	for _, err := range v.chosen(ctx, Redelivery{Window: w}, &discarded) {
+func (v *Verifier) Count(ctx context.Context, w missing.Window) (n, parked int64, err error) {
+	for _, err := range v.chosen(ctx, Redelivery{Window: w}, &parked) {
 		if err != nil {
-			return n, discarded, errorpolicy.ToExit(err)
+			return n, parked, errorpolicy.ToExit(err)
 		}
 		n++
 	}
-	return n, discarded, nil
+	return n, parked, nil
 }
 
-// chosen yields the rows of a window, read in one snapshot. Discarded rows are only counted.
-func (v *Verifier) chosen(ctx context.Context, r Redelivery, discarded *int64) iter.Seq2[wanted, error] {
+// chosen yields the rows of a window, read in one snapshot. Parked, waiting and discarded rows are only counted.
+func (v *Verifier) chosen(ctx context.Context, r Redelivery, parked *int64) iter.Seq2[wanted, error] {
 	return func(yield func(wanted, error) bool) {
-		err := v.eachChosen(ctx, r, discarded, func(w wanted) error {
+		err := v.eachChosen(ctx, r, parked, func(w wanted) error {
 			if !yield(w, nil) {
 				return errEnough
 			}
@@ -70,7 +70,7 @@ func (v *Verifier) chosen(ctx context.Context, r Redelivery, discarded *int64) i
 
 var errEnough = errors.New("enough")
 
-func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, discarded *int64, each func(wanted) error) error {
+func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, each func(wanted) error) error {
 	conn, err := slot.ConnectSQL(ctx, v.Source.Slot, "replay")
 	if err != nil {
 		return err
@@ -79,7 +79,11 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, discarded *int6
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	isDiscarded, err := v.Source.Records(v.conn).DiscardedRows(ctx)
+	readParked := v.Source.Records(v.conn).ParkedRows
+	if v.Source.Polls() { // only marked rows are selected, although a restored bucket may list them as parked
+		readParked = v.Source.Records(v.conn).DiscardedRows
+	}
+	isParked, err := readParked(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,8 +98,8 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, discarded *int6
 			return err
 		}
 		err = missing.Select(ctx, tx, side, r.Window, func(key string) error {
-			if isDiscarded(o.Table.Name, key) {
-				*discarded++
+			if isParked(o.Table.Name, key) {
+				*parked++
 				return nil
 			}
 			return each(wanted{o.Table.Name, key})
