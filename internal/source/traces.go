@@ -121,6 +121,18 @@ func (r Records) LastSent(ctx context.Context, o *Outbox) (time.Time, error) {
 	return newest(found.byName[r.nameOf(o)]).committed, err
 }
 
+// HasEvents reports whether a start would find an event of the source in a stream.
+func (r Records) HasEvents(ctx context.Context, stream string) (bool, error) {
+	name := r.source.Config.Source.Name
+	if !r.source.Polls() {
+		last, err := r.conn.LastEvent(ctx, stream, r.source.Subjects(stream), name)
+		return last != nil, errorpolicy.FromNATS(err)
+	}
+	found, err := r.newTracer().read(ctx, stream)
+	_, last := found.span(name)
+	return !last.stored.IsZero(), err
+}
+
 func (r Records) nameOf(o *Outbox) publishedName {
 	return publishedName{r.source.Config.Source.Name, o.Table.Name}
 }

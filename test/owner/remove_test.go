@@ -230,18 +230,31 @@ func TestRemoveWarnsOfRepeats(t *testing.T) {
 	})
 }
 
-func TestRemoveSeesABridgeWithASlotThatWaitsForNATS(t *testing.T) {
-	p := newProduction(t, env.Options{})
+func TestAPollerStartsAfterRemoveWithoutAGap(t *testing.T) {
+	p := newProduction(t, env.Options{Mode: env.Mark})
 	env.Stop(t, p.bridge)
-	gone := testkit.NATS(t)
-	cutOff := strings.Replace(p.Config, p.NATS.BridgeURL(), gone.URL(), 1)
-	gone.Stop(t)
-	p.wantEnd(p.start(cutOff, "remove"), exitcode.NATS, "pg_drop_replication_slot('tidegate')")
-	p.start(cutOff, "run")
-	testkit.Eventually(t, timeout, func() bool {
-		return testkit.Value[bool](t, p.URL, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND application_name ~ '_bridge_app$'")
-	}, "the waiting bridge has no session")
-	p.wantEnd(p.start(p.Config, "remove", "--yes", "app"), 2, "_bridge_app")
+	if r := p.remove(p.Config, "app"); strings.Contains(fmt.Sprint(r), "gap") {
+		t.Errorf("the plan foresees a gap: %+v", r)
+	}
+	p.wantOK(removal{}, "app")
+}
+
+func TestRemoveSeesABridgeThatWaitsForNATS(t *testing.T) {
+	bothKinds(t, func(t *testing.T, mode env.Mode) {
+		p := newProduction(t, env.Options{Mode: mode})
+		env.Stop(t, p.bridge)
+		gone := testkit.NATS(t)
+		cutOff := strings.Replace(p.Config, p.NATS.BridgeURL(), gone.URL(), 1)
+		gone.Stop(t)
+		if mode == env.Slot {
+			p.wantEnd(p.start(cutOff, "remove"), exitcode.NATS, "pg_drop_replication_slot('tidegate')")
+		}
+		p.start(cutOff, "run")
+		testkit.Eventually(t, timeout, func() bool {
+			return testkit.Value[bool](t, p.URL, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND application_name ~ '_bridge_app$'")
+		}, "the waiting bridge has no session")
+		p.wantEnd(p.start(p.Config, "remove", "--yes", "app"), 2, "_bridge_app")
+	})
 }
 
 // It follows docs/running.md.

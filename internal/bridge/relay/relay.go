@@ -117,7 +117,9 @@ func (b *Relay) Publish(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
-	if !b.Resources.Source.Polls() {
+	if b.Resources.Source.Polls() {
+		watching.Go(func() { b.showWaitingPoller(ctx) })
+	} else {
 		watching.Go(func() { b.watchSlot(ctx) })
 	}
 	if b.verifies() {

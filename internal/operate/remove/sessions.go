@@ -8,7 +8,7 @@ import (
 // maxSessionName is the length at which PostgreSQL cuts an application_name.
 const maxSessionName = 63
 
-// judgeSessions looks for a bridge that waits, and therefore holds no slot and renews no claim. A waiting poller has no such session.
+// judgeSessions looks for a bridge that waits, and therefore holds no slot and renews no claim.
 func (r *Removal) judgeSessions(ctx context.Context) error {
 	name := r.sessionName(r.source.GuardPurpose())
 	pid, err := r.findSession(ctx, name)

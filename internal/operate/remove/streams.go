@@ -129,11 +129,11 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 		how = "; --stream " + shquote.Word(s.Name) + " deletes it too"
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
-	last, err := r.conn.LastEvent(ctx, s.Name, r.source.Subjects(s.Name), r.Source)
+	hasEvents, err := r.source.Records(r.conn).HasEvents(ctx, s.Name)
 	if err != nil {
-		return errorpolicy.FromNATS(err)
+		return err
 	}
-	return r.foresee(ctx, s.Name, earlier.Facts{Events: last != nil, Trimmed: info.State.FirstSeq > 1})
+	return r.foresee(ctx, s.Name, earlier.Facts{Events: hasEvents, Trimmed: info.State.FirstSeq > 1})
 }
 
 // foresee says what a new start will make of the traces that the removal leaves in a stream.
