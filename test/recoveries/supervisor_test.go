@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // restartDelay is how long a replica stays down after it has ended.
@@ -138,6 +139,16 @@ func (s *system) awaitLog(without int, text string) {
 	testkit.Eventually(s, timeout, func() bool {
 		return slices.ContainsFunc(s.bridges.processes()[without:], func(p *testkit.Process) bool { return strings.Contains(p.Log(), text) })
 	}, "a bridge logs %s", text)
+}
+
+// hasFinishedFirstStart reads the checkpoint. If two replicas interrupt each other, the winner may adopt the slot, and log no initial copy.
+func (s *system) hasFinishedFirstStart() bool {
+	bucket, err := s.JS.KeyValue(s.Context(), checkpoints)
+	if err != nil {
+		return false
+	}
+	entry, err := bucket.Get(s.Context(), env.Source)
+	return err == nil && !strings.Contains(string(entry.Value()), `"phase"`)
 }
 
 // startActive starts the replicas, and waits until one streams or polls.

@@ -151,7 +151,7 @@ const (
 func (s *system) workNormally() {
 	s.startActive()
 	if !s.mode.Polls() {
-		s.awaitLog(0, "initial copy complete")
+		testkit.Eventually(s, timeout, s.hasFinishedFirstStart, "the first start is complete")
 	}
 	s.app.start(s.Context(), s.pace)
 	s.writeAndPublish(beforeBackup)
