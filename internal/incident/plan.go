@@ -148,7 +148,10 @@ func (p *Plan) prepare(s *State) {
 	}
 	for _, st := range s.Streams {
 		if st.Missing && st.Create {
-			p.add(CreateStream, "create stream %s from the configuration; you have to create its consumers again", st.Name)
+			step := p.add(CreateStream, "create stream %s from the configuration; you have to create its consumers again", st.Name)
+			if s.Slot == Polled || s.diverges(CheckpointLost) {
+				step.What += ". First check that NATS has its disk and its encryption key: this destroys a stream that it cannot read"
+			}
 		}
 	}
 }
