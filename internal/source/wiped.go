@@ -21,7 +21,10 @@ func (r Records) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	covered := true
 	for stream, loss := range gap.Losses {
 		known, ok := open.Losses[stream]
-		covered = covered && ok && (known.Whole || !loss.Whole)
+		widens := loss.Whole && !known.Whole
+		if !ok || widens {
+			covered = false
+		}
 	}
 	if covered {
 		return nil

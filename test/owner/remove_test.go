@@ -230,6 +230,15 @@ func TestRemoveWarnsOfRepeats(t *testing.T) {
 	})
 }
 
+func TestRemoveKeepsTheStreamOfAPollerWithoutEvents(t *testing.T) {
+	p := newProduction(t, env.Options{})
+	testkit.Exec(t, p.URL, "CREATE TABLE second (LIKE outbox INCLUDING ALL)")
+	quiet := p.start(fmt.Sprintf(`{source: {name: quiet, kind: poll}, postgres: {url: %q}, nats: {url: %q}, outboxes: [{table: public.second}]}`, p.URL, p.Admin), "run")
+	quiet.WaitReady(t, timeout)
+	env.Stop(t, p.bridge)
+	p.wantEnd(p.start(p.Config, "remove", "--yes", "--force", "app", "--stream", env.Stream), 2, "source quiet publishes to it")
+}
+
 func TestAPollerStartsAfterRemoveWithoutAGap(t *testing.T) {
 	p := newProduction(t, env.Options{Mode: env.Mark})
 	env.Stop(t, p.bridge)
