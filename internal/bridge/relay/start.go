@@ -204,13 +204,24 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 		}
 	}
 	boundaries := b.prepareBoundaries(sql, &o, cp)
+	o.BeforeRows = func(ctx context.Context) { b.beginVerifying(ctx, boundaries.Checkpoint) }
 	o.KeepRecords = boundaries.KeepSelections
-	o.Record = func(ctx context.Context) error {
-		defer source.CloseSQL(ctx, sql)
+	record := func(ctx context.Context) error {
 		if err := b.recordOutboxes(ctx, sql, next, cp, boundaries); err != nil || !lostHistory {
 			return err
 		}
 		return b.endLostHistory(ctx, sql, next)
+	}
+	// Standbys with other configurations compete for a slot that is resumed, so only its winner may record. Any other start records first,
+	// because it must save its checkpoint at once when it has the slot: until then, other instances disturb it, or take it for a stranger.
+	resumes := next == pipeline.ModeResume
+	if resumes {
+		o.Record = func(ctx context.Context) error {
+			defer source.CloseSQL(ctx, sql)
+			return record(ctx)
+		}
+	} else if err := record(ctx); err != nil {
+		return err
 	}
 	if err := b.planTables(ctx, sql, &o, cp, reading, lostHistory); err != nil {
 		return err
@@ -219,6 +230,9 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	s.UseCopier(tablecopy.New)
 	if err := s.ReadTables(ctx, sql); err != nil {
 		return err
+	}
+	if !resumes {
+		source.CloseSQL(ctx, sql)
 	}
 	if cp == nil && !next.MakesSlot() { // so that other instances know whose slot it is
 		if err := pipeline.SavePhase(ctx, b.Resources, nil, next, streams); err != nil {
@@ -238,8 +252,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, cp *pub
 	return err
 }
 
-// recordOutboxes stores how this instance publishes its outboxes, and from which rows on. The session calls it when it holds the slot,
-// because an instance with another configuration may win the slot instead.
+// recordOutboxes stores how this instance publishes its outboxes, and from which rows on.
 func (b *Relay) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder) error {
 	for _, o := range b.Resources.Source.Outboxes {
 		if _, err := b.Resources.Source.Records(b.Resources.Conn).RecordIDs(ctx, sql, o); err != nil {
@@ -249,7 +262,6 @@ func (b *Relay) recordOutboxes(ctx context.Context, sql *pgx.Conn, next pipeline
 	if err := b.recordTakeovers(ctx, next, cp); err != nil { // after the snapshot, so that it covers the rows that the copy skips
 		return err
 	}
-	b.beginVerifying(ctx, boundaries.Checkpoint)
 	return boundaries.RecordBoundaries(ctx)
 }
 

@@ -44,8 +44,8 @@ func IsNew(cp *publish.Checkpoint, o *source.Outbox) bool {
 	return json.Unmarshal(cp.Catalog, &known) == nil && !slices.Contains(known.Names(), o.Table.Name)
 }
 
-// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. The caller must hold the
-// slot: until then, an instance with other settings may pass over rows.
+// RecordBoundaries stores a boundary for each outbox that lacks one, or whose boundary no longer applies. A caller that resumes a slot must
+// hold it: until then, an instance with other settings may pass over rows.
 func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 	s.recordLeaving(ctx)
 	s.recorded = map[*source.Outbox]outboxsql.Selection{}

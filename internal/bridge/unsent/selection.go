@@ -12,7 +12,7 @@ import (
 
 // KeepSelections restores the selections that RecordBoundaries has stored, until ctx ends. The caller must hold the slot.
 //
-// Releases up to 0.5.0 store their selection even if they then fail to get the slot. A wider one would vouch for rows that this session
+// First starts, and releases up to 0.5.0, store their selection even if they then fail to get the slot. A wider one would vouch for rows that this session
 // passes over, and a narrower one would make tidegate maintain keep every row. That happens just after a takeover, so the checks get rarer.
 func (s *Recorder) KeepSelections(ctx context.Context) {
 	for delay := time.Second / 2; retry.Sleep(ctx, delay) == nil; delay = min(2*delay, 5*time.Minute) {

@@ -45,6 +45,8 @@ type Options struct {
 	// Record stores the records that describe what this session publishes. It is called once the slot is held, and before a row is
 	// taken or a checkpoint is saved. It may be nil.
 	Record func(context.Context) error
+	// BeforeRows is called when the checkpoint names the slot, and before a row is taken. It may be nil.
+	BeforeRows func(context.Context)
 	// KeepRecords runs while the session publishes. Its context ends before the slot is released. It may be nil.
 	KeepRecords func(context.Context)
 

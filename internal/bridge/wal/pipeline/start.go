@@ -81,6 +81,9 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	}
 	s.saved = *cp
 	s.Resources.Copying.Store(cp.Phase != "")
+	if s.o.BeforeRows != nil {
+		s.o.BeforeRows(ctx)
+	}
 	if h := &s.horizons; srv != nil && srv.Horizon(cp).XID != 0 {
 		h.first = srv.Horizon(cp)
 		h.saved, h.reached = h.first, h.first
