@@ -83,6 +83,7 @@ func (p *production) wantOK(r removal, source string) {
 // peek reads the slot as a plan does. At the first such read, PostgreSQL may move restart_lsn up to what was confirmed.
 func (p *production) peek() {
 	p.Helper()
+	testkit.Exec(p, p.URL, "CHECKPOINT") // otherwise the server may later write a restart point at exactly the confirmed LSN
 	testkit.Exec(p, p.URL, `SELECT count(*) FROM pg_replication_slots,
 		pg_logical_slot_peek_binary_changes(slot_name, NULL, NULL, 'proto_version', '1', 'publication_names', 'tidegate')`)
 }
@@ -192,6 +193,7 @@ func TestRemoveFromASecondEnvironmentDoesNoHarm(t *testing.T) {
 		_, clone := p.clone()
 		p.wantEnd(p.start(clone, "remove", "--yes", "--force", "app"), 2, "is running")
 		env.Stop(t, p.bridge)
+		p.peek()
 		p.wantRefused(p.URL, clone, 2, "source app belongs to", "remove --yes app")
 		if mode == env.Slot {
 			p.wantRefused(p.URL, strings.Replace(p.Config, p.NATS.BridgeURL(), testkit.NATS(t).URL(), 1), 2, "NATS has no record", "remove --yes app")
