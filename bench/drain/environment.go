@@ -257,6 +257,12 @@ func (e *environment) close() error {
 // emptyStream creates the stream anew, so that no contender meets the messages of another, or their ids in the duplicate window. In a
 // cluster it repeats this until the server that the contenders connect to leads the stream: they are all equally far from it.
 func (e *environment) emptyStream(ctx context.Context) error {
+	// Each turn publishes the same rows as a new source, which a bridge refuses while NATS has the checkpoint of the former one.
+	for _, bucket := range []string{"tidegate", "tidegate_parked"} {
+		if err := e.js.DeleteKeyValue(ctx, bucket); err != nil && !errors.Is(err, jetstream.ErrBucketNotFound) {
+			return fmt.Errorf("delete bucket %s: %w", bucket, err)
+		}
+	}
 	for {
 		if err := e.js.DeleteStream(ctx, streamName); err != nil {
 			return fmt.Errorf("remove stream: %w", err)
