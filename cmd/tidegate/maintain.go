@@ -14,9 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func newMaintainCmd(s *settings) *cobra.Command {
@@ -104,7 +104,7 @@ func printMaintained(out *screen.Screen, results []*maintain.Result, dryRun, com
 		}
 		facts.AddAll(created, strings.Join(r.Created, ", "))
 		facts.AddAll(dropped, strings.Join(r.Dropped, ", "))
-		facts.Add("size", "table %s, indexes %s", slotmonitor.Size(slotmonitor.Number(r.Bytes)), slotmonitor.Size(slotmonitor.Number(r.IndexBytes)))
+		facts.Add("size", "table %s, indexes %s", units.Size(r.Bytes), units.Size(r.IndexBytes))
 		if r.DeadRows >= manyDeadRows {
 			facts.Add("vacuum", "PostgreSQL has yet to free the space of %d old row versions", r.DeadRows)
 		}

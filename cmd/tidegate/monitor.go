@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func newMonitorCmd(s *settings) *cobra.Command {
@@ -155,7 +156,7 @@ func printSlots(out *screen.Screen, reports []slotmonitor.Report, onStandbys []s
 	out.Next(next)
 }
 
-func sizeText(n slotmonitor.Number) string { return strings.Replace(slotmonitor.Size(n), "?", "-", 1) }
+func sizeText(n slotmonitor.Number) string { return strings.Replace(units.Size(n), "?", "-", 1) }
 
 // remarks returns the lines that do not fit into the table.
 func remarks(r *slotmonitor.Report) []string {

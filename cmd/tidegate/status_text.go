@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func toneOf(level slotmonitor.Level) screen.Tone {
@@ -75,7 +76,7 @@ func whyOf(found status.Finding) string {
 	if found.Since.IsZero() {
 		return found.Why
 	}
-	return found.Why + " (for " + slotmonitor.Span(time.Since(found.Since).Round(time.Second)) + ")"
+	return found.Why + " (for " + units.Span(time.Since(found.Since).Round(time.Second)) + ")"
 }
 
 func addBacklog(facts *screen.Facts, f *status.Facts) {
@@ -110,7 +111,7 @@ func addBacklog(facts *screen.Facts, f *status.Facts) {
 // addSlot adds the facts of a slot, and the causes of retained WAL that the findings do not name.
 func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Finding) {
 	if r.Exists && r.Level != slotmonitor.Lost {
-		facts.Add("retained WAL", "%s, %s", slotmonitor.Size(r.Retained), limitText(r))
+		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), limitText(r))
 		facts.Add("growth", "%s", growthText(r))
 	}
 	facts.Add("slot", "%s, %s", r.Slot, slotText(r))
@@ -142,7 +143,7 @@ func limitText(r *slotmonitor.Report) string {
 	if !r.Limit.Known() {
 		return "no limit is set"
 	}
-	return fmt.Sprintf("%.0f%% of %s (%s), %s left", 100*float64(r.Used), slotmonitor.Size(r.Limit), r.LimitFrom, slotmonitor.Size(r.Safe))
+	return fmt.Sprintf("%.0f%% of %s (%s), %s left", 100*float64(r.Used), units.Size(r.Limit), r.LimitFrom, units.Size(r.Safe))
 }
 
 // growthText returns growth rates, each with the time over which it was measured. That is shorter than the window at first. It returns ""
@@ -151,9 +152,9 @@ func growthText(r *slotmonitor.Report) string {
 	if r.Level == slotmonitor.OK || !r.Growth5m.Known() {
 		return ""
 	}
-	text := fmt.Sprintf("%s/s over %s", slotmonitor.Size(r.Growth5m), slotmonitor.Span(min(r.Watched.Duration(), 5*time.Minute)))
+	text := fmt.Sprintf("%s/s over %s", units.Size(r.Growth5m), units.Span(min(r.Watched.Duration(), 5*time.Minute)))
 	if r.Growth1h.Known() && r.Watched.Duration() > 5*time.Minute {
-		text += fmt.Sprintf(", %s/s over %s", slotmonitor.Size(r.Growth1h), slotmonitor.Span(r.Watched.Duration()))
+		text += fmt.Sprintf(", %s/s over %s", units.Size(r.Growth1h), units.Span(r.Watched.Duration()))
 	}
 	if r.ETA.Known() {
 		text += "; full in " + r.ETA.Span("")
@@ -172,7 +173,7 @@ func addBridge(facts *screen.Facts, f *status.Facts, listen string) {
 		facts.Add("publishing", "%s rows per second", b.Rate.Count())
 	}
 	if b.Rows > 0 {
-		facts.Add("in flight", "%s, %s of %s", rows(b.Rows), slotmonitor.Size(slotmonitor.Number(b.Bytes)), slotmonitor.Size(slotmonitor.Number(b.Budget)))
+		facts.Add("in flight", "%s, %s of %s", rows(b.Rows), units.Size(b.Bytes), units.Size(b.Budget))
 	}
 	if b.HotRows > 1 {
 		facts.Add("", "%d of them belong to one aggregate", b.HotRows)
@@ -199,7 +200,7 @@ func printReady(out *screen.Screen, b *slotmonitor.Bridge) {
 	var facts screen.Facts
 	facts.Add("bridge", "%s", roleText(b))
 	for _, p := range slices.Concat(b.Problems, b.Degraded) {
-		facts.Add("", "%s: %s (for %s)", p.What, cmp.Or(screen.Cause(p.Why), "no reason given"), slotmonitor.Span(time.Since(p.Since)))
+		facts.Add("", "%s: %s (for %s)", p.What, cmp.Or(screen.Cause(p.Why), "no reason given"), units.Span(time.Since(p.Since)))
 	}
 	out.Facts("", facts)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Cause is a reason why a slot retains WAL.
@@ -110,7 +111,7 @@ func commitWaits(f Facts) (Cause, bool) {
 	}
 	for _, c := range f.View.Waiting {
 		if open := f.View.At.Sub(c.Since); open >= longCommit {
-			return Cause{CauseCommitWaits, fmt.Sprintf("the commit of pid %d has waited for a synchronous standby for %s", c.PID, Span(open)) + f.standbys()}, true
+			return Cause{CauseCommitWaits, fmt.Sprintf("the commit of pid %d has waited for a synchronous standby for %s", c.PID, units.Span(open)) + f.standbys()}, true
 		}
 	}
 	return Cause{}, false
@@ -130,7 +131,7 @@ func bridgeDown(f Facts) (Cause, bool) {
 	}
 	text := "the slot is inactive"
 	if f.Report.Inactive.Known() {
-		text = "the slot has been inactive for " + Span(f.Report.Inactive.Duration())
+		text = "the slot has been inactive for " + units.Span(f.Report.Inactive.Duration())
 	}
 	if f.Mine {
 		return Cause{CauseBridgeDown, "bridge down: " + text}, true
@@ -188,7 +189,7 @@ func paused(f Facts) (Cause, bool) {
 	if b == nil || !b.Paused || b.Role != "active" || b.hot() == "" && b.Stage != "" {
 		return Cause{}, false
 	}
-	return Cause{CausePaused, fmt.Sprintf("reading is paused, the memory budget is full: %d rows use %s of %s", b.Rows, Size(Number(b.Bytes)), Size(Number(b.Budget))) + b.hot()}, true
+	return Cause{CausePaused, fmt.Sprintf("reading is paused, the memory budget is full: %d rows use %s of %s", b.Rows, units.Size(b.Bytes), units.Size(b.Budget)) + b.hot()}, true
 }
 
 // hot describes the aggregate that has at least half of all rows; "" if there is none.
@@ -206,7 +207,7 @@ func slow(f Facts) (Cause, bool) {
 		return Cause{}, false
 	}
 	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
-		return Cause{CauseSlow, "the pipeline has not responded for " + Span(quiet)}, true
+		return Cause{CauseSlow, "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
 	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {
 		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, "commit of xid") {
@@ -218,7 +219,7 @@ func slow(f Facts) (Cause, bool) {
 	}
 	text := fmt.Sprintf("bridge slow at stage %s: %d rows waiting, %s rows/s", b.Stage, b.Rows, b.Rate.Count())
 	if b.Paused {
-		text += fmt.Sprintf("; reading is paused, the memory budget of %s is full", Size(Number(b.Budget)))
+		text += fmt.Sprintf("; reading is paused, the memory budget of %s is full", units.Size(b.Budget))
 	}
 	return Cause{CauseSlow, text}, true
 }
@@ -231,7 +232,7 @@ func hugeTransaction(f Facts) (Cause, bool) {
 	working := f.Slot.SenderSeen && f.Slot.SenderWaitType != "Activity" && f.Slot.SenderWaitType != "Client"
 	text := "decoding a huge transaction: the walsender is busy but sends nothing yet"
 	if f.Spilling {
-		text = fmt.Sprintf("decoding a huge transaction: %s written to disk so far", Size(f.Slot.Spilled))
+		text = fmt.Sprintf("decoding a huge transaction: %s written to disk so far", units.Size(f.Slot.Spilled))
 	}
 	return Cause{CauseHuge, text}, working || f.Spilling
 }
@@ -294,7 +295,7 @@ func anotherSlot(f Facts) (Cause, bool) {
 	if worst.Holder != nil {
 		state = fmt.Sprintf("read by pid %d", worst.Holder.PID)
 	}
-	text := fmt.Sprintf("another slot retains more WAL: %s (%s) %s, %s", worst.Name, worst.Type, Size(held), state)
+	text := fmt.Sprintf("another slot retains more WAL: %s (%s) %s, %s", worst.Name, worst.Type, units.Size(held), state)
 	return Cause{CauseOtherSlot, text}, held >= behind && !(held < 2*f.Report.Retained)
 }
 

@@ -17,6 +17,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Number is a measured value that may be unknown (NaN) or unlimited (+Inf). Both are null in JSON.
@@ -39,7 +41,7 @@ func (n Number) Span(unknown string) string {
 	if !n.Known() {
 		return unknown
 	}
-	return Span(n.Duration())
+	return units.Span(n.Duration())
 }
 
 // Count formats a number without decimals; "?" if it is not known.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Level rates the state of a slot.
@@ -108,49 +109,13 @@ func (b Bound) exceeded(r *Report, settled bool) (why []string) {
 		why = append(why, fmt.Sprintf("%.0f%% of %s is used", 100*r.Used, r.LimitFrom))
 	}
 	if eta := r.ETA.Duration(); b.ETA > 0 && settled && r.ETA.Known() && eta <= b.ETA {
-		why = append(why, fmt.Sprintf("%s is used up in %s", r.LimitFrom, Span(eta)))
+		why = append(why, fmt.Sprintf("%s is used up in %s", r.LimitFrom, units.Span(eta)))
 	}
 	if r.Backlog != nil && r.Backlog.Age.Known() && b.Age > 0 && r.Backlog.Age >= Number(b.Age.Seconds()) {
-		why = append(why, "the oldest unpublished row is "+Span(r.Backlog.Age.Duration())+" old")
+		why = append(why, "the oldest unpublished row is "+units.Span(r.Backlog.Age.Duration())+" old")
 	}
 	if b.Inactive > 0 && r.Inactive.Known() && r.Inactive >= Number(b.Inactive.Seconds()) {
-		why = append(why, "the slot has been inactive for "+Span(r.Inactive.Duration()))
+		why = append(why, "the slot has been inactive for "+units.Span(r.Inactive.Duration()))
 	}
 	return why
-}
-
-// Span formats a duration in its two largest units.
-func Span(d time.Duration) string {
-	switch {
-	case d < time.Second:
-		return d.Round(time.Millisecond).String()
-	case d < time.Minute:
-		return d.Round(time.Second).String()
-	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", int(d.Minutes()), int(d.Seconds())%60)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
-	}
-	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
-}
-
-// Size formats a number of bytes in its largest unit.
-func Size(n Number) string {
-	switch {
-	case math.IsNaN(float64(n)):
-		return "?"
-	case math.IsInf(float64(n), 0):
-		return "no limit"
-	}
-	unit := "B"
-	for _, u := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if math.Abs(float64(n)) < 1024 {
-			break
-		}
-		n, unit = n/1024, u
-	}
-	if unit == "B" || n == Number(math.Trunc(float64(n))) {
-		return fmt.Sprintf("%.0f %s", float64(n), unit)
-	}
-	return fmt.Sprintf("%.1f %s", float64(n), unit)
 }

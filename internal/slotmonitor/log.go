@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // logLevels logs each slot whose level has changed.
@@ -25,7 +27,7 @@ func (w *watcher) logLevels(reports []Report) {
 		case OK:
 		}
 		log("slot level changed", "slot_level", string(r.Level), "slot", r.Slot, "why", strings.Join(r.Reasons, "; "), "cause", r.causes(),
-			"retained", Size(r.Retained), "safe", Size(r.Safe), "eta", r.ETA.Span(""))
+			"retained", units.Size(r.Retained), "safe", units.Size(r.Safe), "eta", r.ETA.Span(""))
 	}
 	w.levels = now
 }

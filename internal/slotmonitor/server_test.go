@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m) }
@@ -148,13 +149,13 @@ func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
 		t.Fatalf("the levels were %v, want %v", levels, want)
 	}
 	if late.Slot != "" || warned.Retained < 24<<20 {
-		t.Errorf("ok with %s retained, warned at %s", slotmonitor.Size(late.Retained), slotmonitor.Size(warned.Retained))
+		t.Errorf("ok with %s retained, warned at %s", units.Size(late.Retained), units.Size(warned.Retained))
 	}
 	real := exhausted.At.Sub(warned.At)
 	if off := forecast.Sub(exhausted.At); math.Abs(off.Seconds()) > .3*real.Seconds() {
 		t.Errorf("at the warning %.2f s were forecast, and it took %s", float64(warned.ETA), real)
 	} else {
-		t.Logf("at the warning (%s retained) %.2f s were forecast, and it took %.2f s", slotmonitor.Size(warned.Retained), float64(warned.ETA), real.Seconds())
+		t.Logf("at the warning (%s retained) %.2f s were forecast, and it took %.2f s", units.Size(warned.Retained), float64(warned.ETA), real.Seconds())
 	}
 	if len(warned.Causes) == 0 || warned.Causes[0].Kind != slotmonitor.CauseBridgeDown || !strings.HasPrefix(warned.Causes[0].Text, "bridge down") {
 		t.Errorf("the cause is %+v", warned.Causes)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -35,7 +36,7 @@ const HasPatroni = `EXISTS (SELECT FROM pg_stat_activity WHERE application_name 
 
 func (s StandbySlot) String() string {
 	return fmt.Sprintf("standby %s has a slot %s of its own, which retains %s of WAL there; the primary's slot of the same name cannot be copied to it",
-		s.Host, s.Slot, Size(s.Retained))
+		s.Host, s.Slot, units.Size(s.Retained))
 }
 
 // Advice returns what to do. Its statement drops nothing on a primary, and no slot that has advanced since.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -312,9 +313,9 @@ func (w *watcher) orphan(r *Report) string {
 	case r.Active || r.Slot == w.Slot:
 		return ""
 	case long && !known:
-		return "inactive for " + Span(r.Inactive.Duration()) + ", and its plugin " + r.Plugin + " is unknown"
+		return "inactive for " + units.Span(r.Inactive.Duration()) + ", and its plugin " + r.Plugin + " is unknown"
 	case long:
-		return "inactive for " + Span(r.Inactive.Duration())
+		return "inactive for " + units.Span(r.Inactive.Duration())
 	case !r.Inactive.Known():
 		return "inactive for an unknown time"
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Limit is a limit of a NATS account.
@@ -63,9 +63,9 @@ func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string)
 	case limits.MaxStreams > 0 && tier.Streams+a.streams[name] > limits.MaxStreams:
 		return Streams, fmt.Sprintf("it cannot be created: the account's max_streams is %d, and buckets count too", limits.MaxStreams)
 	case limits.StoreMaxStreamBytes > 0 && size > limits.StoreMaxStreamBytes:
-		return StreamSize, "it cannot be created: the account allows " + slotmonitor.Size(slotmonitor.Number(limits.StoreMaxStreamBytes)) + " for each stream"
+		return StreamSize, "it cannot be created: the account allows " + units.Size(limits.StoreMaxStreamBytes) + " for each stream"
 	case limits.MaxStore > 0 && tooLarge:
-		return Storage, "it cannot be created: the account has " + slotmonitor.Size(slotmonitor.Number(max(free, 0))) + " left for all new streams and buckets"
+		return Storage, "it cannot be created: the account has " + units.Size(max(free, 0)) + " left for all new streams and buckets"
 	}
 	return NoLimit, ""
 }

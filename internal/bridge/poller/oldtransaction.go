@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // A transaction slows polling down if it is oldAfter old, and the outboxes have manyDead dead rows.
@@ -53,5 +54,5 @@ func (o *oldTransaction) describe(ctx context.Context, sql *pgx.Conn, deadRows i
 	if err != nil || open < oldAfter {
 		return "", err
 	}
-	return fmt.Sprintf("%s, open for at least %s. Until it ends, vacuum leaves up to %d dead rows in the outboxes", who, slotmonitor.Span(open), deadRows), nil
+	return fmt.Sprintf("%s, open for at least %s. Until it ends, vacuum leaves up to %d dead rows in the outboxes", who, units.Span(open), deadRows), nil
 }

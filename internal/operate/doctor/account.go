@@ -8,9 +8,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -55,8 +55,6 @@ func (f *Facts) readAccount(ctx context.Context) {
 	}
 }
 
-func byteSize(n int64) string { return slotmonitor.Size(slotmonitor.Number(n)) }
-
 // checkAccount checks that the account has room for what run would create, and that what exists has room left.
 func checkAccount(ctx context.Context, f *Facts) []Finding {
 	all := f.fullStorage(ctx)
@@ -97,11 +95,11 @@ func (s store) room() Finding {
 	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardOld && s.name == publish.ParkedStream:
 		return found(Fail, "it deletes parked rows when it is full", edit(named, "discard", "new"))
 	case c.MaxBytes > 0 && c.Discard == jetstream.DiscardNew && used > c.MaxBytes/4*3:
-		return found(Warn, fmt.Sprintf("%s of %s are used: publishing pauses when there is no room", byteSize(used), byteSize(c.MaxBytes)), edit(named, "max-bytes", 2*c.MaxBytes))
+		return found(Warn, fmt.Sprintf("%s of %s are used: publishing pauses when there is no room", units.Size(used), units.Size(c.MaxBytes)), edit(named, "max-bytes", 2*c.MaxBytes))
 	case c.Replicas < s.replicas:
 		return found(Warn, fmt.Sprintf("%s beside a stream with %d: publishing stops without the bucket", copies(c.Replicas), s.replicas), edit(named, "replicas", s.replicas))
 	case c.MaxBytes > 0:
-		return ok("%s of %s are used", byteSize(used), byteSize(c.MaxBytes))
+		return ok("%s of %s are used", units.Size(used), units.Size(c.MaxBytes))
 	}
 	return ok("no max_bytes")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // fullStorage reports storage that is full, or nearly so. A client cannot read the server's own limit. Its monitoring port shows it, and
@@ -22,7 +23,7 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 		if used >= limit-limit/100 {
 			level, state = Fail, "full"
 		}
-		all = append(all, found(level, fmt.Sprintf("%s storage is %s: %s of %s are used", whose, state, byteSize(used), byteSize(limit)), step(Do, "%s", fix)))
+		all = append(all, found(level, fmt.Sprintf("%s storage is %s: %s of %s are used", whose, state, units.Size(used), units.Size(limit)), step(Do, "%s", fix)))
 	}
 	judged := map[string]bool{}
 	for _, s := range f.stores {

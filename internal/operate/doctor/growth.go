@@ -10,8 +10,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 const (
@@ -86,7 +86,7 @@ func (f *Facts) judgeGrowth(o *source.Outbox, t *outboxsql.Table, g growth) Find
 	for _, s := range f.config.Streams {
 		least = max(least, s.MaxAge+day)
 	}
-	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, slotmonitor.Size(slotmonitor.Number(g.bytes)))
+	size := fmt.Sprintf("about %.0f rows (%s)", g.rows, units.Size(g.bytes))
 	if g.leftOut {
 		size += " outside partitions that can be dropped"
 	}

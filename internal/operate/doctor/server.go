@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -110,17 +111,17 @@ func checkKeepSize(_ context.Context, f *Facts) []Finding {
 	case err != nil:
 		return one(unseen("max_slot_wal_keep_size", err))
 	case size < 0 && limit > 0:
-		return one(ok("unlimited; monitor.wal_limit is %s", slotmonitor.Size(slotmonitor.Number(limit))))
+		return one(ok("unlimited; monitor.wal_limit is %s", units.Size(limit)))
 	case size < 0 && f.provider == "azure":
 		return one(found(Warn, "max_slot_wal_keep_size is unlimited, and this service does not allow changing it", step(Config, "monitor.wal_limit: 10GiB")))
 	case size < 0:
 		return one(found(Warn, "max_slot_wal_keep_size is unlimited; an inactive slot can fill the disk",
 			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
 	case size<<20 < keptAtLeast:
-		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", slotmonitor.Size(slotmonitor.Number(size<<20))),
+		return one(found(Warn, fmt.Sprintf("%s: the slot is lost once it retains more WAL than this", units.Size(size<<20)),
 			append(f.setting("max_slot_wal_keep_size", "10GB", false), step(Do, "choose a size that holds at least two days of WAL and is less than the free disk space"))...))
 	}
-	return one(ok("%s", slotmonitor.Size(slotmonitor.Number(size<<20))))
+	return one(ok("%s", units.Size(size<<20)))
 }
 
 func checkSenderTimeout(_ context.Context, f *Facts) []Finding {

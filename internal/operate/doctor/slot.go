@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -103,13 +104,13 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	case s.Lost():
 		return one(found(Unknown, "not checked: the slot is lost (slot)"))
 	case s.WALStatus == "unreserved":
-		return one(found(Fail, fmt.Sprintf("unreserved, %s retained: the next checkpoint of PostgreSQL may remove WAL that the slot needs", slotmonitor.Size(retained)),
+		return one(found(Fail, fmt.Sprintf("unreserved, %s retained: the next checkpoint of PostgreSQL may remove WAL that the slot needs", units.Size(retained)),
 			append(f.setting("max_slot_wal_keep_size", fmt.Sprintf("%.0fGB", math.Ceil(2*float64(retained)/(1<<30))), false), step(Do, "start the bridge"))...))
 	case s.WALStatus == "extended":
-		return one(found(Warn, fmt.Sprintf("extended: %s retained, more than max_wal_size", slotmonitor.Size(retained)),
+		return one(found(Warn, fmt.Sprintf("extended: %s retained, more than max_wal_size", units.Size(retained)),
 			step(Do, "start the bridge, or check its log for what it is waiting for")))
 	}
-	return one(ok("%s: %s retained, %s of it unconfirmed", s.WALStatus, slotmonitor.Size(retained), slotmonitor.Size(v.Unconfirmed(s))))
+	return one(ok("%s: %s retained, %s of it unconfirmed", s.WALStatus, units.Size(retained), units.Size(v.Unconfirmed(s))))
 }
 
 // checkHistory compares the database with the one that the checkpoint belongs to.

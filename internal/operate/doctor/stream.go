@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -74,7 +74,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	case !s.covers():
 		return ok("tidegate run will extend its subjects to %s", strings.Join(r.Subjects, ", "))
 	}
-	return ok("it covers %s, messages in it: %d (%s)", strings.Join(s.subjects, ", "), s.info.State.Msgs, slotmonitor.Size(slotmonitor.Number(s.info.State.Bytes)))
+	return ok("it covers %s, messages in it: %d (%s)", strings.Join(s.subjects, ", "), s.info.State.Msgs, units.Size(s.info.State.Bytes))
 }
 
 // lacksSubjects reports whether the stream would need a new subject that begins with a wildcard. That overlaps the server's own
@@ -158,7 +158,7 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 			bounds = append(bounds, fmt.Sprintf("max_msgs %d", c.MaxMsgs))
 		}
 		if c.MaxBytes > 0 {
-			bounds = append(bounds, "max_bytes "+slotmonitor.Size(slotmonitor.Number(c.MaxBytes)))
+			bounds = append(bounds, "max_bytes "+units.Size(c.MaxBytes))
 		}
 		if c.MaxMsgsPerSubject > 0 {
 			bounds = append(bounds, fmt.Sprintf("max_msgs_per_subject %d", c.MaxMsgsPerSubject))
@@ -253,13 +253,13 @@ func checkSizes(_ context.Context, f *Facts) []Finding {
 	all := f.eachStream(func(s *stream) Finding {
 		limit := int64(s.info.Config.MaxMsgSize)
 		if limit > 0 && limit < payload {
-			return found(Warn, fmt.Sprintf("max_msg_size is %s, below the server's max_payload %s: a larger row is parked", slotmonitor.Size(slotmonitor.Number(limit)), slotmonitor.Size(slotmonitor.Number(payload))),
+			return found(Warn, fmt.Sprintf("max_msg_size is %s, below the server's max_payload %s: a larger row is parked", units.Size(limit), units.Size(payload)),
 				edit(s, "max-msg-size", -1))
 		}
 		return ok("max_msg_size is no lower than the server's max_payload")
 	})
 	if row <= payload {
-		return append(all, ok("publish.max_row %s fits max_payload %s", slotmonitor.Size(slotmonitor.Number(row)), slotmonitor.Size(slotmonitor.Number(payload))))
+		return append(all, ok("publish.max_row %s fits max_payload %s", units.Size(row), units.Size(payload)))
 	}
-	return append(all, ok("a row above %s (max_payload, with its headers) is parked, though publish.max_row is %s", slotmonitor.Size(slotmonitor.Number(payload)), slotmonitor.Size(slotmonitor.Number(row))))
+	return append(all, ok("a row above %s (max_payload, with its headers) is parked, though publish.max_row is %s", units.Size(payload), units.Size(row)))
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 
@@ -50,7 +50,7 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 		return uncounted("how many subjects its rows produce", err, fix...)
 	}
 	count *= math.Max(known, 1)
-	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, slotmonitor.Size(slotmonitor.Number(count*bytesPerSubject)))
+	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
 	if count > f.options.maxSubjects() {
 		return found(Warn, seen+": above a million, the server no longer saves its subject index, and reads the whole stream when it restarts",
 			step(Config, "outboxes[%d].subject: %q", i, fewer(template, o.Table.Collection)))
