@@ -75,7 +75,8 @@ func (f *Facts) servers() (all []Finding) {
 	}
 	if f.PostgresErr != nil {
 		down := finding(PostgresDown, slotmonitor.Warn, "PostgreSQL cannot be read", f.PostgresErr.Error(), runDoctor)
-		if down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct"); f.Bridge == nil {
+		down.Hint = cmp.Or(slot.Explain(f.PostgresErr), "check that the server is running and that postgres.url is correct")
+		if f.Bridge == nil {
 			down.Level = slotmonitor.Critical
 		}
 		all = append(all, down)
@@ -105,7 +106,8 @@ func (f *Facts) slot() (all []Finding) {
 		state.Reasons = append(state.Reasons, incident.SlotLost.Advice())
 	case !r.Exists && r.Level != slotmonitor.OK:
 		state.Kind, state.Title, state.Hint = SlotMissing, "The slot does not exist", (&slot.MissingSlotError{}).Hint()
-		switch state.Why = "That is normal before the first start. Later it means that the slot was dropped, and events may be missing"; {
+		state.Why = "That is normal before the first start. Later it means that the slot was dropped, and events may be missing"
+		switch {
 		case f.HasCheckpoint:
 			state.Title, state.Why = "The slot does not exist any more, so events may be missing", "It was dropped, or this is another server"
 		case f.NoCheckpoint && f.Bridge == nil:
@@ -127,13 +129,19 @@ func (f *Facts) slot() (all []Finding) {
 
 // backlog judges polled tables. Parked rows count as unpublished there, so with them an age is only a warning.
 func (f *Facts) backlog() []Finding {
-	b, level := f.Backlog, slotmonitor.Warn
-	older := func(limit time.Duration) bool {
-		return b != nil && limit > 0 && b.Age.Known() && b.Age.Duration() >= limit
+	b := f.Backlog
+	if b == nil || !b.Age.Known() {
+		return nil
 	}
-	if older(f.Config.Monitor.Critical.Age) && (f.Bridge == nil || f.Bridge.Parked == 0) {
+	older := func(limit time.Duration) bool { return limit > 0 && b.Age.Duration() >= limit }
+	mayBeParked := f.Bridge != nil && f.Bridge.Parked != 0
+	var level slotmonitor.Level
+	switch {
+	case older(f.Config.Monitor.Critical.Age) && !mayBeParked:
 		level = slotmonitor.Critical
-	} else if !older(f.Config.Monitor.Warn.Age) {
+	case older(f.Config.Monitor.Warn.Age):
+		level = slotmonitor.Warn
+	default:
 		return nil
 	}
 	return []Finding{finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", runDoctor)}

@@ -1,0 +1,49 @@
+package consumers
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestHowUrgentAConsumerIs(t *testing.T) {
+	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+	ago := func(minutes time.Duration) time.Time { return now.Add(-minutes * time.Minute) }
+	for _, c := range []struct {
+		name     string
+		consumer Consumer
+		level    Level
+		problem  string
+	}{
+		{"nothing is unread", Consumer{}, OK, ""},
+		{"a stopped consumer has read everything", Consumer{State: Stopped}, OK, ""},
+		{"a stopped consumer has unread events", Consumer{State: Stopped, Oldest: ago(1)}, Warn, "not running"},
+		{"an event is unread for 15 minutes", Consumer{Oldest: ago(15)}, OK, ""},
+		{"an event is unread for longer", Consumer{Oldest: ago(16)}, Warn, "15 minutes"},
+		{"an event has lived more than half of max_age", Consumer{Oldest: ago(6), MaxAge: 10 * time.Minute}, Warn, "half"},
+		{"an event has lived more than four fifths of it", Consumer{Oldest: ago(9), MaxAge: 10 * time.Minute}, Critical, "about to expire"},
+		{"messages of its subjects were dropped", Consumer{Dropped: 3, Lost: true}, Critical, "up to 3 events"},
+		{"messages of unknown subjects were dropped", Consumer{Dropped: 3}, Warn, "may have had"},
+		{"an inbox has parked an event", Consumer{Identity: Identity{Kind: Inbox}, Failing: 1}, Warn, "parked"},
+		{"NATS has delivered an event again", Consumer{Failing: 1}, Warn, "delivered again"},
+		{"its position is not known", Consumer{unknown: "denied"}, Unknown, "denied"},
+	} {
+		report := Report{At: now, Consumers: []*Consumer{&c.consumer}}
+		report.judge()
+		if report.Level != c.level || !strings.Contains(c.consumer.Problem, c.problem) {
+			t.Errorf("%s: got %s (%s), want %s (%s)", c.name, report.Level, c.consumer.Problem, c.level, c.problem)
+		}
+	}
+}
+
+func TestAReportIsGreenOnlyIfAllConsumersWereSeen(t *testing.T) {
+	for name, report := range map[string]*Report{
+		"no consumer":        {},
+		"an unread database": {Consumers: []*Consumer{{}}, Unseen: []Unseen{{Kind: Inbox}}},
+	} {
+		report.judge()
+		if report.Level != Unknown {
+			t.Errorf("%s: got %s", name, report.Level)
+		}
+	}
+}
