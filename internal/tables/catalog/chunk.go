@@ -19,27 +19,41 @@ import (
 // ChunkQuery selects the next rows of a published table, in the order of its key. Only PostgreSQL compares keys. Rows outside the
 // filter are treated as absent, so not even their keys are returned.
 type ChunkQuery struct {
-	Shape       *changes.Shape
-	After, Upto []string   // the keys between which to read; nil: no bound
-	Keys        [][]string // unless nil, only these
-	Box         []float64  // unless nil, rows whose bounding box does not touch it are scanned and left out
-	AssumeSRID  int
-	Rows, Bytes int // limits; a chunk ends with the row that exceeds Bytes
-	MaxRow      int // unless 0, the values of a row whose text has more bytes stay in PostgreSQL
+	Shape *changes.Shape
+	// After and Upto are the keys between which to read. Upto is included, and nil means no bound.
+	After, Upto []string
+	// Keys limits the chunk to the rows with these keys, unless it is nil.
+	Keys [][]string
+	// Box limits the chunk to the rows whose bounding box touches it, unless it is nil. The others are scanned and left out.
+	Box        []float64
+	AssumeSRID int
+	// Rows and Bytes limit the chunk. It ends with the row that exceeds Bytes.
+	Rows, Bytes int
+	// MaxRow is the most bytes of a row's text, or 0 for no limit. The values of a larger row stay in PostgreSQL.
+	MaxRow int
 }
 
 // Chunk holds rows as one snapshot sees them.
 type Chunk struct {
-	Rows     []decoder.Tuple // in the order of Shape.Columns
-	TooLarge map[int]error   // by index in Rows: those above MaxRow. Only their key and a small geometry are known.
-	Scanned  int
-	Last     []string // the last key that was scanned
-	More     bool     // a limit was reached
-	Greatest []string // the table's last key, if the query has no Upto
-	Estimate int64    // of the table's rows; 0 with a filter
+	// Rows have their values in the order of Shape.Columns.
+	Rows []decoder.Tuple
+	// TooLarge has the rows above MaxRow, by their index in Rows. Only their key and a small geometry are known.
+	TooLarge map[int]error
+	// Scanned counts the rows, including those outside the box.
+	Scanned int
+	// Last is the last key that was scanned.
+	Last []string
+	// More means that a limit was reached, so further rows may follow.
+	More bool
+	// Greatest is the table's last key. It is read only if the query has no Upto.
+	Greatest []string
+	// Estimate is the number of the table's rows according to its statistics. It is 0 with a filter.
+	Estimate int64
 
-	Xmax    uint64   // the snapshot sees no transaction from this one on
-	Running []uint64 // nor these
+	// Xmax is the transaction from which on the snapshot sees none.
+	Xmax uint64
+	// Running lists the earlier transactions that the snapshot does not see.
+	Running []uint64
 	// Rewritten means that the table got a new file after the snapshot was taken, which may then see no rows in it.
 	Rewritten bool
 }
@@ -72,8 +86,9 @@ func ReadChunk(ctx context.Context, conn *pgx.Conn, q ChunkQuery) (*Chunk, error
 	if err == nil {
 		err = q.read(ctx, conn, c)
 	}
-	if _, ended := conn.Exec(ctx, "ROLLBACK"); err == nil {
-		err = ended
+	_, rollbackErr := conn.Exec(ctx, "ROLLBACK")
+	if err == nil {
+		err = rollbackErr
 	}
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "XX000" && q.Box != nil {
 		q.Box = nil // PostGIS cannot transform some row. Too many rows do no harm.
@@ -109,7 +124,8 @@ func (q *ChunkQuery) read(ctx context.Context, conn *pgx.Conn, c *Chunk) error {
 	if !partitioned {
 		from = "ONLY " + from
 	}
-	key, descending := outboxsql.List(names, outboxsql.Column), outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
+	key := outboxsql.List(names, outboxsql.Column)
+	descending := outboxsql.List(names, func(name string) string { return outboxsql.Column(name) + " DESC" })
 	selected, err := selectedByIndex(ctx, conn, s)
 	if err != nil {
 		return err

@@ -26,10 +26,13 @@ const spare = 16
 
 // scanned is a row of the statement of a chunk.
 type scanned struct {
-	values  decoder.Tuple
-	wanted  bool
-	omitted bool // it is wanted, but its values were not sent
-	size    int  // in bytes, if omitted
+	values decoder.Tuple
+	// wanted is false for a row outside ChunkQuery.Box.
+	wanted bool
+	// omitted means that the row is wanted, but its values were not sent.
+	omitted bool
+	// size is the number of bytes of an omitted row.
+	size int
 }
 
 // readRows fills the chunk with the rows that scan selects.
@@ -59,14 +62,17 @@ func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, sca
 			c.leaveOut(q, row)
 		}
 		if row.wanted {
-			c.Rows, size = append(c.Rows, row.values), size+max(changes.Memory(row.values), row.size)
+			c.Rows = append(c.Rows, row.values)
+			size += max(changes.Memory(row.values), row.size)
 		}
-		if c.Scanned++; size > q.Bytes {
+		c.Scanned++
+		if size > q.Bytes {
 			break
 		}
 	}
 	if c.Scanned > 0 {
-		c.Last, c.More = q.Shape.KeyValues(rows[c.Scanned-1].values), size > q.Bytes || c.Scanned == q.Rows
+		c.Last = q.Shape.KeyValues(rows[c.Scanned-1].values)
+		c.More = size > q.Bytes || c.Scanned == q.Rows
 	}
 	return nil
 }
@@ -93,7 +99,8 @@ func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, mos
 			return nil
 		}
 		r := scanned{values: clone(row[2:]), wanted: outboxsql.IsTrue(row[0])}
-		if r.omitted = r.wanted && row[1].Data != nil; r.omitted {
+		r.omitted = r.wanted && row[1].Data != nil
+		if r.omitted {
 			r.size, err = strconv.Atoi(string(row[1].Data))
 		} else if r.wanted {
 			size += changes.Memory(r.values)
@@ -110,7 +117,8 @@ func clone(row decoder.Tuple) decoder.Tuple {
 	for _, v := range row {
 		size += len(v.Data)
 	}
-	row, all := slices.Clone(row), make([]byte, 0, size)
+	row = slices.Clone(row)
+	all := make([]byte, 0, size)
 	for i, v := range row {
 		if v.Data != nil {
 			all = append(all, v.Data...)
@@ -127,11 +135,12 @@ func clone(row decoder.Tuple) decoder.Tuple {
 // A string tells its length without being read. Keys and values of a fixed size are short, and do not count.
 func (q *ChunkQuery) sql(scan string, most int, estimate bool) string {
 	s := q.Shape
-	var (
-		values, keys = make([]string, len(s.Columns)), make([]string, len(s.Key))
-		sizes, texts = []string{"0::int8"}, []string{}
-		stored       = math.MaxInt32 // bytes up to which a value is converted
-	)
+	values := make([]string, len(s.Columns))
+	keys := make([]string, len(s.Key))
+	sizes := []string{"0::int8"}
+	var texts []string
+	// A value is converted to text only if it is stored in at most this many bytes.
+	stored := math.MaxInt32
 	if estimate {
 		stored = most
 	}
@@ -140,7 +149,8 @@ func (q *ChunkQuery) sql(scan string, most int, estimate bool) string {
 	}
 	for i, c := range s.Columns {
 		column := outboxsql.Column(c.Name)
-		switch values[i] = column; {
+		values[i] = column
+		switch {
 		case slices.Contains(s.Key, i) || slices.Contains(shortTypes, c.TypeOID):
 		case c.TypeOID == pgtype.TextOID || c.TypeOID == pgtype.VarcharOID:
 			sizes = append(sizes, "COALESCE(octet_length("+column+"::text), 0)")

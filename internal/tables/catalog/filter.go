@@ -25,7 +25,8 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(only)) {
-		a, at := r.Column(name), slices.IndexFunc(bases, func(c event.Column) bool { return c.Name == name })
+		a := r.Column(name)
+		at := slices.IndexFunc(bases, func(c event.Column) bool { return c.Name == name })
 		switch {
 		case a.Name == "" || at < 0:
 			return r.refuse("it has no column "+name, "correct tables[].only; it has "+strings.Join(r.Names(func(Attribute) bool { return true }), ", "))
@@ -48,14 +49,18 @@ func (r *Relation) Filter(ctx context.Context, q outboxsql.Querier, s *changes.S
 		c.Lacking = t.lacking
 		s.Only = append(s.Only, c)
 	}
-	s.Unfit = s.Unfit || s.NeedsOldRow() && slices.ContainsFunc(r.Parts, func(p Part) bool { return p.Empty && p.Kind == "r" })
+	if s.NeedsOldRow() && slices.ContainsFunc(r.Parts, Part.isEmptyLeaf) {
+		s.Unfit = true
+	}
 	return nil
 }
 
 // filterType is what the catalog says about the type of a filter's column, unless that is built in.
 type filterType struct {
-	name           string   // for a cast; "" if the role may not use it
-	known, lacking []string // the filter's values that are literals of an enum or a type of text, and those that an enum lacks
+	// name is the type's name for a cast. It is empty if the role may not use the type.
+	name string
+	// known holds the filter's values that are literals of an enum or of a type of text. lacking holds those that an enum lacks.
+	known, lacking []string
 }
 
 func readFilterType(ctx context.Context, q outboxsql.Querier, c changes.Condition) (t filterType, err error) {
@@ -81,15 +86,18 @@ func selectedByIndex(ctx context.Context, q outboxsql.Querier, s *changes.Shape)
 		if err != nil {
 			return "", err
 		}
-		column, isDomain := outboxsql.Column(c.Name), c.TypeOID != c.Base
-		if len(t.known)+len(t.lacking) == 0 || isDomain && t.name == "" {
+		column := outboxsql.Column(c.Name)
+		isDomain := c.TypeOID != c.Base
+		hasLiterals := len(t.known)+len(t.lacking) > 0
+		castIsDenied := isDomain && t.name == ""
+		if !hasLiterals || castIsDenied {
 			continue
 		}
 		var either []string
 		if slices.Contains(c.Values, event.Null) {
 			either = append(either, column+" IS NULL")
 		}
-		if isDomain { // one over an enum has no operators
+		if isDomain { // A domain over an enum has no operators.
 			column += "::" + t.name
 		}
 		if len(t.known) > 0 {
@@ -105,7 +113,8 @@ func selectedByIndex(ctx context.Context, q outboxsql.Querier, s *changes.Shape)
 func Selected(s *changes.Shape) string {
 	var terms []string
 	for _, c := range s.Only {
-		column, term := outboxsql.Column(c.Name), "false"
+		column := outboxsql.Column(c.Name)
+		term := "false"
 		values := slices.DeleteFunc(slices.Clone(c.Values), func(v string) bool { return v == event.Null })
 		if len(values) > 0 {
 			term = isOneOf(column, c.Base, outboxsql.List(values, outboxsql.Literal))

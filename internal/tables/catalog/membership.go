@@ -20,10 +20,14 @@ import (
 
 // Membership is how the tables' publication holds a table.
 type Membership struct {
-	Signature  changes.Signature
-	Seen, Fix  string // why it does not send every change under the table's name, and the SQL for that; "" if it does
-	Absent     bool   // Fix only creates or extends the publication
-	Overwrites bool   // Fix replaces settings on which another reader of the publication may rely
+	Signature changes.Signature
+	// Seen says why the publication does not send every change under the table's name, and Fix is the SQL for that. Both are empty if it
+	// does.
+	Seen, Fix string
+	// Absent means that Fix only creates or extends the publication.
+	Absent bool
+	// Overwrites means that Fix replaces settings on which another reader of the publication may rely.
+	Overwrites bool
 }
 
 // membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
@@ -63,48 +67,81 @@ const membershipBySchema = `UNION ALL SELECT n.oid::text, false, false FROM pg_p
 
 // ReadMembership reads from the catalog how a publication holds a table. others are the slot's other publications.
 func ReadMembership(ctx context.Context, sql *pgx.Conn, shape *changes.Shape, publication string, others ...string) (m Membership, err error) {
-	major, bySchema, options := outboxsql.Major(sql), "", "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	major := outboxsql.Major(sql)
+	bySchema := ""
 	if major >= 15 {
 		bySchema = membershipBySchema
 	}
-	if major >= 18 {
-		options += ", publish_generated_columns = stored"
-	}
 	var (
-		exists, held, partial, sends             bool
-		parent, member, parts, numbers, versions string
-		file                                     uint32
-		disagrees                                string
+		facts                    publicationFacts
+		parts, numbers, versions string
+		file                     uint32
 	)
 	query := fmt.Sprintf(membershipSQL, PartsSQL("$1"), bySchema, pgcatalog.Disagrees("o", "$1", "coalesce("+pgcatalog.Generated("p")+", 's')"))
 	err = sql.QueryRow(ctx, query, shape.OID, publication, others, columnNames(shape)).
-		Scan(&exists, &held, &partial, &sends, &parent, &member, &parts, &file, &disagrees, &numbers, &versions, &m.Signature.File, &m.Signature.Labels)
+		Scan(&facts.exists, &facts.hasTable, &facts.partial, &facts.sendsAll, &facts.parent, &m.Signature.Member, &parts, &file, &facts.disagrees,
+			&numbers, &versions, &m.Signature.File, &m.Signature.Labels)
 	if err != nil {
 		return m, fmt.Errorf("read publication of %s: %w", shape.Name, err)
 	}
 	columns := slices.Concat(shape.Columns, shape.Filtered())
 	content, err := json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, shape.Full, parts, numbers})
-	m.Signature.Member, m.Signature.Content, m.Signature.Columns = member, digest(content), digest([]byte(versions))
+	m.Signature.Content = digest(content)
+	m.Signature.Columns = digest([]byte(versions))
 	content, _ = json.Marshal([]any{columns, shape.Key, shape.Published, shape.Geometry, file, numbers}) //nolint:errchkjson // plain data
 	m.Signature.Shape = digest(content)
-	pub, quoted := pgquote.Idents(publication), outboxsql.Quote(shape.Name)
+	m.judge(facts, publication, shape.Name, major)
+	return m, err
+}
+
+// publicationFacts is what the catalog says about a publication and one table.
+type publicationFacts struct {
+	exists, hasTable bool
+	// partial means that the publication has a row filter or a column list for the table.
+	partial bool
+	// sendsAll means that the publication's options leave out no kind of change and no stored column.
+	sendsAll bool
+	// parent is the partitioned table under whose name the changes are sent, if there is one.
+	parent string
+	// disagrees names another publication of the slot that sends other columns of the table, if there is one.
+	disagrees string
+}
+
+// judge records the first problem that the facts show, and its fix.
+func (m *Membership) judge(facts publicationFacts, publication, table string, major int) {
+	options := "publish = 'insert, update, delete, truncate', publish_via_partition_root = true"
+	if major >= 18 {
+		options += ", publish_generated_columns = stored"
+	}
+	pub := pgquote.Idents(publication)
+	quoted := outboxsql.Quote(table)
 	add := "ALTER PUBLICATION " + pub + " ADD TABLE ONLY " + quoted
+	wrongOptions := facts.exists && !facts.sendsAll
 	switch {
-	case parent != "":
-		m.Seen, m.Fix = "its changes are sent as those of "+parent, "name that table in tables instead"
-	case disagrees != "" && (sends || !exists):
-		m.Seen, m.Fix, m.Overwrites = disagreement(disagrees, publication, "it"), agree(disagrees, major), true
-	case !exists:
-		m.Seen, m.Fix, m.Absent = "publication "+publication+" does not exist", "CREATE PUBLICATION "+pub+" FOR TABLE ONLY "+quoted+" WITH ("+options+")", true
-	case !sends:
-		m.Seen, m.Fix, m.Overwrites = "publication "+publication+" does not send all its changes", "ALTER PUBLICATION "+pub+" SET ("+options+")", true
-	case !held:
-		m.Seen, m.Fix, m.Absent = "it is not in publication "+publication, add, true
-	case partial:
-		m.Seen, m.Fix = "publication "+publication+" has a row filter or column list for it", "ALTER PUBLICATION "+pub+" DROP TABLE "+quoted+"; "+add
+	case facts.parent != "":
+		m.Seen = "its changes are sent as those of " + facts.parent
+		m.Fix = "name that table in tables instead"
+	case facts.disagrees != "" && !wrongOptions: // Correct options may end the disagreement, so they come first.
+		m.Seen = disagreement(facts.disagrees, publication, "it")
+		m.Fix = agree(facts.disagrees, major)
+		m.Overwrites = true
+	case !facts.exists:
+		m.Seen = "publication " + publication + " does not exist"
+		m.Fix = "CREATE PUBLICATION " + pub + " FOR TABLE ONLY " + quoted + " WITH (" + options + ")"
+		m.Absent = true
+	case wrongOptions:
+		m.Seen = "publication " + publication + " does not send all its changes"
+		m.Fix = "ALTER PUBLICATION " + pub + " SET (" + options + ")"
+		m.Overwrites = true
+	case !facts.hasTable:
+		m.Seen = "it is not in publication " + publication
+		m.Fix = add
+		m.Absent = true
+	case facts.partial:
+		m.Seen = "publication " + publication + " has a row filter or column list for it"
+		m.Fix = "ALTER PUBLICATION " + pub + " DROP TABLE " + quoted + "; " + add
 		m.Overwrites = true
 	}
-	return m, err
 }
 
 func disagreement(other, publication, table string) string {

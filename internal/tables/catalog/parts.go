@@ -41,13 +41,16 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 	rows, _ := conn.Query(ctx, partsSQL, shape.OID) // ForEachRow returns the error
 	_, err = pgx.ForEachRow(rows, []any{&oid, &now.File, &now.Link, &now.Born, &small, &checked}, func() error {
 		was := known.Parts[oid]
-		if parts[oid] = now; was.Is(now.Part) {
+		parts[oid] = now
+		if was.Is(now.Part) {
 			return nil
 		}
 		if small {
 			perhapsEmpty = append(perhapsEmpty, oid)
 		}
-		if was.Link == now.Link && checked-known.Checked < 1<<30 { // ages wrap around
+		// Transaction ids wrap around, so readKept can compare ages only with a recent check.
+		checkedRecently := checked-known.Checked < 1<<30
+		if was.Link == now.Link && checkedRecently {
 			moved = append(moved, oid)
 		}
 		return nil
@@ -76,7 +79,8 @@ func ReadParts(ctx context.Context, conn *pgx.Conn, shape *changes.Shape, known 
 	}
 	edit(kept, func(p *changes.SeenPart) { p.Kept = true })
 	edit(empty, func(p *changes.SeenPart) {
-		if p.Empty = at; p.Born {
+		p.Empty = at
+		if p.Born {
 			p.Empty = changes.Always
 		}
 	})

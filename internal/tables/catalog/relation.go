@@ -16,16 +16,24 @@ import (
 
 // Relation is what the catalog says about a table whose changes are to be published.
 type Relation struct {
-	Name      string // schema.table
-	OID       uint32
-	Columns   []Attribute
-	Keys      []UniqueKey // the primary key first
-	Parts     []Part      // the table, then its partitions
-	Ancestors []string    // the tables of which it is a partition, as schema.table
-	Children  []string    // the tables that inherit from it, quoted
-	Role      string      // the current role, quoted
-	Hidden    bool        // row security applies to Role
-	NotFull   string      // see pgcatalog.NotFull
+	// Name has the form schema.table.
+	Name    string
+	OID     uint32
+	Columns []Attribute
+	// Keys begins with the primary key, if there is one.
+	Keys []UniqueKey
+	// Parts holds the table itself, and then its partitions.
+	Parts []Part
+	// Ancestors names the tables of which it is a partition, as schema.table.
+	Ancestors []string
+	// Children holds the quoted names of the tables that inherit from it.
+	Children []string
+	// Role is the quoted name of the current role.
+	Role string
+	// Hidden means that row security applies to Role.
+	Hidden bool
+	// NotFull names what would make UPDATE fail under REPLICA IDENTITY FULL. See pgcatalog.NotFull.
+	NotFull string
 	// PrefersKey is set from PostgreSQL 18 on, where a virtual generated column makes UPDATE fail under REPLICA IDENTITY FULL.
 	PrefersKey bool
 	// Sharded is the result of pgcatalog.Sharded.
@@ -37,29 +45,50 @@ type Attribute struct {
 	Name              string
 	Type              uint32
 	NotNull, Readable bool
-	Unsent            bool   // it is generated, and this server cannot send it
-	Spatial           bool   // geometry or geography
-	NoSRID            bool   // a geometry whose type prescribes no SRID
-	ClosedSchema      string // the quoted schema of its type, if the role may not use that
+	// Unsent means that the column is generated, and this server cannot send it.
+	Unsent bool
+	// Spatial means that it is a geometry or a geography.
+	Spatial bool
+	// NoSRID means that it is a geometry whose type prescribes no SRID.
+	NoSRID bool
+	// ClosedSchema is the quoted schema of its type, if the role may not use that schema.
+	ClosedSchema string
 }
 
 // UniqueKey is a unique index on plain columns that covers all rows.
 type UniqueKey struct {
 	Columns             []string
 	Primary, Deferrable bool
-	Recollated          bool // it tells values apart that the collation of their column calls equal
+	// Recollated means that the index tells values apart that the collation of their column calls equal.
+	Recollated bool
 }
 
 // Part is a table or one of its partitions.
 type Part struct {
-	OID            uint32
-	Name           string // quoted
-	Kind           string // pg_class.relkind
+	OID uint32
+	// Name is quoted, and includes the schema.
+	Name string
+	// Kind is pg_class.relkind.
+	Kind           string
 	Unlogged, Full bool
-	Identity       []string // the columns of the replica identity, unless it is Full
-	Empty          bool     // it is a partition without rows, so it need not be fit yet. Only ReadShape finds that out.
-	Small          bool     // the statistics allow that it is empty
+	// Identity lists the columns of the replica identity, unless that is Full.
+	Identity []string
+	// Empty means that it is a partition without rows, so it need not be fit yet. Only ReadShape finds that out.
+	Empty bool
+	// Small means that it may be empty according to the statistics.
+	Small bool
 }
+
+// The values of Part.Kind that can be published.
+const (
+	kindTable       = "r"
+	kindPartitioned = "p"
+)
+
+// isEmptyLeaf reports whether p is a partition that can hold rows itself, but has none yet.
+func (p Part) isEmptyLeaf() bool { return p.Empty && p.Kind == kindTable }
+
+func (r *Relation) isPartitioned() bool { return r.Parts[0].Kind == kindPartitioned }
 
 // PartsSQL returns a query for the OIDs of a table and its partitions. oid is an expression. Unlike pg_partition_tree, it takes no lock.
 func PartsSQL(oid string) string { return pgcatalog.Parts(oid) }

@@ -39,13 +39,16 @@ func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, k
 		return nil, err
 	}
 	s, err := r.Shape(ctx, q, columns, key, geometry)
-	if err == nil {
-		err = r.Filter(ctx, q, s, only)
-	}
-	if err == nil {
-		err = cmp.Or(r.checkIdentity(s), r.checkAccess(s))
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := r.Filter(ctx, q, s, only); err != nil {
+		return nil, err
+	}
+	if err := r.checkIdentity(s); err != nil {
+		return nil, err
+	}
+	if err := r.checkAccess(s); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -55,8 +58,9 @@ func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, k
 func (r *Relation) findEmpty(ctx context.Context, q outboxsql.Querier) error {
 	var doubtful []uint32
 	for i, p := range r.Parts[1:] {
-		r.Parts[i+1].Empty = p.Kind == "p"
-		if p.Kind == "r" && p.Small && (p.Unlogged || !p.Full) {
+		r.Parts[i+1].Empty = p.Kind == kindPartitioned
+		mayBeUnfit := p.Unlogged || !p.Full
+		if p.Kind == kindTable && p.Small && mayBeUnfit {
 			doubtful = append(doubtful, p.OID)
 		}
 	}
@@ -80,28 +84,43 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 	if len(key) == 0 && len(r.Keys) > 0 && r.Keys[0].Primary {
 		key = r.Keys[0].Columns
 	}
-	place, err := r.chooseGeometry(geometry)
-	if err := cmp.Or(r.checkKind(), r.checkColumns(slices.Concat(key, columns, place)), r.checkKey(key), err); err != nil {
+	if err := r.checkKind(); err != nil {
 		return nil, err
+	}
+	// A problem with the geometry is reported after those with the columns and the key.
+	place, geometryErr := r.chooseGeometry(geometry)
+	if err := r.checkColumns(slices.Concat(key, columns, place)); err != nil {
+		return nil, err
+	}
+	if err := r.checkKey(key); err != nil {
+		return nil, err
+	}
+	if geometryErr != nil {
+		return nil, geometryErr
 	}
 	s := &changes.Shape{Name: r.Name, OID: r.OID, Geometry: -1, Full: !slices.ContainsFunc(r.Parts, func(p Part) bool { return !p.Full })}
 	for _, p := range r.Parts {
 		s.Parts = append(s.Parts, p.OID)
-		s.Unfit = s.Unfit || p.Empty && p.Kind == "r" && (p.Unlogged || len(place) > 0 || !covers(p.Identity, key))
+		mayBeUnfit := p.Unlogged || len(place) > 0 || !covers(p.Identity, key)
+		if p.isEmptyLeaf() && mayBeUnfit {
+			s.Unfit = true
+		}
 	}
 	var oids []uint32
 	add := func(names []string) (at []int) {
 		for _, name := range names {
 			i := slices.IndexFunc(s.Columns, func(c changes.Column) bool { return c.Name == name })
 			if i < 0 {
-				i, oids = len(oids), append(oids, r.Column(name).Type)
+				i = len(oids)
+				oids = append(oids, r.Column(name).Type)
 				s.Columns = append(s.Columns, changes.Column{Name: name, TypeOID: oids[i]})
 			}
 			at = append(at, i)
 		}
 		return at
 	}
-	s.Key, s.Published = add(key), add(columns)
+	s.Key = add(key)
+	s.Published = add(columns)
 	if len(place) > 0 {
 		s.Geometry = add(place)[0]
 	}
@@ -134,7 +153,7 @@ func (r *Relation) checkKind() error {
 	}
 	for _, p := range r.Parts {
 		switch {
-		case p.Kind != "r" && p.Kind != "p":
+		case p.Kind != kindTable && p.Kind != kindPartitioned:
 			kind := cmp.Or(map[string]string{"v": "a view", "m": "a materialized view", "f": "a foreign table"}[p.Kind], "not a table")
 			return r.refuse(p.Name+" is "+kind+", so the slot does not send its changes", "publish the tables that hold its rows")
 		case p.Unlogged && !p.Empty:
@@ -182,7 +201,8 @@ func covers(all, names []string) bool {
 
 func (r *Relation) checkKey(key []string) error {
 	name := r.Parts[0].Name
-	if r.Parts[0].Kind == "p" && (len(r.Keys) == 0 || !r.Keys[0].Primary || r.Keys[0].Deferrable) {
+	hasDefaultIdentity := len(r.Keys) > 0 && r.Keys[0].Primary && !r.Keys[0].Deferrable
+	if r.isPartitioned() && !hasDefaultIdentity {
 		return r.refuse("a new partition would have no replica identity, and its UPDATE would fail", "add a primary key that is not deferrable")
 	}
 	if len(key) == 0 {
@@ -225,13 +245,15 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 		case p.Full && r.NotFull != "":
 			return r.refuse("with REPLICA IDENTITY FULL, UPDATE fails because of "+r.NotFull, "change that, or use the primary key as replica identity")
 		case p.Full, p.Empty && len(p.Identity) > 0:
+			// The old row is sent whole, or there is no row yet whose change could lack a value.
 		case len(p.Identity) == 0:
 			seen = p.Name + " has no replica identity, so UPDATE and DELETE fail while it is published"
 		case !covers(p.Identity, key):
 			seen = "the replica identity of " + p.Name + " does not include the key"
 		case s.Geometry >= 0:
 			seen = p.Name + " has a geometry and not REPLICA IDENTITY FULL, so a deleted row has no place"
-		case s.NeedsOldRow() && (r.Parts[0].Kind == "p" || !covers(p.Identity, namesOf(s.Filtered()))): // the stream describes partitions like their table
+		case s.NeedsOldRow() && (r.isPartitioned() || !covers(p.Identity, namesOf(s.Filtered()))):
+			// The stream describes a partition like its table, so the partition's own identity does not help.
 			seen = p.Name + " is filtered by a column outside its key and lacks REPLICA IDENTITY FULL, so a row that leaves the filter goes unnoticed"
 		}
 	}

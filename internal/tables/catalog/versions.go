@@ -15,9 +15,11 @@ import (
 type Versions struct {
 	// Tables has for each table a text that changes with its own catalog rows and those of its partitions, with any publication, and with
 	// any enum. It can miss a change of another type, or of the role.
-	Tables  []string
-	OIDs    []uint32 // of the tables that have the names
-	Checked uint64   // see changes.State
+	Tables []string
+	// OIDs has for each name the OID of the table that has it now.
+	OIDs []uint32
+	// Checked is the value for changes.State.Checked.
+	Checked uint64
 }
 
 // An update gives a catalog row a new xmin. Sums and counts are far cheaper than lists.
