@@ -11,23 +11,33 @@ import (
 
 // Shape is a published table as the catalog describes it. It must not change while it is in use.
 type Shape struct {
-	Name           string // "schema.table"
-	OID            uint32
-	Columns        []Column    // the key, the published columns and the geometry, each once
-	Key, Published []int       // indexes in Columns
-	Geometry       int         // index in Columns; -1: none
-	Only           []Condition // the row filter, sorted by column
-	Full           bool        // REPLICA IDENTITY FULL, also in every partition
-	Unfit          bool        // a partition may be fit only while it is empty
-	Parts          []uint32    // the OIDs of the table and its partitions
+	// Name has the form "schema.table".
+	Name string
+	OID  uint32
+	// Columns holds the key, the published columns and the geometry, each once.
+	Columns []Column
+	// Key and Published are indexes in Columns.
+	Key, Published []int
+	// Geometry is an index in Columns, or -1 if there is none.
+	Geometry int
+	// Only is the row filter, sorted by column.
+	Only []Condition
+	// Full means that the table and every partition have REPLICA IDENTITY FULL.
+	Full bool
+	// Unfit means that some partition may be publishable only while it is empty.
+	Unfit bool
+	// Parts holds the OIDs of the table and its partitions.
+	Parts []uint32
 }
 
 // Column is a column of a Shape. Its JSON is part of Signature.Content, so a new field must be omitted while it is empty.
 type Column struct {
-	Name    string
-	TypeOID uint32 // pg_attribute.atttypid
+	Name string
+	// TypeOID is pg_attribute.atttypid.
+	TypeOID uint32
 	Type    pgjson.Type
-	As      string `json:",omitempty"` // its name in messages; "": Name
+	// As is the column's name in messages. If it is empty, Name is used.
+	As string `json:",omitempty"`
 }
 
 // appendName appends the column's name in messages as a JSON string.
@@ -58,7 +68,8 @@ const All = "$all"
 // Change is one event of a table. A marker needs only its Action, and a copied row also Key and New.
 type Change struct {
 	Action Action
-	Key    []byte // the aggregate id: see Shape.AppendKey
+	// Key is the aggregate id. See Shape.AppendKey.
+	Key []byte
 	// New and Old are in the order of Shape.Columns, with decoder.ValueUnchanged where a value is unknown. Removed has only Old.
 	// Created and Existing have only New.
 	New, Old decoder.Tuple
@@ -67,8 +78,10 @@ type Change struct {
 	// TooLarge is why values were left unread, or nil. Such a change is parked with its key.
 	TooLarge error
 
-	columns []Column // with the types that the values were written with; nil: those of the Shape
-	full    bool     // the whole old row was sent
+	// columns has the types that the values were written with. If it is nil, those of the Shape apply.
+	columns []Column
+	// full means that the whole old row was sent.
+	full bool
 }
 
 // AppendKey appends the aggregate id of a row that is in the order of s.Columns.

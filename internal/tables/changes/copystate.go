@@ -8,8 +8,10 @@ import (
 
 // CopyState is how far the existing rows of a table are copied. It is part of the checkpoint. Its slices are never changed in place.
 type CopyState struct {
-	Run  Run `json:"run,omitzero"`  // the copy under way, of the whole table or of a bounding box
-	Last Run `json:"last,omitzero"` // the last one that has ended
+	// Run is the copy under way, of the whole table or of a bounding box.
+	Run Run `json:"run,omitzero"`
+	// Last is the last such copy that has ended.
+	Last Run `json:"last,omitzero"`
 	// Lacking keeps the Incomplete of an earlier run after Last has replaced that run. A full copy clears it when it ends.
 	Lacking string `json:"lacking,omitempty"`
 
@@ -22,10 +24,13 @@ type CopyState struct {
 
 // Run is one copy. It is zero if there is none.
 type Run struct {
-	ID   string     `json:"id"` // part of the ids of its messages
-	Why  string     `json:"why,omitempty"`
-	Box  []float64  `json:"bbox,omitempty"` // only the rows in west, south, east, north
-	Keys [][]string `json:"keys,omitempty"` // only the rows with these keys
+	// ID is part of the ids of the copy's messages.
+	ID  string `json:"id"`
+	Why string `json:"why,omitempty"`
+	// Box limits the copy to the rows within west, south, east and north.
+	Box []float64 `json:"bbox,omitempty"`
+	// Keys limits the copy to the rows with these keys.
+	Keys [][]string `json:"keys,omitempty"`
 
 	// Sending is the phase of the copy: SnapshotBegin, Existing or SnapshotEnd; empty while nothing was sent. Rows up to the key After
 	// are stored or parked. The phase's marker, or further rows up to the key Upto, may have been sent: a restart searches for them
@@ -35,9 +40,12 @@ type Run struct {
 	Upto    []string `json:"upto,omitempty"`
 	From    uint64   `json:"from,omitempty"`
 
-	Rows     int64  `json:"rows"`               // the number of rows read, up to After
-	Estimate int64  `json:"estimate,omitempty"` // of all rows, from PostgreSQL's statistics; 0: unknown
-	Problem  string `json:"problem,omitempty"`  // why it waits or fails at present
+	// Rows is the number of rows read, up to After.
+	Rows int64 `json:"rows"`
+	// Estimate is the number of all rows according to PostgreSQL's statistics, or 0 if that is unknown.
+	Estimate int64 `json:"estimate,omitempty"`
+	// Problem says why the copy waits or fails at present.
+	Problem string `json:"problem,omitempty"`
 	// Incomplete is why consumers may not have got every row. Such a copy has no SnapshotEnd.
 	Incomplete string `json:"incomplete,omitempty"`
 }

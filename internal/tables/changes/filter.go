@@ -14,16 +14,20 @@ import (
 // otherwise.
 type Condition struct {
 	Column
-	Base    uint32   // the column's type, or for a domain the underlying type
-	Values  []string // as configured; event.Null for NULL
-	Lacking []string // those of them that the column's enum did not have when the shape was read
+	// Base is the column's type, or for a domain the underlying type.
+	Base uint32
+	// Values are the configured values. event.Null stands for NULL.
+	Values []string
+	// Lacking holds those of them that the column's enum did not have when the shape was read.
+	Lacking []string
 
 	compare *event.Binding
 }
 
 // NewCondition returns a condition that compares like outboxes[].only. The error is a *event.SchemaError.
 func NewCondition(table string, c Column, base uint32, values []string) (Condition, error) {
-	other := c.Name + "'" // the column for all that an event must have
+	// A binding needs columns for the id, type, aggregate and payload of an event. One made-up column serves for all of them.
+	other := c.Name + "'"
 	t := &event.Table{
 		Name: table, Changes: true, Only: map[string][]string{c.Name: values},
 		Columns: event.Columns{ID: other, EventType: other, AggregateID: other, Payload: other},
@@ -71,9 +75,11 @@ const (
 // filter is Shape.Only for the rows of one relation. Its slices are in the order of the conditions.
 type filter struct {
 	conditions []Condition
-	at         []int  // the index in the relation; -1: missing, or of another type
-	identity   []bool // the old value is sent if it has changed, even without REPLICA IDENTITY FULL
-	now, old   decoder.Tuple
+	// at has each column's index in the relation, or -1 if it is missing or has another type.
+	at []int
+	// identity tells whether the old value is sent if it has changed, even without REPLICA IDENTITY FULL.
+	identity []bool
+	now, old decoder.Tuple
 }
 
 func (s *Shape) bindFilter(rel *decoder.Relation) *filter {
@@ -84,12 +90,14 @@ func (s *Shape) bindFilter(rel *decoder.Relation) *filter {
 	for _, want := range s.Only {
 		at := slices.IndexFunc(rel.Columns, func(c decoder.Column) bool { return c.Name == want.Name && c.TypeOID == want.TypeOID })
 		f.at = append(f.at, at)
-		f.identity = append(f.identity, s.isKey(want.Name) || at >= 0 && rel.Columns[at].Key && rel.ReplicaIdentity != 'f')
+		inIdentityIndex := at >= 0 && rel.Columns[at].Key && rel.ReplicaIdentity != 'f'
+		f.identity = append(f.identity, s.isKey(want.Name) || inIdentityIndex)
 	}
 	return f
 }
 
 // sides returns where the row of a message was, and where it is. A row that does not exist is outside. A truncate concerns the inside.
+// full means that the whole old row was sent, and complete that no value was left out for its size.
 func (f *filter) sides(m *decoder.Message, full, complete bool) (was, is side) {
 	var now, old decoder.Tuple
 	if m.Kind == decoder.KindInsert || m.Kind == decoder.KindUpdate {

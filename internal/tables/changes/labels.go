@@ -18,7 +18,8 @@ import (
 // Enum is a column, or a field within one, that holds values of an enum.
 type Enum struct {
 	Column string
-	Path   []string // the fields of composite types that lead to it; arrays need no step
+	// Path lists the fields of composite types that lead to the enum. An array needs no step.
+	Path   []string
 	Labels []string
 }
 
@@ -43,9 +44,12 @@ func digestsOf(enums []Enum) map[string]bool {
 type LabelFinder struct {
 	columns []Column
 	enums   []Enum
-	at      []int             // for each of enums its index in columns, or -1
-	known   map[string]bool   // digests
-	values  []map[string]bool // for each of enums some values that have no new label
+	// at has for each of enums its index in columns, or -1.
+	at []int
+	// known holds the digests of the labels that were met so far.
+	known map[string]bool
+	// values has for each of enums some values without a new label, so that they are not parsed again.
+	values []map[string]bool
 }
 
 const maxKnownValues, maxKnownBytes = 1024, 256
@@ -62,8 +66,12 @@ func NewLabelFinder(columns []Column, enums []Enum) *LabelFinder {
 
 // Find returns the digests of the labels in a row that it has not met before. The row may be nil.
 func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
+	if row == nil {
+		return nil
+	}
 	for n, i := range f.at {
-		if row == nil || i < 0 || row[i].Kind != decoder.ValueText || f.values[n][string(row[i].Data)] {
+		hasValue := i >= 0 && row[i].Kind == decoder.ValueText
+		if !hasValue || f.values[n][string(row[i].Data)] {
 			continue
 		}
 		var value any = string(row[i].Data)
@@ -72,7 +80,8 @@ func (f *LabelFinder) Find(row decoder.Tuple) (found []string) {
 		}
 		for _, label := range labelsIn(value, f.enums[n].Path) {
 			if d := f.enums[n].digest(label); !f.known[d] {
-				f.known[d], found = true, append(found, d)
+				f.known[d] = true
+				found = append(found, d)
 			}
 		}
 		if len(f.values[n]) < maxKnownValues && len(row[i].Data) <= maxKnownBytes {

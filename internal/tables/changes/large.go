@@ -1,7 +1,6 @@
 package changes
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -20,8 +19,10 @@ const mostGrowth = 128
 
 // TooLargeError is why the values of a table's row were left out.
 type TooLargeError struct {
-	Size, Max int  // in bytes
-	AsJSON    bool // Size is that of the JSON, and not of PostgreSQL's text
+	// Size and Max are in bytes.
+	Size, Max int
+	// AsJSON means that Size is that of the JSON, and not of PostgreSQL's text.
+	AsJSON bool
 }
 
 func (e *TooLargeError) Error() string {
@@ -43,16 +44,18 @@ func (l Limits) JSON() int { return max(l.MaxRow, l.MaxPayload) }
 func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) (decoder.Tuple, error) {
 	withoutPrevious := false
 	if c.TooLarge == nil && !c.Action.IsMarker() {
-		c.TooLarge = cmp.Or(s.strayIn(c.New, s.Key), s.strayIn(c.Old, s.Key), s.strayIn(c.New, s.Published))
+		c.TooLarge = s.strayInRequired(&c)
 		if c.full && s.strayIn(c.Old, s.Published) != nil {
-			c.full, withoutPrevious = false, true
+			c.full = false
+			withoutPrevious = true
 		}
 	}
 	if c.TooLarge == nil && l.MaxPayload > 0 {
 		if size := s.sizeAbove(&c, c.New, l.JSON()); size > 0 {
 			c.TooLarge = &TooLargeError{Size: size, Max: l.JSON(), AsJSON: true}
 		} else if c.full && s.sizeAbove(&c, c.Old, l.MaxPayload) > 0 {
-			c.full, withoutPrevious = false, true
+			c.full = false
+			withoutPrevious = true
 		}
 	}
 	if c.TooLarge != nil {
@@ -63,6 +66,17 @@ func (e *Encoder) EncodeWithin(s *Shape, c Change, at event.Position, l Limits) 
 		row[slices.Index(recordColumns[:], PreviousColumn)] = decoder.Value{Kind: decoder.ValueText, Data: []byte("null")}
 	}
 	return row, c.TooLarge
+}
+
+// strayInRequired is strayIn for the values that a message cannot do without: the keys and the new properties.
+func (s *Shape) strayInRequired(c *Change) error {
+	if err := s.strayIn(c.New, s.Key); err != nil {
+		return err
+	}
+	if err := s.strayIn(c.Old, s.Key); err != nil {
+		return err
+	}
+	return s.strayIn(c.New, s.Published)
 }
 
 // strayIn returns a *stray.Error if one of some columns has a byte without a Unicode equivalent.
@@ -99,7 +113,8 @@ func (s *Shape) sizeAbove(c *Change, row decoder.Tuple, most int) (size int) {
 func (s *Shape) keyAndPlace(row decoder.Tuple) decoder.Tuple {
 	row = slices.Clone(row)
 	for i, v := range row {
-		if !slices.Contains(s.Key, i) && (i != s.Geometry || len(v.Data) > MaxPlace) {
+		isSmallGeometry := i == s.Geometry && len(v.Data) <= MaxPlace
+		if !slices.Contains(s.Key, i) && !isSmallGeometry {
 			row[i] = decoder.Value{Kind: decoder.ValueUnchanged}
 		}
 	}

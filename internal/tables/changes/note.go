@@ -1,7 +1,6 @@
 package changes
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -12,16 +11,20 @@ import (
 // label. The catalog may show neither by the next Reading, because the partition was dropped or the label renamed. So the fact is
 // saved with the checkpoint that covers the change.
 type Note struct {
-	Part   uint32      // the OID of a partition that has had a change, or 0
-	Label  string      // if Part is 0: the digest of the new label
-	Commit decoder.LSN // of the transaction with the change
+	// Part is the OID of a partition that has had a change, or 0.
+	Part uint32
+	// Label is the digest of the new label, if Part is 0.
+	Label string
+	// Commit is the commit LSN of the transaction with the change.
+	Commit decoder.LSN
 	// Covered means that the change cannot make a copy necessary: a copy follows it anyway, or an earlier session has taken the note.
 	Covered bool
 }
 
 // Take adds a note to the state, and reports whether the state has to be saved.
 func (s *State) Take(n Note) bool {
-	if s.notes++; n.Part != 0 {
+	s.notes++
+	if n.Part != 0 {
 		return s.notePart(n)
 	}
 	s.Labels = append(slices.Clip(s.Labels), n.Label)
@@ -36,8 +39,15 @@ func (s *State) SameNotes(o State) bool {
 // Follow compares the recorded partitions and enum labels with the catalog, and sets Wanted if consumers may have other rows than
 // the table. The table's changes are still published meanwhile. seen must come from a Reading that began after the last Take.
 func (s *State) Follow(seen Seen) {
-	s.Wanted = cmp.Or(s.followLabels(seen), s.Wanted)
-	if seen.Signature.Shape != "" {
-		s.Wanted = cmp.Or(s.followParts(seen), s.Wanted)
+	why := s.followLabels(seen)
+	if why != "" {
+		s.Wanted = why
+	}
+	if !seen.Signature.listsParts() {
+		return
+	}
+	why = s.followParts(seen)
+	if why != "" {
+		s.Wanted = why
 	}
 }

@@ -14,8 +14,9 @@ type Reading struct {
 	Publication string
 	Tables      map[string]Seen
 	// Conflict is why the slot cannot decode with this publication together with its other ones, and how to fix that; "" if it can.
-	Conflict     string
-	Began, Ended decoder.LSN // the end of the WAL before and after the catalog was read
+	Conflict string
+	// Began and Ended are the end of the WAL before and after the catalog was read.
+	Began, Ended decoder.LSN
 	// Cached is set for servers before PostgreSQL 15, whose walsender decides only once whether a relation is a partition. If such a
 	// walsender has decoded a change of a standalone table, it sends none of its changes after the table is attached as a partition.
 	Cached bool
@@ -23,18 +24,22 @@ type Reading struct {
 
 // Seen is what a Reading has found out about one table.
 type Seen struct {
-	OID       uint32 // of the relation with the configured name, even if it cannot be published; 0 if there is none
+	// OID is that of the relation with the configured name, even if it cannot be published. It is 0 if there is none.
+	OID       uint32
 	Signature Signature
-	Problem   string // why it cannot be published or is not in the publication, and how to fix that
+	// Problem says why the table cannot be published or is not in the publication, and how to fix that.
+	Problem string
 	// Settled is an LSN by which all transactions had ended that were open when the table was added to the publication. PostgreSQL may
 	// leave out their changes of the table. While one is still open, Settled is 0 and Blocker describes it.
 	Settled decoder.LSN
 	Blocker string
 
-	Parts   map[uint32]SeenPart
-	Checked uint64 // see State
+	Parts map[uint32]SeenPart
+	// Checked is the value for State.Checked.
+	Checked uint64
 	Enums   []Enum
-	Lacking string // see Shape.LackingValue
+	// Lacking is the result of Shape.LackingValue.
+	Lacking string
 }
 
 // NewLedger returns the ledger for a slot that was created after the reading. wanted returns State.Wanted of a table.
@@ -64,41 +69,34 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	if next.Renumbered <= confirmed {
 		next.Renumbered = 0
 	}
-	live, opened := make(map[uint32]bool, len(s.Tables)), make(map[uint32]bool, len(s.Tables))
+	live := make(map[uint32]bool, len(s.Tables))
+	opened := make(map[uint32]bool, len(s.Tables))
 	for _, r := range next.Ranges {
 		opened[r.OID] = opened[r.OID] || r.To == 0
 	}
 	for name, seen := range s.Tables {
-		state, known := l.Tables[name]
+		state := l.Tables[name]
 		open := opened[seen.OID]
 		problem := cmp.Or(seen.Problem, state.lostValue(seen))
 		if !open || state.Signature.Member != seen.Signature.Member {
-			problem = cmp.Or(problem, next.admit(s, seen, confirmed))
+			// admit may set next.Publication, also for a table that has another problem.
+			notYet := next.admit(s, seen, confirmed)
+			problem = cmp.Or(problem, notYet)
 		}
 		if s.Cached && problem == "" && state.attaches(seen) {
 			state.adoptParts(seen)
-			state.Attached, state.Problem = s.Ended, AttachedPart
+			state.Attached = s.Ended
+			state.Problem = AttachedPart
 		}
 		if confirmed < state.Attached {
 			problem = cmp.Or(problem, addedWhen+"the slot has passed the attachment of a partition")
 		}
 		if problem == "" {
-			switch drift := state.Signature.Drift(seen.Signature); {
-			case !known || state.Signature == Signature{}:
-				state.Wanted = "the table was added"
-			case drift != "" || !open || state.Problem != "":
-				state.Wanted = cmp.Or(drift, "its changes were not published for a time")
-			}
-			if state.Wanted != "" {
-				state.Labels = nil
-			}
-			if state.Wanted != "" || state.Signature.Shape == "" || seen.Signature.Shape == "" {
-				state.adoptParts(seen)
-			}
+			state.accept(seen, open)
 			if !open {
 				next.Ranges = append(next.Ranges, Range{OID: seen.OID, From: end})
 			}
-			state.Signature, live[seen.OID] = seen.Signature, true
+			live[seen.OID] = true
 		}
 		state.Problem = problem
 		next.Tables[name] = state
@@ -111,6 +109,36 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 	return next
 }
 
+// accept records the present definition of a table that can be published, and asks for a copy if it needs one. open tells whether the
+// table has had an open Range until now.
+func (s *State) accept(seen Seen, open bool) {
+	s.Wanted = s.whyCopy(seen.Signature, open)
+	willBeCopied := s.Wanted != ""
+	if willBeCopied {
+		s.Labels = nil
+	}
+	canCompareParts := s.Signature.listsParts() && seen.Signature.listsParts()
+	if willBeCopied || !canCompareParts {
+		s.adoptParts(seen)
+	}
+	s.Signature = seen.Signature
+}
+
+// whyCopy returns why a table that can be published from now on must be copied, or "". s is its state in the last session, and is zero
+// for a new table.
+func (s *State) whyCopy(now Signature, open bool) string {
+	if s.Signature == (Signature{}) {
+		return "the table was added"
+	}
+	if drift := s.Signature.Drift(now); drift != "" {
+		return drift
+	}
+	if !open || s.Problem != "" {
+		return "its changes were not published for a time"
+	}
+	return s.Wanted
+}
+
 // admit returns why the changes of a table in the publication cannot be streamed yet. If they can, it returns "", and sets
 // l.Publication.
 func (l *Ledger) admit(s Reading, seen Seen, confirmed decoder.LSN) (problem string) {
@@ -118,6 +146,7 @@ func (l *Ledger) admit(s Reading, seen Seen, confirmed decoder.LSN) (problem str
 	case seen.Settled == 0:
 		return addedWhen + "the open transactions have ended: " + seen.Blocker
 	case l.Publication == publication:
+	// The slot decodes with this publication already.
 	case s.Conflict != "":
 		return s.Conflict
 	case l.Publication != "" || l.Renumbered != 0 || confirmed < seen.Settled:
@@ -146,11 +175,14 @@ func (l *Ledger) RepeatDamagedCopies() {
 func (l *Ledger) Rebase(why string, timeline uint32, confirmed, end decoder.LSN) {
 	l.Planned = event.Position{Timeline: timeline, Commit: end - 1}
 	for name, state := range l.Tables {
-		state.Wanted, state.Copy, state.Attached = why, CopyState{}, min(state.Attached, end)
+		state.Wanted = why
+		state.Copy = CopyState{}
+		state.Attached = min(state.Attached, end)
 		l.Tables[name] = state
 	}
 	for i, r := range l.Ranges {
 		l.Ranges[i].From, l.Ranges[i].To = min(r.From, end), min(r.To, end)
 	}
-	l.Since, l.Renumbered = min(l.Since, confirmed), min(l.Renumbered, end)
+	l.Since = min(l.Since, confirmed)
+	l.Renumbered = min(l.Renumbered, end)
 }

@@ -13,7 +13,7 @@ import (
 type Reader struct {
 	// Differs reports whether the relation lacks a column of the Shape, whose values are then unknown, or has it with another type.
 	Differs bool
-	// Partial is set by the caller if some partition lacks REPLICA IDENTITY FULL. PostgreSQL then marks old rows as whole that have only a key.
+	// Partial is set by the caller if some partition lacks REPLICA IDENTITY FULL. PostgreSQL then calls old rows whole that have only a key.
 	Partial bool
 	// Undecided reports whether the last message lacked a value that the filter needs. It has no changes then, and only a copy can tell
 	// whether consumers should have its row.
@@ -21,9 +21,12 @@ type Reader struct {
 
 	shape   *Shape
 	columns []Column
-	at      []int   // for each column its index in the relation; -1: missing
-	filter  *filter // nil if the Shape has none
+	// at has for each column its index in the relation, or -1 if it is missing.
+	at []int
+	// filter is nil if the Shape has none.
+	filter *filter
 
+	// The remaining fields are buffers, which each message reuses.
 	now, old    decoder.Tuple
 	key, oldKey []byte
 	out         []Change
@@ -38,13 +41,16 @@ func (s *Shape) Bind(rel *decoder.Relation) (*Reader, error) {
 	hasIdentity := slices.ContainsFunc(rel.Columns, func(c decoder.Column) bool { return c.Key })
 	for i, want := range s.Columns {
 		at := slices.IndexFunc(rel.Columns, func(c decoder.Column) bool { return c.Name == want.Name })
-		switch r.at[i] = at; {
-		case slices.Contains(s.Key, i) && (at < 0 || hasIdentity && !rel.Columns[at].Key):
+		r.at[i] = at
+		canIdentify := at >= 0 && (!hasIdentity || rel.Columns[at].Key)
+		switch {
+		case slices.Contains(s.Key, i) && !canIdentify:
 			return nil, &event.SchemaError{Table: s.Name, Column: want.Name, Reason: "part of the key, but missing from the replica identity"}
 		case at < 0:
 			r.Differs = true
 		case rel.Columns[at].TypeOID != want.TypeOID:
-			r.Differs, r.columns[i].Type = true, pgjson.BuiltIn(rel.Columns[at].TypeOID)
+			r.Differs = true
+			r.columns[i].Type = pgjson.BuiltIn(rel.Columns[at].TypeOID)
 		}
 	}
 	return r, nil
@@ -82,7 +88,9 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 	was, is := inside, inside
 	if r.filter != nil {
 		was, is = r.filter.sides(m, full, tooLarge == nil)
-		if r.Undecided = was == undecided || is == undecided; r.Undecided || was == outside && is == outside {
+		r.Undecided = was == undecided || is == undecided
+		staysOutside := was == outside && is == outside
+		if r.Undecided || staysOutside {
 			return nil
 		}
 	}
@@ -97,14 +105,20 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 		r.out = append(r.out, Change{Action: Removed, Key: r.key, Old: r.old})
 	case decoder.KindUpdate:
 		r.update(m, full, tooLarge == nil, was, is)
-		if was == outside && !slices.ContainsFunc(r.now, unknown) || is == outside && !slices.ContainsFunc(r.old, unknown) {
-			tooLarge = nil // only the row outside the filter was
+		entersWhole := was == outside && !slices.ContainsFunc(r.now, unknown)
+		leavesWhole := is == outside && !slices.ContainsFunc(r.old, unknown)
+		if entersWhole || leavesWhole {
+			// Only the version outside the filter can have been too large, and that is not published.
+			tooLarge = nil
 		}
 	case decoder.KindTruncate:
 		r.out = append(r.out, Change{Action: Truncated})
 	}
 	for i := range r.out {
-		r.out[i].columns, r.out[i].full, r.out[i].TooLarge = r.columns, full, tooLarge
+		c := &r.out[i]
+		c.columns = r.columns
+		c.full = full
+		c.TooLarge = tooLarge
 	}
 	return r.out
 }
@@ -112,14 +126,17 @@ func (r *Reader) ReadPart(m *decoder.Message, tooLarge error) []Change {
 // pick fills dst from some columns of a row. Unless the row is whole, NULL stands for a value that was not sent.
 func pick(dst decoder.Tuple, columns []int, row decoder.Tuple, whole bool) {
 	for i, at := range columns {
-		if at < 0 || at >= len(row) || !whole && row[at].Kind == decoder.ValueNull {
-			dst[i] = decoder.Value{Kind: decoder.ValueUnchanged}
-		} else {
+		inRow := at >= 0 && at < len(row)
+		if inRow && (whole || row[at].Kind != decoder.ValueNull) {
 			dst[i] = row[at]
+		} else {
+			dst[i] = decoder.Value{Kind: decoder.ValueUnchanged}
 		}
 	}
 }
 
+// update appends the changes of an UPDATE to r.out. full means that the whole old row was sent. complete means that no value was left out
+// for its size, so that an unknown new value is an unchanged one.
 func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
 	pick(r.now, r.at, m.New, true)
 	if m.OldKind == decoder.OldNone {
@@ -139,7 +156,8 @@ func (r *Reader) update(m *decoder.Message, full, complete bool, was, is side) {
 		}
 		same = same && r.now[i].Kind == old.Kind && bytes.Equal(r.now[i].Data, old.Data)
 	}
-	r.key, r.oldKey = r.shape.AppendKey(r.key[:0], r.now), r.shape.AppendKey(r.oldKey[:0], r.old)
+	r.key = r.shape.AppendKey(r.key[:0], r.now)
+	r.oldKey = r.shape.AppendKey(r.oldKey[:0], r.old)
 	switch {
 	case was != is || !bytes.Equal(r.key, r.oldKey):
 		if was == inside {

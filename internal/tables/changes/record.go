@@ -72,10 +72,11 @@ func (e *Encoder) Encode(s *Shape, c *Change, at event.Position) decoder.Tuple {
 	if c.Action.IsMarker() {
 		return e.rowOf(e.id, e.action, []byte(All), nil, nil, now, nil)
 	}
-	columns, key := s.Columns, c.Key
+	columns := s.Columns
 	if c.columns != nil {
 		columns = c.columns
 	}
+	key := c.Key
 	if key == nil { // an empty text is a key
 		key = []byte{}
 	}
@@ -90,7 +91,8 @@ func (e *Encoder) Encode(s *Shape, c *Change, at event.Position) decoder.Tuple {
 
 func (e *Encoder) rowOf(values ...[]byte) decoder.Tuple {
 	for i, v := range values {
-		if e.row[i] = (decoder.Value{Kind: decoder.ValueText, Data: v}); v == nil {
+		e.row[i] = decoder.Value{Kind: decoder.ValueText, Data: v}
+		if v == nil {
 			e.row[i].Kind = decoder.ValueNull
 		}
 	}
@@ -99,6 +101,7 @@ func (e *Encoder) rowOf(values ...[]byte) decoder.Tuple {
 
 var unknownGeometry, absentGeometry = []byte(Unknown), []byte(Absent)
 
+// geometries returns the values of GeometryColumn and PreviousGeometryColumn.
 func (s *Shape) geometries(c *Change) (now, before []byte) {
 	if s == nil || s.Geometry < 0 {
 		return absentGeometry, nil
@@ -109,8 +112,13 @@ func (s *Shape) geometries(c *Change) (now, before []byte) {
 		}
 		return row[s.Geometry].Data
 	}
-	if now, before = of(c.New), of(c.Old); c.Old == nil || c.New != nil && bytes.Equal(now, before) {
-		before = nil
+	now = of(c.New)
+	if c.Old == nil {
+		return now, nil
+	}
+	before = of(c.Old)
+	if c.New != nil && bytes.Equal(now, before) {
+		return now, nil
 	}
 	return now, before
 }
@@ -120,7 +128,9 @@ func (s *Shape) appendMembers(dst []byte, columns []Column, c *Change) []byte {
 	if c.New == nil {
 		return append(appendObject(dst, columns, s.Key, c.Old), `,"properties":null`...)
 	}
-	dst = appendObject(append(appendObject(dst, columns, s.Key, c.New), `,"properties":`...), columns, s.Published, c.New)
+	dst = appendObject(dst, columns, s.Key, c.New)
+	dst = append(dst, `,"properties":`...)
+	dst = appendObject(dst, columns, s.Published, c.New)
 	if !slices.ContainsFunc(c.New, unknown) {
 		return dst
 	}

@@ -15,9 +15,11 @@ import (
 type Ledger struct {
 	// Publication names the publication of the tables. It is empty until the slot has passed the publication's creation, and so can
 	// decode with it.
-	Publication string           `json:"publication,omitempty"`
-	Since       decoder.LSN      `json:"since,omitempty"`  // the slot's confirmed LSN when Publication was set
-	Tables      map[string]State `json:"tables,omitempty"` // by "schema.table"
+	Publication string `json:"publication,omitempty"`
+	// Since is the slot's confirmed LSN when Publication was set.
+	Since decoder.LSN `json:"since,omitempty"`
+	// Tables holds the state of each table under "schema.table".
+	Tables map[string]State `json:"tables,omitempty"`
 	// Ranges tell which tables' changes are counted when the events of a transaction are numbered. That number is part of an event's
 	// position, so it must be the same when PostgreSQL sends the transaction again. A range therefore opens and closes at an LSN beyond
 	// all that was streamed so far, and is saved before it is used.
@@ -36,7 +38,8 @@ type Ledger struct {
 type Range struct {
 	OID  uint32      `json:"oid"`
 	From decoder.LSN `json:"from"`
-	To   decoder.LSN `json:"to,omitempty"` // exclusive; 0: open
+	// To is the first LSN after the range. It is 0 while the range is open.
+	To decoder.LSN `json:"to,omitempty"`
 }
 
 // Has reports whether a commit LSN lies in the range.
@@ -44,8 +47,10 @@ func (r Range) Has(commit decoder.LSN) bool { return commit >= r.From && (r.To =
 
 // State is what the checkpoint records about one table.
 type State struct {
-	Signature Signature `json:"signature,omitzero"` // its definition when it was last found publishable
-	Problem   string    `json:"problem,omitempty"`  // why its changes are not published; "" if they are
+	// Signature is the table's definition when it was last found publishable.
+	Signature Signature `json:"signature,omitzero"`
+	// Problem says why its changes are not published. It is empty if they are.
+	Problem string `json:"problem,omitempty"`
 	// Wanted is the reason why the whole table must be copied; "" if it need not. The copier then abandons the copy that is under way,
 	// begins a new one, and clears the field.
 	Wanted string    `json:"wanted,omitempty"`
@@ -63,16 +68,21 @@ type State struct {
 	// The table is not published until the slot has passed it.
 	Attached decoder.LSN `json:"attached,omitempty"`
 
-	notes int // counts the calls of Take, so that SameNotes can tell whether there was one; not stored
+	// notes counts the calls of Take, so that SameNotes can tell whether there was one. It is not stored.
+	notes int
 }
 
 // Signature holds digests of a table's catalog rows. PostgreSQL streams no changes for DDL, although DDL can change what consumers
 // should have. Drift detects that by comparing two signatures.
 type Signature struct {
-	Member  string `json:"member"`  // the table's OID, and the catalog rows that put it in the publication
-	Content string `json:"content"` // its Shape, its partitions and their data files
-	Columns string `json:"columns"` // the versions of the catalog rows of the Shape's columns
-	File    uint32 `json:"file"`    // the table's data file; a rewrite of the table changes it
+	// Member covers the table's OID, and the catalog rows that put it in the publication.
+	Member string `json:"member"`
+	// Content covers its Shape, its partitions and their data files.
+	Content string `json:"content"`
+	// Columns covers the versions of the catalog rows of the Shape's columns.
+	Columns string `json:"columns"`
+	// File is the table's data file. A rewrite of the table changes it.
+	File uint32 `json:"file"`
 	// Labels holds the versions of the labels of the enums in those columns, the oldest label first. Adding a label appends to it, and
 	// renaming one changes what is there.
 	Labels string `json:"labels,omitempty"`
@@ -85,6 +95,9 @@ type Signature struct {
 	Shape string `json:"shape,omitempty"`
 }
 
+// listsParts reports whether the table's partitions are tracked one by one, in State.Parts.
+func (s Signature) listsParts() bool { return s.Shape != "" }
+
 const renamedLabel = "a value of an enum was renamed"
 
 // Drift compares a saved signature with the present one. It returns why the published rows may differ from the table's, or "".
@@ -92,7 +105,7 @@ const renamedLabel = "a value of an enum was renamed"
 // A column counts as rewritten only if both File and Columns have changed. TRUNCATE and VACUUM FULL change File alone, and a new
 // default or a grant changes Columns alone.
 func (s Signature) Drift(now Signature) string {
-	listed := s.Shape != "" && now.Shape != ""
+	listed := s.listsParts() && now.listsParts()
 	switch {
 	case s.Member != now.Member:
 		return "the table was recreated, or its publication was altered"

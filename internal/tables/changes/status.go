@@ -23,16 +23,19 @@ const addedWhen = "it is added when "
 
 // Status is the report on one table. It holds no keys or other values of rows.
 type Status struct {
-	Table    string    `json:"table"`
-	State    string    `json:"state"`
-	Problem  string    `json:"problem,omitempty"` // set unless it is Streaming or Copying
-	Copy     *Progress `json:"copy,omitempty"`    // due or under way
+	Table string `json:"table"`
+	State string `json:"state"`
+	// Problem is set unless the table is Streaming or Copying.
+	Problem string `json:"problem,omitempty"`
+	// Copy is the copy that is due or under way.
+	Copy     *Progress `json:"copy,omitempty"`
 	LastCopy *Progress `json:"last_copy,omitempty"`
 }
 
 // Progress is the report on a copy.
 type Progress struct {
-	Why      string `json:"why"` // after a gap in the table's changes, its cause
+	// Why is the reason for the copy. After a gap in the table's changes, it is the cause of that gap.
+	Why      string `json:"why"`
 	Rows     int64  `json:"rows"`
 	Estimate int64  `json:"estimate,omitempty"`
 }
@@ -53,7 +56,8 @@ func (l *Ledger) Status(table string) Status {
 		out.Copy = &Progress{Why: s.Wanted}
 	}
 	lacking := cmp.Or(s.Copy.Last.Incomplete, s.Copy.Lacking)
-	switch waits := cmp.Or(s.Copy.Run.Problem, s.Copy.KeyRun.Problem); {
+	waits := cmp.Or(s.Copy.Run.Problem, s.Copy.KeyRun.Problem)
+	switch {
 	case !known:
 		out.State, out.Problem = Adding, addedWhen+"a bridge starts with this configuration"
 	case strings.HasPrefix(s.Problem, addedWhen):
