@@ -16,7 +16,8 @@ import (
 
 // copyRows writes the rows to the bucket one after the other, because the order of the writes is their order there.
 func (s *State) copyRows(ctx context.Context, rows []*row) (err error) {
-	tails, tables := map[*publish.Stream]*publish.Tail{}, map[string][]event.Column{}
+	tails := map[*publish.Stream]*publish.Tail{}
+	tables := map[string][]event.Column{}
 	for _, o := range s.Source.Outboxes {
 		if tables[o.Table.Name], err = outboxsql.Columns(ctx, s.SQL, o.Table.Name); err != nil {
 			return err
@@ -42,6 +43,7 @@ func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails 
 	if err := s.readContent(ctx, &r); err != nil {
 		return err
 	}
+	// The name is made from the original position, which compare may clear.
 	position := r.Position
 	if o := s.Source.Outbox(r.Table); o != nil {
 		r.restoreColumns(o, table)
@@ -52,7 +54,8 @@ func (s *State) copyRow(ctx context.Context, r row, table []event.Column, tails 
 			r.compare(o, tails[o.Stream])
 		}
 	}
-	r.Name, r.Aggregate = parking.NameOf(r.Table, r.Key, r.Run, position), parking.AggregateOf(r.aggregate)
+	r.Name = parking.NameOf(r.Table, r.Key, r.Run, position)
+	r.Aggregate = parking.AggregateOf(r.aggregate)
 	var m event.Message
 	parts := r.Fill(&m, func(key string) string { return key }, s.NATS.MaxEntry())
 	for _, m := range append(parts, m) {
@@ -70,12 +73,13 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 	if err != nil {
 		return nil, err
 	}
-	mark, after := state.Last, uint64(0)
+	checkpointSeq := state.Last
 	if s.Checkpoint != nil {
-		mark = s.Checkpoint.Streams[st.Name].Seq
+		checkpointSeq = s.Checkpoint.Streams[st.Name].Seq
 	}
+	var after uint64
 	if _, old := s.Checkpoint.Format1(); old {
-		after = mark
+		after = checkpointSeq
 	}
 	wanted := map[[2]string]bool{}
 	for _, r := range rows {
@@ -86,12 +90,16 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 			}
 		}
 	}
-	tail := publish.NewTail(st, s.Source.Config.Source.Name, mark, state)
+	tail := publish.NewTail(st, s.Source.Config.Source.Name, checkpointSeq, state)
 	for m, err := range st.ReadWithRetry(ctx, max(after+1, state.First)-1, state.Last) {
 		if err != nil {
 			return nil, err
 		}
-		if id, ok := m.ID(s.Source.Config.Source.Name); ok && (m.Seq > mark || wanted[[2]string{id.Table, event.KeyID(id.Key)}]) {
+		id, ours := m.ID(s.Source.Config.Source.Name)
+		if !ours {
+			continue
+		}
+		if m.Seq > checkpointSeq || wanted[[2]string{id.Table, event.KeyID(id.Key)}] {
 			tail.Add(m)
 		}
 	}
@@ -100,18 +108,23 @@ func (s *State) readTail(ctx context.Context, st *publish.Stream, rows []*row) (
 
 // compare records in the row what the stream has of it already.
 func (r *row) compare(o *source.Outbox, tail *publish.Tail) {
-	has := func(mark string) bool {
-		id := append(event.AppendMsgID(nil, r.Source, r.Table, []byte(r.Key), r.Run), mark...)
+	has := func(suffix string) bool {
+		id := append(event.AppendMsgID(nil, r.Source, r.Table, []byte(r.Key), r.Run), suffix...)
 		_, released := tail.Has(id, r.aggregate, r.Position)
 		_, repaired := tail.Has(id, r.aggregate, event.Position{})
 		return released || repaired
 	}
 	removes, overtaken := tail.Overtaken(r.aggregate, r.Position)
-	if i := r.column(cmp.Or(o.Table.Columns.PreviousRoutingKey, "previous_routing_key")); i >= 0 && has(event.LeftMark) {
-		r.Content.Values[i] = decoder.Value{Kind: decoder.ValueNull}
+	previousKey := r.column(cmp.Or(o.Table.Columns.PreviousRoutingKey, "previous_routing_key"))
+	if previousKey >= 0 && has(event.LeftMark) {
+		// The message for the place that the row has left is stored. Without the previous key it is not sent again.
+		r.Content.Values[previousKey] = decoder.Value{Kind: decoder.ValueNull}
 	}
 	switch {
-	case has(""), r.releasing && overtaken && tail.Stream.MaxMsgsPerSubject > 0:
+	case has(""):
+		r.State = parking.Released
+	case r.releasing && overtaken && tail.Stream.MaxMsgsPerSubject > 0:
+		// The row was being published, and a later message of its aggregate may have replaced it.
 		r.State = parking.Released
 	case overtaken && removes:
 		// park.order: skip has let later rows pass. By its position, a session would take the row for stored and removed since.

@@ -23,10 +23,11 @@ import (
 
 // State is the state of a source, which may be of format 1 wholly or in part.
 type State struct {
-	Source     *source.Source
-	SQL        *pgx.Conn
-	NATS       *publish.Conn
-	Checkpoint *publish.Checkpoint // nil if there is none
+	Source *source.Source
+	SQL    *pgx.Conn
+	NATS   *publish.Conn
+	// Checkpoint is nil if there is none.
+	Checkpoint *publish.Checkpoint
 }
 
 // doneKey returns the key that exists once all rows are copied. It is among the keys of rows, which the bridge may write, but has
@@ -93,7 +94,9 @@ func (s *State) pending(ctx context.Context) ([]*row, error) {
 	case err != nil:
 		return nil, fmt.Errorf("look for table tidegate.parked: %w", err)
 	}
-	if done, err := s.NATS.Get(ctx, s.doneKey()); done != nil || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+	done, err := s.NATS.Get(ctx, s.doneKey())
+	failed := err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) // Without a bucket, nothing was copied yet.
+	if done != nil || failed {
 		return nil, errorpolicy.FromNATS(err)
 	}
 	if readable {
@@ -149,7 +152,8 @@ func Lost(cp *publish.Checkpoint, server *history.Server) *history.Finding {
 	if last.IsZero() {
 		return nil
 	}
-	if last.Commit--; server.Lacks(last) == "" {
+	last.Commit--
+	if server.Lacks(last) == "" {
 		return nil
 	}
 	return &history.Finding{

@@ -21,9 +21,12 @@ import (
 // row is a row of tidegate.parked.
 type row struct {
 	parking.Row
-	number    int64
-	aggregate []byte // event.AggregateKey; empty if unknown
-	releasing bool   // it was being published, and may be stored after the stream sequence from
+	// number is the row's id in tidegate.parked.
+	number int64
+	// aggregate is the event.AggregateKey. It is empty if that is unknown.
+	aggregate []byte
+	// releasing means that the row was being published. It may then be stored after the stream sequence from.
+	releasing bool
 	from      uint64
 }
 
@@ -49,10 +52,14 @@ func (s *State) scan(from pgx.CollectableRow) (*row, error) {
 	)
 	err := from.Scan(&r.number, &position, &r.Table, &id, &r.aggregate, &aggregateType, &aggregateID, &eventType, &committed,
 		&state, &r.Reason, &r.from, &r.ParkedAt, &r.Late, &r.Run)
-	r.Source, r.ID, r.EventType = s.Source.Config.Source.Name, string(id), string(eventType)
+	r.Source = s.Source.Config.Source.Name
+	r.ID = string(id)
+	r.EventType = string(eventType)
 	r.AggregateType, r.AggregateID = string(aggregateType), string(aggregateID)
-	r.Key = string(event.AppendKey(nil, id, event.Undated)) // until its created_at is known
-	r.Position, _ = event.ParsePosition(position)           // a row that was read from its table has none
+	// identify completes the key once the row's created_at is known.
+	r.Key = string(event.AppendKey(nil, id, event.Undated))
+	// A row that was read from its table has no position.
+	r.Position, _ = event.ParsePosition(position)
 	if committed != nil {
 		r.Content.CommittedAt = *committed
 	}
@@ -62,7 +69,9 @@ func (s *State) scan(from pgx.CollectableRow) (*row, error) {
 	case "discard", "discarded":
 		r.State = parking.Discarded
 	default: // held, retry, releasing: a waiting row is published as soon as no parked row is before it
-		r.State, r.Reason, r.releasing = parking.Waiting, "", state == "releasing"
+		r.State = parking.Waiting
+		r.Reason = ""
+		r.releasing = state == "releasing"
 	}
 	return &r, err
 }
@@ -78,7 +87,7 @@ func (s *State) readContent(ctx context.Context, r *row) error {
 		if data == nil {
 			v.Kind = decoder.ValueNull
 		}
-		r.Content.Columns, r.Content.Values = append(r.Content.Columns, c), append(r.Content.Values, v)
+		r.addColumn(c, v)
 		return nil
 	})
 	return err
@@ -108,9 +117,14 @@ func (r *row) shapeLike(o *source.Outbox, table []event.Column) {
 	}
 	for _, c := range table {
 		if r.column(c.Name) < 0 {
-			r.Content.Columns, r.Content.Values = append(r.Content.Columns, c), append(r.Content.Values, decoder.Value{Kind: decoder.ValueNull})
+			r.addColumn(c, decoder.Value{Kind: decoder.ValueNull})
 		}
 	}
+}
+
+func (r *row) addColumn(c event.Column, v decoder.Value) {
+	r.Content.Columns = append(r.Content.Columns, c)
+	r.Content.Values = append(r.Content.Values, v)
 }
 
 func (r *row) column(name string) int {
@@ -135,9 +149,13 @@ func (s *State) identify(ctx context.Context, o *source.Outbox, r *row) error {
 	var ev event.Event
 	_ = binding.Fill(&ev, values) // errors are found again when it is published
 	r.Key = cmp.Or(string(ev.Key), r.Key)
-	if r.Late != event.LateParked && r.State == parking.Waiting && ev.AggregateType != nil && ev.AggregateID != nil {
+	handedOver := r.Late != event.LateParked
+	hasAggregate := ev.AggregateType != nil && ev.AggregateID != nil
+	if handedOver && r.State == parking.Waiting && hasAggregate {
 		r.aggregate = event.AggregateKey(nil, r.Table, ev.AggregateType, ev.AggregateID)
-		r.AggregateType, r.AggregateID, r.EventType = string(ev.AggregateType), string(ev.AggregateID), string(ev.EventType)
+		r.AggregateType = string(ev.AggregateType)
+		r.AggregateID = string(ev.AggregateID)
+		r.EventType = string(ev.EventType)
 	}
 	return nil
 }
