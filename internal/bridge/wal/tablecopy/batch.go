@@ -10,33 +10,42 @@ import (
 
 // batch is the content of a window on its way through the pipeline. It passes from its job to the receiver, to the loop, and back.
 type batch struct {
-	job     *job
-	at      decoder.LSN // that the stream has to reach
+	job *job
+	// at is the LSN that the replication stream has to reach before the rows are published.
+	at      decoder.LSN
 	endTurn func()
 
-	taken     chan bool // gets false if the window has given its content up
-	takenAt   time.Time
-	marker    bool
-	rows      int
-	open      int  // rows that are neither stored nor parked
-	postponed bool // the marker has met parked rows
-	done      chan struct{}
+	// taken gets a value when the receiver has emptied the window. That is false if the window had given its content up.
+	taken   chan bool
+	takenAt time.Time
+	// marker means that the batch is the beginning or the end of a copy, and no chunk.
+	marker bool
+	rows   int
+	// open counts the rows that are neither stored nor parked.
+	open int
+	// postponed means that the marker has met parked rows.
+	postponed bool
+	// done is closed when no row is open any more.
+	done chan struct{}
 }
 
 // appendRows appends the rows that no earlier session has stored. They have no position: with one, recovery would skip real changes.
 func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 	j := b.job
 	held, sent := j.window.take()
-	b.takenAt, b.marker = time.Now(), len(held) == 1 && held[0].Action.IsMarker()
+	b.takenAt = time.Now()
+	b.marker = len(held) == 1 && held[0].Action.IsMarker()
 	for _, c := range held {
 		r := j.session.Resources.Pool.Row(inflight.ChangeRecord(j.outbox, c, inflight.Origin{Run: j.id}))
 		if !j.stored[string(r.Event.Key)] {
-			r.Owner, r.Pub.Bulk = b, !b.marker
+			r.Owner = b
+			r.Pub.Bulk = !b.marker
 			b.open++
 			pending = j.session.AppendCopied(pending, r)
 		}
 	}
-	if b.rows = b.open; b.open == 0 {
+	b.rows = b.open
+	if b.open == 0 {
 		b.end()
 	}
 	b.taken <- sent
@@ -46,7 +55,8 @@ func (b *batch) appendRows(pending []inflight.Item) []inflight.Item {
 // Finished implements pipeline.CopiedRows.
 func (b *batch) Finished(r *inflight.Row) {
 	b.postponed = b.postponed || r.Postponed
-	if b.open--; b.open == 0 {
+	b.open--
+	if b.open == 0 {
 		b.job.measure(b.rows, b.takenAt)
 		b.end()
 	}
@@ -70,7 +80,8 @@ func (b *batch) isDone() bool {
 func (c *Copier) measure(rows int, takenAt time.Time) {
 	now := time.Now()
 	took := min(now.Sub(takenAt), now.Sub(c.storedAt))
-	if c.storedAt = now; rows >= steadyRows/2 {
+	c.storedAt = now
+	if rows >= steadyRows/2 {
 		timely := int64(rows) * int64(chunkTime) / int64(max(took, time.Millisecond))
 		timely = min(timely, 2*chunkRows)
 		c.timelyRows.Store((cmp.Or(c.timelyRows.Load(), timely) + timely) / 2)

@@ -29,17 +29,24 @@ type Copier struct {
 	tables  map[*source.Outbox]*copied
 
 	// turn has a place for each chunk from its reading until it is stored, so that many tables load the pipeline like one.
-	turn       chan struct{}
-	timelyRows atomic.Int64 // see measure
-	storedAt   time.Time    // of the last chunk; for the loop
-	edits      uint64       // of the tables' states, plus 1, when Step last looked at them
+	turn chan struct{}
+	// timelyRows is how many rows NATS stores within chunkTime. See measure.
+	timelyRows atomic.Int64
+	// storedAt is when the last chunk was stored. Only the session's loop uses it.
+	storedAt time.Time
+	// edits is Session.TableEdits plus 1 at the end of the last Step. So it is 0 before the first.
+	edits uint64
 
+	// sqlMu guards sql, the connection that all jobs share.
 	sqlMu sync.Mutex
-	sql   source.LazySQL // of all jobs
+	sql   source.LazySQL
 
-	mu      sync.Mutex // between the receiver and the others
+	// mu guards batches and keys, which the receiver shares with the loop and the jobs.
+	mu sync.Mutex
+	// batches wait for the replication stream to reach their LSN.
 	batches []*batch
-	keys    map[*source.Outbox][][]string // to be queued by Step
+	// keys holds the keys of rows that need a copy, until Step queues them in the table's state.
+	keys map[*source.Outbox][][]string
 }
 
 // copied holds the jobs of a table. Keys have their own, because a full copy may wait long for parked rows.
@@ -50,8 +57,15 @@ func runs(s *changes.State) [2]*changes.Run { return [2]*changes.Run{&s.Copy.Run
 
 // New returns the Copier of a session.
 func New(s *pipeline.Session) pipeline.Copier {
-	c := &Copier{session: s, sql: s.Resources.Source.LazySQL("copy"), tables: map[*source.Outbox]*copied{}, turn: make(chan struct{}, turns), keys: map[*source.Outbox][][]string{}}
-	for _, o := range s.Resources.Source.Tables {
+	src := s.Resources.Source
+	c := &Copier{
+		session: s,
+		sql:     src.LazySQL("copy"),
+		tables:  map[*source.Outbox]*copied{},
+		turn:    make(chan struct{}, turns),
+		keys:    map[*source.Outbox][][]string{},
+	}
+	for _, o := range src.Tables {
 		c.tables[o] = &copied{}
 	}
 	return c
@@ -95,7 +109,12 @@ func (c *Copier) Step() {
 	defer func() { c.edits = c.session.TableEdits() + 1 }()
 	for o, jobs := range c.tables {
 		state, live := c.session.TableState(o.Table.Name)
-		if queued := queue(&state.Copy, c.keys[o]); live && begin(&state) || queued {
+		queued := queue(&state.Copy, c.keys[o])
+		begun := false
+		if live {
+			begun = begin(&state)
+		}
+		if queued || begun {
 			c.session.SetTableState(o.Table.Name, state)
 		}
 		for i, run := range runs(&state) {
@@ -136,20 +155,28 @@ func queue(s *changes.CopyState, keys [][]string) bool {
 		size += len(value) + len(`[""],`)
 	}
 	if size > maxQueuedBytes {
-		s.Queued, s.Overflow = nil, true
+		s.Queued = nil
+		s.Overflow = true
 	}
 	return true
 }
 
 // begin adds a run that is due to the state, and reports whether there was one.
 func begin(s *changes.State) bool {
-	switch c := &s.Copy; {
-	case s.Wanted != "" || c.Overflow && c.Run.ID == "":
+	c := &s.Copy
+	// Wanted replaces a run that is under way. An overflow waits for its end.
+	overflowIsDue := c.Overflow && c.Run.ID == ""
+	switch {
+	case s.Wanted != "" || overflowIsDue:
 		c.Run = changes.Run{ID: nuid.Next(), Why: cmp.Or(s.Wanted, "many keys have changed beside large values")}
-		s.Wanted, c.Overflow = "", false
-		c.KeyRun, c.Queued = changes.Run{}, nil // it has those rows too, and the table may have another key by now
+		s.Wanted = ""
+		c.Overflow = false
+		// The full copy includes the queued rows, and the table may have another key by now.
+		c.KeyRun = changes.Run{}
+		c.Queued = nil
 	case c.Queued != nil && c.KeyRun.ID == "":
-		c.KeyRun, c.Queued = changes.Run{ID: nuid.Next(), Why: "keys have changed beside large values", Keys: c.Queued}, nil
+		c.KeyRun = changes.Run{ID: nuid.Next(), Why: "keys have changed beside large values", Keys: c.Queued}
+		c.Queued = nil
 	default:
 		return false
 	}
@@ -167,7 +194,8 @@ func (c *Copier) Discarded(table string) {
 // Request begins the run of a command.
 func (c *Copier) Request(table string, run changes.Run, answer func(refused string)) {
 	o := c.session.Resources.Source.Outbox(table)
-	switch state, live := c.session.TableState(table); {
+	state, live := c.session.TableState(table)
+	switch {
 	case c.tables[o] == nil:
 		answer(pipeline.NoSuchTable)
 	case run.ID == state.Copy.Run.ID || run.ID == state.Copy.Last.ID: // an earlier session did not get to answer

@@ -54,11 +54,14 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 		}
 		run.Sending = changes.Existing
 	}
-	var greatest []string    // rows beyond it come from the stream, so a growing table is not chased
-	var flying []changes.Run // for each chunk on its way, the run as it was before it
+	// greatest is the table's last key at the first reading. Rows beyond it come from the stream, so a growing table is not chased.
+	var greatest []string
+	// flying has, for each chunk on its way, the run as it was before that chunk.
+	var flying []changes.Run
 	for more := run.Sending != changes.SnapshotEnd; more; {
 		// A range in doubt is finished first. It may hold more rows by now than fit into a chunk.
-		upto, inDoubt := greatest, run.Upto != nil
+		upto := greatest
+		inDoubt := run.Upto != nil
 		if inDoubt {
 			upto = run.Upto
 		}
@@ -77,12 +80,16 @@ func copyRows(ctx context.Context, in world, w *window, run *changes.Run) error 
 			continue
 		}
 		// Until an announcement saves this, a crash leaves the same range in doubt.
-		run.Rows, run.Estimate = run.Rows+int64(len(chunk.Rows)), chunk.Estimate
+		run.Rows += int64(len(chunk.Rows))
+		run.Estimate = chunk.Estimate
 		switch {
 		case !inDoubt:
-			run.Upto, more = nil, chunk.More
+			run.Upto = nil
+			more = chunk.More
 		case !chunk.More:
-			chunk.Last, run.Upto = run.Upto, nil
+			// The range in doubt is finished, and the copy goes on after its end.
+			chunk.Last = run.Upto
+			run.Upto = nil
 		}
 		if chunk.Last != nil {
 			run.After = chunk.Last
@@ -123,10 +130,16 @@ func send(ctx context.Context, in world, w *window, run *changes.Run, chunk *cat
 // frame publishes a marker of a full copy. At the end, consumers remove the rows that they have not heard of since the beginning. So no
 // parked row may cross a marker, and there is no end after one was discarded.
 func frame(ctx context.Context, in world, w *window, run *changes.Run, marker changes.Action) error {
-	for sent := !run.IsFull(); !sent; {
+	if !run.IsFull() {
+		return nil
+	}
+	for sent := false; !sent; {
 		discarded, err := in.awaitUnparked(ctx)
-		if err != nil || discarded && marker == changes.SnapshotEnd {
+		if err != nil {
 			return err
+		}
+		if discarded && marker == changes.SnapshotEnd {
+			return nil
 		}
 		if run.Sending != marker {
 			run.Sending = marker

@@ -26,7 +26,8 @@ const (
 	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
 	chunkTime                             = 200 * time.Millisecond
 
-	longestTurn = time.Second // so that a table whose stream is full does not stop the others
+	// longestTurn ends a turn, so that a table whose stream is full does not stop the others.
+	longestTurn = time.Second
 	reportAfter = 2 * time.Second
 	logEvery    = 10 * time.Second
 	sqlTimeout  = 2 * time.Minute
@@ -37,48 +38,66 @@ const (
 type job struct {
 	*Copier
 	outbox *source.Outbox
-	index  int // in runs
-	id     string
-	stop   func()
-	log    *slog.Logger
+	// index is the place of the job's run in the result of runs.
+	index int
+	id    string
+	stop  func()
+	log   *slog.Logger
 
-	window  window
-	stored  map[string]bool // keys of message ids: see recall
-	limit   int             // rows of the next chunk
-	endTurn func()          // of the chunk that is not published yet
-	flying  []*batch
-	passed  decoder.LSN // a flushedLSN from after the present chunk was read, or 0
+	window window
+	// stored holds the keys of the messages that an earlier session has stored for this run. See recall.
+	stored map[string]bool
+	// limit is the most rows of the next chunk.
+	limit int
+	// endTurn ends the turn of the chunk that is not published yet. It may be called more than once.
+	endTurn func()
+	// flying holds the published batches, from the oldest that may be unfinished.
+	flying []*batch
+	// passed is a flushedLSN from after the present chunk was read, or 0.
+	passed decoder.LSN
 
-	problem  string        // as the checkpoint has it
-	waited   time.Duration // since the last progress
+	// problem is the run's Problem as the checkpoint has it.
+	problem string
+	// waited is how long the job has slept since its last progress.
+	waited   time.Duration
 	loggedAt time.Time
-	scanned  int // rows since the last announcement
+	// scanned counts the rows since the last announcement.
+	scanned int
 }
 
 // run tries until the copy is complete or the job is stopped. A failure is reported, and stops nothing else.
 func (j *job) run(ctx context.Context, run *changes.Run) {
 	defer j.closeSQL(ctx)
-	defer j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "")
+	defer j.setHealthProblem("")
 	j.log.Info("copying existing rows", "reason", run.Why, "rows", run.Rows)
 	j.loggedAt = time.Now()
 	for delay := time.Second; ; delay = min(2*delay, maxRetry) {
 		err := copyRows(ctx, j, &j.window, run)
-		if j.endTurn(); err == nil {
+		j.endTurn()
+		if err == nil {
 			break
 		}
 		j.window.reset()
 		j.passed = 0
-		if ctx.Err() != nil || j.report(ctx, "failed, and is tried again: "+err.Error()) != nil || retry.Sleep(ctx, delay) != nil {
+		if ctx.Err() != nil {
+			return
+		}
+		if err := j.report(ctx, "failed, and is tried again: "+err.Error()); err != nil {
+			return
+		}
+		if err := retry.Sleep(ctx, delay); err != nil {
 			return
 		}
 	}
-	_ = j.edit(ctx, func(state *changes.CopyState, saved *changes.Run) { // if the job is stopped first, the next session ends the run
+	// If the job is stopped before this is saved, the next session ends the run.
+	_ = j.edit(ctx, func(state *changes.CopyState, saved *changes.Run) {
 		if saved.Incomplete != "" {
 			j.log.Warn("copy is incomplete, and has no snapshot_end; tidegate snapshot repeats it", "reason", saved.Incomplete)
 		}
 		j.log.Info("existing rows copied", "rows", run.Rows)
 		if run.Keys == nil {
-			if state.Lacking = cmp.Or(state.Last.Incomplete, state.Lacking); run.IsFull() {
+			state.Lacking = cmp.Or(state.Last.Incomplete, state.Lacking)
+			if run.IsFull() {
 				state.Lacking = ""
 			}
 			state.Last = changes.Run{ID: run.ID, Why: run.Why, Box: run.Box, Rows: run.Rows, Incomplete: saved.Incomplete}
@@ -116,9 +135,14 @@ func (j *job) edit(ctx context.Context, change func(*changes.CopyState, *changes
 	})
 }
 
+// setHealthProblem shows a problem of this copy in the bridge's health. An empty one takes that back.
+func (j *job) setHealthProblem(problem string) {
+	j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, problem)
+}
+
 // report tells why the copy does not advance. The next announcement takes that back.
 func (j *job) report(ctx context.Context, problem string) error {
-	j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "the copy of "+j.outbox.Table.Name+" "+problem)
+	j.setHealthProblem("the copy of " + j.outbox.Table.Name + " " + problem)
 	if problem == j.problem {
 		return nil
 	}
@@ -166,7 +190,8 @@ func (j *job) awaitUnparked(ctx context.Context) (bool, error) {
 	for {
 		var parked, discarded bool
 		err := j.inLoop(ctx, func(state changes.State, done func()) {
-			parked, discarded = j.session.HasParked(j.outbox), state.Copy.Run.Incomplete != ""
+			parked = j.session.HasParked(j.outbox)
+			discarded = state.Copy.Run.Incomplete != ""
 			done()
 		})
 		if err != nil {
@@ -205,14 +230,25 @@ func (j *job) recall(ctx context.Context, run *changes.Run) error {
 	return nil
 }
 
+// isTooFarAhead reports whether a chunk must be stored before the next is read. Turns alone do not bound the chunks in memory, because
+// a turn ends after a while even if the stream is full.
+func (j *job) isTooFarAhead() bool {
+	if j.unstored() >= turns {
+		return true
+	}
+	return j.unstored() > 0 && j.session.IsCrowded()
+}
+
 func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk *catalog.Chunk, err error) {
 	j.endTurn()
-	for j.unstored() >= turns || j.unstored() > 0 && j.session.IsCrowded() { // turns end after a while, even if a stream is full
+	for j.isTooFarAhead() {
 		if err := await(ctx, j.flying[0].done); err != nil {
 			return nil, err
 		}
 	}
-	if j.scanned > 8*chunkRows && run.Box != nil && run.Upto == nil && j.unstored() == 0 { // rows outside a box are progress too
+	// Rows outside a box are not published, but having passed many of them is progress that is worth saving.
+	passedManyRows := run.Box != nil && j.scanned > 8*chunkRows
+	if passedManyRows && run.Upto == nil && j.unstored() == 0 {
 		if err := j.announce(ctx, run, nil); err != nil {
 			return nil, err
 		}
@@ -227,7 +263,8 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	j.limit = min(j.limit, max(steadyRows, int(j.timelyRows.Load())))
 	bytes := int(max(smallChunkBytes, min(chunkBytes, j.session.Resources.Config.Publish.MaxInFlightBytes/16)))
 	if j.session.IsCrowded() { // the chunks of many tables that wait for a full stream must leave memory for other streams
-		j.limit, bytes = min(j.limit, steadyRows), smallChunkBytes
+		j.limit = min(j.limit, steadyRows)
+		bytes = smallChunkBytes
 	}
 	err = j.withSQL(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		j.window.open()
@@ -240,7 +277,8 @@ func (j *job) read(ctx context.Context, run *changes.Run, upto []string) (chunk 
 	if err != nil {
 		return nil, err
 	}
-	switch j.scanned += chunk.Scanned; {
+	j.scanned += chunk.Scanned
+	switch {
 	case chunk.Scanned == j.limit:
 		j.limit = min(8*j.limit, chunkRows)
 	case chunk.More:
@@ -254,13 +292,17 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 		j.loggedAt = time.Now()
 		j.log.Info("copying existing rows", "rows", run.Rows, "estimate", run.Estimate)
 	}
-	j.problem, j.waited, j.scanned = "", 0, 0
-	j.session.Resources.Health.Degrade(health.ProblemCopy+" "+j.id, "")
-	next, from := *run, uint64(0)
-	if oldest != nil {
-		next.After, next.From, next.Rows = oldest.After, oldest.From, oldest.Rows
-	}
+	j.problem = ""
+	j.waited = 0
+	j.scanned = 0
+	j.setHealthProblem("")
+	next := *run
 	lags := oldest != nil
+	if lags {
+		next.After = oldest.After
+		next.From = oldest.From
+		next.Rows = oldest.Rows
+	}
 	if run.Upto != nil { // a chunk follows, so the round trips to both servers overlap
 		var asking sync.WaitGroup
 		defer asking.Wait()
@@ -270,11 +312,14 @@ func (j *job) announce(ctx context.Context, run, oldest *changes.Run) error {
 			}
 		})
 	}
+	var from uint64
 	err := j.edit(ctx, func(_ *changes.CopyState, saved *changes.Run) {
-		if from = j.session.Publisher.Highest(j.outbox.Stream).Seq; !lags {
+		from = j.session.Publisher.Highest(j.outbox.Stream).Seq
+		if !lags {
 			next.From = from
 		}
-		next.Incomplete, next.Problem = saved.Incomplete, ""
+		next.Incomplete = saved.Incomplete
+		next.Problem = ""
 		*saved = next
 	})
 	if err == nil {
@@ -291,7 +336,8 @@ func (j *job) unstored() int {
 }
 
 func (j *job) awaitStored(ctx context.Context) error {
-	for j.endTurn(); j.unstored() > 0; {
+	j.endTurn()
+	for j.unstored() > 0 {
 		if err := await(ctx, j.flying[0].done); err != nil {
 			return err
 		}
@@ -328,7 +374,8 @@ func (j *job) publish(ctx context.Context) (_ bool, err error) {
 		j.session.RequestKeepalive() // the stream may be there already, and idle
 		select {
 		case sent := <-b.taken:
-			if j.endTurn = func() {}; b.marker {
+			j.endTurn = func() {} // From now on the batch ends the turn.
+			if b.marker {
 				if err := await(ctx, b.done); err != nil {
 					return false, err
 				}

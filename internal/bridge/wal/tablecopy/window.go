@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	maxWindowBytes = 16 << 20 // of streamed values; a window gives its chunk up rather than block the stream
-	maxStreamed    = 1 << 18  // transactions that are remembered between two chunks
+	// maxWindowBytes bounds the streamed values in a window. Beyond it, the window gives its chunk up rather than block the stream.
+	maxWindowBytes = 16 << 20
+	// maxStreamed bounds the transactions that are remembered between two chunks.
+	maxStreamed = 1 << 18
 )
 
 var errForgotten = errors.New("too many transactions have changed the table while the copy was waiting")
@@ -23,20 +25,27 @@ var errForgotten = errors.New("too many transactions have changed the table whil
 type window struct {
 	shape *changes.Shape
 
-	mu       sync.Mutex
-	streamed []uint32 // transactions that have changed the table, and that no snapshot has seen yet
+	mu sync.Mutex
+	// streamed lists the transactions that have changed the table, and that no snapshot has seen yet.
+	streamed []uint32
 	content
 }
 
+// content is what a window has for one chunk. Setting it to zero gives the chunk up.
 type content struct {
+	// reading is true from open until hold.
 	reading bool
-	before  int              // how many of streamed came before the reading began
-	early   []streamedChange // what came since
-	bytes   int
+	// before is how many of streamed came before the reading began.
+	before int
+	// early holds the changes that have come during the reading.
+	early []streamedChange
+	bytes int
 
 	chunk *catalog.Chunk
-	held  []changes.Change // without an Action if the row is gone
-	index map[string]int   // in held, by key; nil until a change arrives
+	// held has the chunk's rows. One that is gone has no Action.
+	held []changes.Change
+	// index finds a row in held by its key. It is nil until a change arrives.
+	index map[string]int
 }
 
 type streamedChange struct {
@@ -61,7 +70,9 @@ func (w *window) open() {
 func (w *window) changed(xid uint32, c *changes.Change) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if n := len(w.streamed); n == 0 || n < maxStreamed && w.streamed[n-1] != xid {
+	n := len(w.streamed)
+	newTransaction := n == 0 || w.streamed[n-1] != xid
+	if newTransaction && n < maxStreamed {
 		w.streamed = append(w.streamed, xid)
 	}
 	if w.reading {
@@ -91,7 +102,8 @@ func (w *window) hold(chunk *catalog.Chunk) (bool, error) {
 	if missed || !read.reading || chunk.Rewritten {
 		return false, nil
 	}
-	w.chunk, w.held = chunk, make([]changes.Change, len(chunk.Rows))
+	w.chunk = chunk
+	w.held = make([]changes.Change, len(chunk.Rows))
 	keys := make([]byte, 0, 16*len(chunk.Rows))
 	for i, row := range chunk.Rows {
 		start := len(keys)
@@ -117,8 +129,10 @@ func (w *window) apply(xid uint32, c *changes.Change) {
 			w.index[string(w.held[i].Key)] = i
 		}
 	}
-	switch i, held := w.index[string(c.Key)]; {
+	i, held := w.index[string(c.Key)]
+	switch {
 	case w.chunk.Sees(xid):
+	// The chunk was read with this change.
 	case c.Action == changes.Truncated:
 		clear(w.held)
 		clear(w.index)
