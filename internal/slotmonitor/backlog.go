@@ -18,20 +18,27 @@ import (
 // be counted too. Rows that were committed late are missed if hundreds of newer rows are already published.
 type Backlog struct {
 	Rows Number `json:"rows"`
-	More bool   `json:"more"`               // there are more: counting stops at 100,000
-	Age  Number `json:"oldest_age_seconds"` // 0 if Rows is 0
-	Why  string `json:"unknown,omitempty"`  // why Rows is unknown
+	// More means that there are more than Rows, because counting stops at 100,000.
+	More bool `json:"more"`
+	// Age is that of the oldest row, or 0 if Rows is 0.
+	Age Number `json:"oldest_age_seconds"`
+	// Why says why Rows is unknown.
+	Why string `json:"unknown,omitempty"`
 	// SlowedBy names an old transaction that slows polling down.
 	SlowedBy string `json:"slowed_by,omitempty"`
 
 	// NotDue is the number of polled rows that wait for the time in outboxes[].due. They are no part of Rows.
-	NotDue     int  `json:"not_due,omitempty"`
-	MoreNotDue bool `json:"more_not_due,omitempty"` // there are more: counting stops at 10,000
+	NotDue int `json:"not_due,omitempty"`
+	// MoreNotDue means that there are more than NotDue, because counting stops at 10,000.
+	MoreNotDue bool `json:"more_not_due,omitempty"`
 }
 
 // Add adds the backlog of another table. What is unknown of one is unknown of both.
 func (b *Backlog) Add(other Backlog) {
-	b.Rows, b.Age, b.More, b.Why = b.Rows+other.Rows, max(b.Age, other.Age), b.More || other.More, cmp.Or(b.Why, other.Why)
+	b.Rows += other.Rows
+	b.Age = max(b.Age, other.Age)
+	b.More = b.More || other.More
+	b.Why = cmp.Or(b.Why, other.Why)
 	if b.Rows > countTo {
 		b.Rows, b.More = countTo, true
 	}
@@ -62,9 +69,9 @@ type SnapshotLSN struct {
 	LSN      decoder.LSN
 }
 
-// TakeMark returns a mark of the present. The snapshot is taken before the LSN is read, so the commit of every transaction that
+// TakeSnapshot returns the present snapshot and LSN. The snapshot is taken before the LSN is read, so the commit of every transaction that
 // the snapshot sees lies before the LSN.
-func TakeMark(ctx context.Context, conn *pgx.Conn) (SnapshotLSN, error) {
+func TakeSnapshot(ctx context.Context, conn *pgx.Conn) (SnapshotLSN, error) {
 	var (
 		m   SnapshotLSN
 		lsn string
@@ -79,29 +86,31 @@ func TakeMark(ctx context.Context, conn *pgx.Conn) (SnapshotLSN, error) {
 	return m, nil
 }
 
-// Marks holds the marks of one slot.
-type Marks struct {
-	open   []SnapshotLSN
-	proven SnapshotLSN // the newest confirmed mark; zero: none
+// Snapshots tracks which snapshots a slot has confirmed. One is confirmed when the slot's confirmed LSN has reached its LSN.
+type Snapshots struct {
+	// open holds the unconfirmed snapshots, the oldest first.
+	open []SnapshotLSN
+	// proven is the newest confirmed snapshot. It is zero if there is none.
+	proven SnapshotLSN
 }
 
-// maxMarks is how many unconfirmed marks are kept.
-const maxMarks = 512
+// maxSnapshots is how many unconfirmed snapshots are kept.
+const maxSnapshots = 512
 
-// Add adds a mark. If there are too many, every other one is dropped.
-func (m *Marks) Add(mark SnapshotLSN) {
-	if len(m.open) >= maxMarks {
-		for i := range maxMarks / 2 {
+// Add adds a snapshot. If there are too many, every other one is dropped.
+func (m *Snapshots) Add(snapshot SnapshotLSN) {
+	if len(m.open) >= maxSnapshots {
+		for i := range maxSnapshots / 2 {
 			m.open[i] = m.open[2*i]
 		}
-		m.open = m.open[:maxMarks/2]
+		m.open = m.open[:maxSnapshots/2]
 	}
-	m.open = append(m.open, mark)
+	m.open = append(m.open, snapshot)
 }
 
-// Confirm removes the marks up to the confirmed LSN. It reports whether the newest mark was among them, so that everything it
+// Confirm removes the snapshots up to the confirmed LSN. It reports whether the newest snapshot was among them, so that everything it
 // saw is published.
-func (m *Marks) Confirm(lsn decoder.LSN) (all bool) {
+func (m *Snapshots) Confirm(lsn decoder.LSN) (all bool) {
 	i := 0
 	for ; i < len(m.open) && m.open[i].LSN <= lsn; i++ {
 		m.proven = m.open[i]
@@ -112,13 +121,14 @@ func (m *Marks) Confirm(lsn decoder.LSN) (all bool) {
 
 // backlog counts the unpublished rows of outboxes.
 type backlog struct {
-	outboxes []outboxsql.Spec
-	marks    Marks
-	once     bool // it is too short-lived to time a mark
+	outboxes  []outboxsql.Spec
+	snapshots Snapshots
+	// once means that a command looks only briefly, and so cannot measure how long a snapshot stays unconfirmed.
+	once bool
 }
 
-// forget starts over: the marks of another slot or server prove nothing here.
-func (b *backlog) forget() { b.marks = Marks{} }
+// forget starts over: the snapshots of another slot or server prove nothing here.
+func (b *backlog) forget() { b.snapshots = Snapshots{} }
 
 // countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
 const countSettings = "SET LOCAL statement_timeout = '4s'; SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off"
@@ -136,15 +146,15 @@ func within(ctx context.Context, conn *pgx.Conn, settings string, do func(pgx.Tx
 
 // count counts the unpublished rows. If a table cannot be counted, the Backlog has the reason; other errors are returned.
 func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (*Backlog, error) {
-	mark, err := TakeMark(ctx, conn)
+	snapshot, err := TakeSnapshot(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	b.marks.Add(mark)
-	if b.marks.Confirm(s.Confirmed) {
+	b.snapshots.Add(snapshot)
+	if b.snapshots.Confirm(s.Confirmed) {
 		return &Backlog{}, nil
 	}
-	if s.CatalogXmin == "" && b.marks.proven.Snapshot == "" {
+	if s.CatalogXmin == "" && b.snapshots.proven.Snapshot == "" {
 		return &Backlog{Rows: Unknown(), Age: Unknown(), Why: "the slot has no catalog_xmin"}, nil
 	}
 	all := &Backlog{}
@@ -158,17 +168,20 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 			return nil, err
 		}
 	}
-	if proven := b.marks.proven; !proven.At.IsZero() && all.Rows != 0 && all.Age != 0 {
-		if limit := Number(v.At.Sub(proven.At).Seconds()); !all.Age.Known() || limit < all.Age {
+	// An unpublished row was committed after the newest confirmed snapshot, whatever its created_at says.
+	provenAt := b.snapshots.proven.At
+	if !provenAt.IsZero() && all.Rows != 0 && all.Age != 0 {
+		limit := Number(v.At.Sub(provenAt).Seconds())
+		if !all.Age.Known() || limit < all.Age {
 			all.Age = max(0, limit)
 		}
 	}
 	return all, nil
 }
 
-// unconfirmedFor stands in for the age of a backlog that is not counted: for how many seconds the oldest mark has been waiting.
+// unconfirmedFor stands in for the age of a backlog that is not counted: for how many seconds the oldest snapshot has been waiting.
 func (b *backlog) unconfirmedFor(v *View) Number {
-	switch oldest := b.marks.open[0]; {
+	switch oldest := b.snapshots.open[0]; {
 	case b.once:
 		return Unknown()
 	case oldest.LSN > v.WAL: // an idle server may not write that far for a long time
@@ -192,16 +205,20 @@ func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Sp
 	for n := firstCount; ; n *= 8 {
 		n = min(n, 2*countTo)
 		var (
-			seen, open, rows int // rows: those of the open ones that are ours
+			// Of the seen rows, open are unconfirmed. rows counts those of the open ones that this source publishes.
+			seen, open, rows int
 			age              *float64
 		)
 		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error {
-			return tx.QueryRow(ctx, query, s.CatalogXmin, b.marks.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
+			return tx.QueryRow(ctx, query, s.CatalogXmin, b.snapshots.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
 		})
 		if err != nil {
 			return err
 		}
-		if 2*open > seen && seen == n && n < 2*countTo && rows < countTo {
+		mostlyUnconfirmed := 2*open > seen
+		mayHaveOlderRows := seen == n
+		withinLimits := n < 2*countTo && rows < countTo
+		if mostlyUnconfirmed && mayHaveOlderRows && withinLimits {
 			continue
 		}
 		all.Rows += Number(rows)

@@ -9,26 +9,37 @@ import (
 
 // Bridge is what a running bridge reports about itself. Where rows wait in the pipeline cannot be seen in the database.
 type Bridge struct {
-	At     time.Time `json:"at"` // when the pipeline last reported
+	// At is when the pipeline last reported.
+	At     time.Time `json:"at"`
 	Source string    `json:"source"`
-	Slot   string    `json:"slot,omitempty"` // "" if the source polls its tables
-	Role   string    `json:"role"`           // starting, standby or active
-	Holder string    `json:"holder,omitempty"`
-	Ready  bool      `json:"ready"` // as /readyz
+	// Slot is empty if the source polls its tables.
+	Slot string `json:"slot,omitempty"`
+	// Role is starting, standby or active.
+	Role   string `json:"role"`
+	Holder string `json:"holder,omitempty"`
+	// Ready is what /readyz answers.
+	Ready bool `json:"ready"`
 
-	NATSDown string           `json:"nats_down,omitempty"` // why NATS is not connected; "" if it is
-	Problems []health.Problem `json:"problems"`            // keep rows from being published
+	// NATSDown says why NATS is not connected. It is empty if it is.
+	NATSDown string `json:"nats_down,omitempty"`
+	// Problems keep rows from being published.
+	Problems []health.Problem `json:"problems"`
 	Degraded []health.Problem `json:"degraded,omitempty"`
 
 	// Stage is where rows were waiting in most recent samples: decode, lookup, publish or checkpoint; "": nowhere.
-	Stage     string `json:"stage,omitempty"`
-	Paused    bool   `json:"paused"` // reading was paused by a full memory budget in most recent samples
-	Budget    int64  `json:"budget_bytes"`
-	Rows      int    `json:"in_flight_rows"` // received; not all rows up to them are stored or parked
-	Bytes     int64  `json:"in_flight_bytes"`
-	HotRows   int    `json:"hottest_rows,omitempty"` // rows of the aggregate that has the most; its id is row data, and not reported
-	Parked    int    `json:"parked_rows"`            // including Waiting
-	Waiting   int    `json:"parked_waiting_rows"`    // rows in the bucket that only wait behind a parked row
+	Stage string `json:"stage,omitempty"`
+	// Paused means that a full memory budget has paused reading in most recent samples.
+	Paused bool  `json:"paused"`
+	Budget int64 `json:"budget_bytes"`
+	// Rows counts the received rows, from the oldest that is neither stored nor parked.
+	Rows  int   `json:"in_flight_rows"`
+	Bytes int64 `json:"in_flight_bytes"`
+	// HotRows counts the rows of the aggregate that has the most. Its id is row data, and is not reported.
+	HotRows int `json:"hottest_rows,omitempty"`
+	// Parked counts the parked rows, including Waiting.
+	Parked int `json:"parked_rows"`
+	// Waiting counts the rows in the bucket that only wait behind a parked row.
+	Waiting   int    `json:"parked_waiting_rows"`
 	ParkedAge Number `json:"parked_oldest_seconds"`
 
 	Rate          Number `json:"rows_per_second"`

@@ -12,8 +12,9 @@ import (
 
 // Cause is a reason why a slot retains WAL.
 type Cause struct {
-	Kind Kind   `json:"kind"`
-	Text string `json:"text"` // the details, in one line
+	Kind Kind `json:"kind"`
+	// Text gives the details, in one line.
+	Text string `json:"text"`
 }
 
 // Kind is the kind of a cause.
@@ -39,16 +40,24 @@ const (
 
 // Facts is what causes are derived from.
 type Facts struct {
-	View   *View
-	Slot   *Slot   // nil: the slot does not exist
-	Bridge *Bridge // nil: no bridge answers
-	Report *Report // Level and Causes are not set yet
-	Drift  string  // why the publication leaves rows out; "": it does not
-	Mine   bool    // the slot is that of the configured bridge
-	Once   bool    // a command looks only briefly: there is no earlier history
+	View *View
+	// Slot is nil if the slot does not exist.
+	Slot *Slot
+	// Bridge is nil if no bridge answers.
+	Bridge *Bridge
+	// Report has the measured values. Its Level and Causes need not be set yet.
+	Report *Report
+	// Drift says why the publication leaves rows out. It is empty if it does not.
+	Drift string
+	// Mine means that the slot is that of the configured bridge.
+	Mine bool
+	// Once means that a command looks only briefly, so there is no earlier history.
+	Once bool
 
-	Spilling   bool // decoding has recently written to disk
-	Confirming bool // the confirmed LSN has recently moved
+	// Spilling means that decoding has recently written to disk.
+	Spilling bool
+	// Confirming means that the confirmed LSN has recently moved.
+	Confirming bool
 }
 
 const (
@@ -80,6 +89,12 @@ func (f Facts) exists() bool { return f.Slot != nil && !f.Slot.Lost() }
 
 // held reports whether the slot exists and a walsender serves it.
 func (f Facts) held() bool { return f.exists() && f.Slot.Holder != nil }
+
+// unread reports whether the slot exists and no walsender serves it.
+func (f Facts) unread() bool { return f.exists() && f.Slot.Holder == nil }
+
+// bridgeAnswers reports whether the slot is the configured one, and its bridge is running.
+func (f Facts) bridgeAnswers() bool { return f.Mine && f.Bridge != nil }
 
 // late reports whether more WAL is unconfirmed than a reader that keeps up leaves.
 func (f Facts) late() bool { return f.exists() && f.Report.Unconfirmed >= behind }
@@ -126,7 +141,7 @@ func (f Facts) standbys() string {
 
 // bridgeDown finds a slot that is not being read. If a bridge answers for the configured slot, see noSession.
 func bridgeDown(f Facts) (Cause, bool) {
-	if !f.exists() || f.Slot.Holder != nil || f.Bridge != nil && f.Mine {
+	if !f.unread() || f.bridgeAnswers() {
 		return Cause{}, false
 	}
 	text := "the slot is inactive"
@@ -142,7 +157,7 @@ func bridgeDown(f Facts) (Cause, bool) {
 // noSession finds a bridge that runs but does not read its slot. A standby is no such case, because another instance reads the
 // slot.
 func noSession(f Facts) (Cause, bool) {
-	if f.Bridge == nil || !f.Mine || !f.exists() || f.Slot.Holder != nil {
+	if !f.bridgeAnswers() || !f.unread() {
 		return Cause{}, false
 	}
 	if p, ok := f.Bridge.problem(health.ProblemSession); ok {
@@ -186,7 +201,11 @@ func waitsForSlots(f Facts) (Cause, bool) {
 // paused finds a full memory budget that no slow stage explains, or that is mostly filled by one aggregate.
 func paused(f Facts) (Cause, bool) {
 	b := f.Bridge
-	if b == nil || !b.Paused || b.Role != "active" || b.hot() == "" && b.Stage != "" {
+	if b == nil || !b.Paused || b.Role != "active" {
+		return Cause{}, false
+	}
+	explainedByStage := b.hot() == "" && b.Stage != ""
+	if explainedByStage {
 		return Cause{}, false
 	}
 	return Cause{CausePaused, fmt.Sprintf("reading is paused, the memory budget is full: %d rows use %s of %s", b.Rows, units.Size(b.Bytes), units.Size(b.Budget)) + b.hot()}, true
@@ -214,7 +233,12 @@ func slow(f Facts) (Cause, bool) {
 			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
 		}
 	}
-	if b.Stage == "" || b.Stage == StageDecode || !f.late() && !b.Paused {
+	rowsWaitInBridge := b.Stage != "" && b.Stage != StageDecode
+	if !rowsWaitInBridge {
+		return Cause{}, false
+	}
+	keepsUp := !f.late() && !b.Paused
+	if keepsUp {
 		return Cause{}, false
 	}
 	text := fmt.Sprintf("bridge slow at stage %s: %d rows waiting, %s rows/s", b.Stage, b.Rows, b.Rate.Count())
@@ -226,7 +250,12 @@ func slow(f Facts) (Cause, bool) {
 
 // hugeTransaction finds a walsender that is decoding, or writing decoded changes to disk, but sends nothing.
 func hugeTransaction(f Facts) (Cause, bool) {
-	if !f.held() || f.Slot.Type != "logical" || f.Confirming || !f.late() || f.Bridge != nil && (f.Bridge.NATSDown != "" || f.Bridge.Paused) {
+	if !f.held() || f.Slot.Type != "logical" {
+		return Cause{}, false
+	}
+	stalled := !f.Confirming && f.late()
+	explainedByBridge := f.Bridge != nil && (f.Bridge.NATSDown != "" || f.Bridge.Paused)
+	if !stalled || explainedByBridge {
 		return Cause{}, false
 	}
 	working := f.Slot.SenderSeen && f.Slot.SenderWaitType != "Activity" && f.Slot.SenderWaitType != "Client"
@@ -283,7 +312,8 @@ func anotherSlot(f Facts) (Cause, bool) {
 	var worst *Slot
 	for i := range f.View.Slots {
 		s := &f.View.Slots[i]
-		if s.Restart != 0 && !s.Lost() && (worst == nil || s.Restart < worst.Restart) {
+		retainsWAL := s.Restart != 0 && !s.Lost()
+		if retainsWAL && (worst == nil || s.Restart < worst.Restart) {
 			worst = s
 		}
 	}
@@ -296,14 +326,16 @@ func anotherSlot(f Facts) (Cause, bool) {
 		state = fmt.Sprintf("read by pid %d", worst.Holder.PID)
 	}
 	text := fmt.Sprintf("another slot retains more WAL: %s (%s) %s, %s", worst.Name, worst.Type, units.Size(held), state)
-	return Cause{CauseOtherSlot, text}, held >= behind && !(held < 2*f.Report.Retained)
+	comparableToOurs := held < 2*f.Report.Retained // This is false if Retained is unknown.
+	return Cause{CauseOtherSlot, text}, held >= behind && !comparableToOurs
 }
 
 // names parses a list of identifiers as PostgreSQL settings contain it.
 func names(list string) []string {
 	var all []string
 	for _, name := range strings.Split(list, ",") {
-		if name = strings.Trim(strings.TrimSpace(name), `"`); name != "" {
+		name = strings.Trim(strings.TrimSpace(name), `"`)
+		if name != "" {
 			all = append(all, name)
 		}
 	}

@@ -20,7 +20,7 @@ var (
 )
 
 // countSQL reads the newest rows. Their 32-bit xmin is extended to 64 bits with the current epoch. A row is unpublished if
-// neither the slot's catalog_xmin nor the snapshot of the newest confirmed mark proves that its transaction is confirmed.
+// neither the slot's catalog_xmin nor the newest confirmed snapshot proves that its transaction is confirmed.
 const countSQL = `
 SELECT count(*), count(*) FILTER (WHERE open), count(*) FILTER (WHERE open AND ours),
        extract(epoch FROM clock_timestamp() - min(created) FILTER (WHERE open AND ours))::float8
@@ -60,7 +60,8 @@ func planCount(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec) (string, e
 	if err != nil {
 		return "", err
 	}
-	t, order := outboxsql.Partial(o, columns), ""
+	t := outboxsql.Partial(o, columns)
+	order := ""
 	for _, column := range t.Growing() {
 		if slices.Contains(ordered, column) {
 			order = " WHERE " + outboxsql.Column(column) + " IS NOT NULL ORDER BY " + outboxsql.Column(column) + " DESC"

@@ -83,29 +83,44 @@ type Report struct {
 	Invalid   string    `json:"invalidation_reason,omitempty"`
 	Confirmed string    `json:"confirmed_flush_lsn,omitempty"`
 
-	Restart uint64 `json:"-"` // restart_lsn, for the metrics; 0: the slot has none
+	// Restart is restart_lsn, for the metrics. It is 0 if the slot has none.
+	Restart uint64 `json:"-"`
 
-	Retained    Number `json:"retained_bytes"`    // current LSN minus restart_lsn
-	Unconfirmed Number `json:"unconfirmed_bytes"` // current LSN minus confirmed_flush_lsn
-	Safe        Number `json:"safe_bytes"`        // WAL that may be written before the slot is lost, or monitor.wal_limit is reached
-	Limit       Number `json:"limit_bytes"`
-	LimitFrom   string `json:"limit_from,omitempty"` // the setting that Limit comes from
-	Used        Number `json:"used"`                 // share of Limit
-	Spilled     Number `json:"spilled_bytes"`        // written to disk by decoding since the server's statistics were reset
+	// Retained is the current LSN minus restart_lsn.
+	Retained Number `json:"retained_bytes"`
+	// Unconfirmed is the current LSN minus confirmed_flush_lsn.
+	Unconfirmed Number `json:"unconfirmed_bytes"`
+	// Safe is the WAL that may be written before the slot is lost, or monitor.wal_limit is reached.
+	Safe  Number `json:"safe_bytes"`
+	Limit Number `json:"limit_bytes"`
+	// LimitFrom names the setting that Limit comes from.
+	LimitFrom string `json:"limit_from,omitempty"`
+	// Used is a share of Limit.
+	Used Number `json:"used"`
+	// Spilled is what decoding has written to disk since the server's statistics were reset.
+	Spilled Number `json:"spilled_bytes"`
 
-	Watched  Number `json:"watched_seconds"` // how long growth has been measured; no window is longer than that
+	// Watched is how long growth has been measured. No window is longer than that.
+	Watched  Number `json:"watched_seconds"`
 	Growth5m Number `json:"growth_5m_bytes_per_second"`
 	Growth1h Number `json:"growth_1h_bytes_per_second"`
-	ETA      Number `json:"eta_seconds"` // until Safe is used up; null: not foreseeable
+	// ETA is the time until Safe is used up. It is null if that is not foreseeable.
+	ETA Number `json:"eta_seconds"`
 
-	Inactive Number `json:"inactive_seconds"` // 0 while the slot is read; null: unknown
-	Orphan   string `json:"orphan,omitempty"` // why the slot looks abandoned
+	// Inactive is 0 while the slot is read, and null if it is unknown.
+	Inactive Number `json:"inactive_seconds"`
+	// Orphan says why the slot looks abandoned.
+	Orphan string `json:"orphan,omitempty"`
 
-	Level   Level    `json:"level"`
-	Reasons []string `json:"reasons"` // why Level is not ok
-	Causes  []Cause  `json:"causes"`  // the cause to fix first is in front
+	Level Level `json:"level"`
+	// Reasons say why Level is not ok.
+	Reasons []string `json:"reasons"`
+	// Causes begins with the cause to fix first.
+	Causes  []Cause  `json:"causes"`
 	Backlog *Backlog `json:"backlog,omitempty"`
 }
+
+func (r *Report) hasWaitingRows() bool { return r.Backlog != nil && r.Backlog.Rows > 0 }
 
 // Holder is the process that reads a slot. Fields that the role may not see are "".
 type Holder struct {

@@ -28,11 +28,14 @@ var ErrNoHeartbeat = errors.New("heartbeats are not possible")
 // Heartbeat measures whether the slot moves. It writes transactional logical messages, which must return through the
 // replication stream. It is safe for concurrent use.
 type Heartbeat struct {
-	id string // identifies this process: heartbeats of others are ignored
+	// id identifies this process. The heartbeats of others are ignored.
+	id string
 
-	mu       sync.Mutex
-	sent     uint64
-	under    []beat // in flight, the oldest first
+	mu   sync.Mutex
+	sent uint64
+	// under holds the heartbeats in flight, the oldest first.
+	under []beat
+	// last is the latest round trip, if received is set.
 	last     time.Duration
 	received bool
 }
@@ -107,7 +110,9 @@ func (h *Heartbeat) Received(prefix, content []byte, now time.Time) {
 func (h *Heartbeat) Rest() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.under, h.last, h.received = nil, 0, false
+	h.under = nil
+	h.last = 0
+	h.received = false
 }
 
 // Seconds returns the last round trip, or the age of the oldest heartbeat in flight if that is longer. A slot that does not move

@@ -21,11 +21,14 @@ const stuckAfter = time.Minute
 // History records the WAL that one slot retained during the last hour.
 type History struct {
 	points []point
-	moved  time.Time // when restart_lsn was last seen to move
-	active time.Time // when the slot was last seen to be read; zero: never
+	// moved is when restart_lsn was last seen to move.
+	moved time.Time
+	// active is when the slot was last seen to be read. It is zero if it never was.
+	active time.Time
 	// idleSince is when the slot became idle; zero while it is read.
-	idleSince      time.Time
-	idleSinceKnown bool // the server reports idleSince, or the slot was seen to become idle
+	idleSince time.Time
+	// idleSinceKnown means that the server reports idleSince, or that the slot was seen to become idle.
+	idleSinceKnown bool
 }
 
 type point struct {
@@ -45,7 +48,8 @@ func (h *History) Add(at time.Time, wal decoder.LSN, s *Slot) {
 	}
 	switch {
 	case s.Holder != nil:
-		h.active, h.idleSince, h.idleSinceKnown = at, time.Time{}, false
+		h.active = at
+		h.idleSince, h.idleSinceKnown = time.Time{}, false
 	case !s.InactiveSince.IsZero():
 		h.idleSince, h.idleSinceKnown = s.InactiveSince, true
 	case h.idleSince.IsZero():
@@ -90,7 +94,8 @@ func (h *History) Growth(window time.Duration) Number {
 		return Number((float64(last.wal) - float64(first.wal)) / span)
 	}
 	middle := first.at.Add(last.at.Sub(first.at) / 2)
-	before, after := least(points, func(p point) bool { return p.at.Before(middle) }), least(points, func(p point) bool { return !p.at.Before(middle) })
+	before := least(points, func(p point) bool { return p.at.Before(middle) })
+	after := least(points, func(p point) bool { return !p.at.Before(middle) })
 	if grown := after - before; math.Abs(grown) >= behind { // a smaller change is no trend
 		return Number(grown / (span / 2))
 	}

@@ -299,16 +299,16 @@ func TestUnknownNumbersAreNullInJSON(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedMarksAreLimited(t *testing.T) {
-	var m Marks
-	for i := range 10 * maxMarks {
+func TestUnconfirmedSnapshotsAreLimited(t *testing.T) {
+	var m Snapshots
+	for i := range 10 * maxSnapshots {
 		m.Add(SnapshotLSN{LSN: decoder.LSN(i + 1)})
 	}
-	if len(m.open) > maxMarks {
-		t.Errorf("%d unconfirmed marks", len(m.open))
+	if len(m.open) > maxSnapshots {
+		t.Errorf("%d unconfirmed snapshots", len(m.open))
 	}
-	if !m.Confirm(10*maxMarks) || m.proven.LSN != 10*maxMarks {
-		t.Errorf("the newest mark is not confirmed: %+v", m.proven)
+	if !m.Confirm(10*maxSnapshots) || m.proven.LSN != 10*maxSnapshots {
+		t.Errorf("the newest snapshot is not confirmed: %+v", m.proven)
 	}
 }
 

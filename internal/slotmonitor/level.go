@@ -38,10 +38,14 @@ func (l Level) worse(o Level) Level {
 
 // Bound holds the thresholds of a level. A field that is 0 sets no threshold.
 type Bound struct {
-	Used     float64 // share of the limit, from 0 to 1
-	ETA      time.Duration
-	Age      time.Duration // of the oldest unpublished row
-	Inactive time.Duration // time since the slot was last read
+	// Used is a share of the limit, from 0 to 1.
+	Used float64
+	// ETA is the time that is left until the limit is used up.
+	ETA time.Duration
+	// Age is that of the oldest unpublished row.
+	Age time.Duration
+	// Inactive is the time since the slot was last read.
+	Inactive time.Duration
 }
 
 // Limits holds the thresholds of all levels.
@@ -53,10 +57,13 @@ type Limits struct {
 
 // room sets how much WAL may still be written, and how much of the limit is used.
 func (l Limits) room(r *Report, keep Number, safe Number) {
-	r.Safe, r.Limit, r.Used = Unlimited(), Unlimited(), Unknown()
+	r.Safe = Unlimited()
+	r.Limit = Unlimited()
+	r.Used = Unknown()
 	switch {
 	case keep.Known():
-		r.Limit, r.LimitFrom, r.Safe = keep, "max_slot_wal_keep_size", safe
+		r.Limit, r.LimitFrom = keep, "max_slot_wal_keep_size"
+		r.Safe = safe
 		if !safe.Known() && r.Retained.Known() {
 			r.Safe = Number(math.Max(0, float64(keep-r.Retained)))
 		}
@@ -91,14 +98,16 @@ func (l Limits) Judge(r *Report, settled bool) (Level, []string) {
 	}
 	level, reasons := OK, []string{}
 	if r.WALStatus == "unreserved" {
-		level, reasons = Critical, append(reasons, "the next checkpoint may remove WAL that the slot needs")
+		level = Critical
+		reasons = append(reasons, "the next checkpoint may remove WAL that the slot needs")
 	}
 	for _, b := range []struct {
 		level Level
 		bound Bound
 	}{{Critical, l.Critical}, {Warn, l.Warn}} {
 		if why := b.bound.exceeded(r, settled); len(why) > 0 && level.worse(b.level) == b.level {
-			level, reasons = b.level, append(reasons, why...)
+			level = b.level
+			reasons = append(reasons, why...)
 		}
 	}
 	return level, reasons
@@ -108,14 +117,21 @@ func (b Bound) exceeded(r *Report, settled bool) (why []string) {
 	if b.Used > 0 && r.Used.Known() && float64(r.Used) >= b.Used {
 		why = append(why, fmt.Sprintf("%.0f%% of %s is used", 100*r.Used, r.LimitFrom))
 	}
-	if eta := r.ETA.Duration(); b.ETA > 0 && settled && r.ETA.Known() && eta <= b.ETA {
+	eta := r.ETA.Duration()
+	hasForecast := settled && r.ETA.Known()
+	if b.ETA > 0 && hasForecast && eta <= b.ETA {
 		why = append(why, fmt.Sprintf("%s is used up in %s", r.LimitFrom, units.Span(eta)))
 	}
-	if r.Backlog != nil && r.Backlog.Age.Known() && b.Age > 0 && r.Backlog.Age >= Number(b.Age.Seconds()) {
+	if r.Backlog != nil && reaches(r.Backlog.Age, b.Age) {
 		why = append(why, "the oldest unpublished row is "+units.Span(r.Backlog.Age.Duration())+" old")
 	}
-	if b.Inactive > 0 && r.Inactive.Known() && r.Inactive >= Number(b.Inactive.Seconds()) {
+	if reaches(r.Inactive, b.Inactive) {
 		why = append(why, "the slot has been inactive for "+units.Span(r.Inactive.Duration()))
 	}
 	return why
+}
+
+// reaches reports whether a threshold is set, and a number of seconds is known to have reached it.
+func reaches(seconds Number, threshold time.Duration) bool {
+	return threshold > 0 && seconds.Known() && seconds >= Number(threshold.Seconds())
 }

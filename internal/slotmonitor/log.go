@@ -15,7 +15,8 @@ func (w *watcher) logLevels(reports []Report) {
 		r := &reports[i]
 		now[r.Slot] = r.Level
 		before, known := w.levels[r.Slot]
-		if r.Level == before || !known && r.Level == OK {
+		okFromTheStart := !known && r.Level == OK
+		if r.Level == before || okFromTheStart {
 			continue
 		}
 		log := w.Log.Info
@@ -62,8 +63,9 @@ func (w *watcher) beat(ctx context.Context) {
 			w.HeartbeatFailed(err)
 		}
 	}
-	if why != w.mute {
-		if w.mute = why; why != "" {
+	if why != w.heartbeatProblem {
+		w.heartbeatProblem = why
+		if why != "" {
 			w.Log.Warn("heartbeat failed", "slot", w.Slot, "error", err)
 		} else {
 			w.Log.Info("heartbeat restored", "slot", w.Slot)

@@ -13,11 +13,13 @@ import (
 type Metrics struct {
 	backlog bool
 
-	mu      sync.Mutex
-	polled  *Backlog // of a source without a slot
+	mu sync.Mutex
+	// polled is the backlog of a source without a slot.
+	polled  *Backlog
 	reports []Report
 	readAt  time.Time
-	failed  int // consecutive looks that failed
+	// failed counts the consecutive looks that have failed.
+	failed int
 }
 
 // staleAfter is how many consecutive looks must fail before the slot metrics disappear.
@@ -37,7 +39,8 @@ type measure struct {
 }
 
 type sample struct {
-	label string // "": slot is the only label
+	// label is empty if slot is the only label.
+	label string
 	value float64
 }
 
@@ -191,7 +194,8 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 func (m *Metrics) ShowBacklog(b Backlog) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.polled, m.readAt = &b, time.Now()
+	m.polled = &b
+	m.readAt = time.Now()
 }
 
 // Polled returns the backlog of a source without a slot, nil if it has one or the rows were not counted yet.
@@ -206,10 +210,13 @@ func (m *Metrics) Show(reports []Report, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
-		m.reports, m.readAt, m.failed = reports, time.Now(), 0
+		m.reports = reports
+		m.readAt = time.Now()
+		m.failed = 0
 		return
 	}
-	if m.failed++; m.failed >= staleAfter {
+	m.failed++
+	if m.failed >= staleAfter {
 		m.reports = nil
 	}
 }

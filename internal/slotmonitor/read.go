@@ -15,17 +15,25 @@ import (
 
 // View is the state of a server at one look. Any role may read it. What the role may not see of other sessions is empty.
 type View struct {
-	At       time.Time // by the server's clock
-	Version  int       // server_version_num
-	ReadOnly bool      // a standby, or a read-only connection
+	// At is the time of the look, by the server's clock.
+	At time.Time
+	// Version is server_version_num.
+	Version int
+	// ReadOnly means that the server is a standby, or that the connection is read-only.
+	ReadOnly bool
 	WAL      decoder.LSN
-	Keep     Number // bytes of WAL that max_slot_wal_keep_size allows; +Inf without a limit
+	// Keep is the bytes of WAL that max_slot_wal_keep_size allows, or +Inf without a limit.
+	Keep Number
 
-	SynchronousStandbys string   // synchronous_standby_names
-	WaitedSlots         []string // synchronized_standby_slots, from PostgreSQL 17
-	Slots               []Slot
-	Open                []Open      // open transactions that have written, the oldest first
-	Waiting             []Committer // commits that wait for a synchronous standby, if the role may see them
+	// SynchronousStandbys is synchronous_standby_names.
+	SynchronousStandbys string
+	// WaitedSlots is synchronized_standby_slots, which exists from PostgreSQL 17 on.
+	WaitedSlots []string
+	Slots       []Slot
+	// Open lists the open transactions that have written, the oldest first.
+	Open []Open
+	// Waiting lists the commits that wait for a synchronous standby, if the role may see them.
+	Waiting []Committer
 }
 
 // Slot is a row of pg_replication_slots. An LSN that is NULL there is 0.
@@ -35,15 +43,20 @@ type Slot struct {
 	Confirmed, Restart           decoder.LSN
 	Safe                         Number
 	WALStatus, Invalid           string
-	InactiveSince                time.Time // zero: active, or not reported (before PostgreSQL 17)
-	CatalogXmin                  string    // transactions before it are confirmed; "": not reported
+	// InactiveSince is zero while the slot is active, and before PostgreSQL 17.
+	InactiveSince time.Time
+	// CatalogXmin is a transaction before which all are confirmed. It is empty if the server reports none.
+	CatalogXmin string
 
-	Holder *Holder // nil: the slot is not active
+	// Holder is nil if the slot is not active.
+	Holder *Holder
 	// SenderWaitType and SenderWait are what the walsender waits for. They are "" if it is working, or if the role may not see
 	// it.
 	SenderWaitType, SenderWait string
-	SenderSeen                 bool   // the role may see what the walsender waits for
-	Spilled                    Number // spill_bytes, from PostgreSQL 14
+	// SenderSeen means that the role may see what the walsender waits for.
+	SenderSeen bool
+	// Spilled is spill_bytes, which exists from PostgreSQL 14 on.
+	Spilled Number
 }
 
 // Lost reports whether the server has removed WAL that the slot needs, or has invalidated the slot. Such a slot never recovers.
@@ -52,7 +65,8 @@ func (s *Slot) Lost() bool { return s.WALStatus == "lost" || s.Invalid != "" }
 // Open is an open transaction that has written. The WAL from its start on is kept for every logical slot.
 type Open struct {
 	slot.Blocker
-	Since time.Time // its start, or when it was first seen
+	// Since is its start, or when it was first seen if the role may not see that.
+	Since time.Time
 }
 
 // Committer is a session whose commit waits for a synchronous standby.
@@ -79,12 +93,14 @@ SELECT jsonb_build_object(
 		FROM pg_stat_activity WHERE wait_event = 'SyncRep'), '[]'))::text`
 
 type viewRow struct {
-	At       time.Time   `json:"at"`
-	Version  int         `json:"version"`
-	ReadOnly bool        `json:"read_only"`
-	WAL      string      `json:"wal"`
-	Keep     int64       `json:"keep"`     // MiB; -1: no limit
-	WALKeep  int64       `json:"wal_keep"` // MiB
+	At       time.Time `json:"at"`
+	Version  int       `json:"version"`
+	ReadOnly bool      `json:"read_only"`
+	WAL      string    `json:"wal"`
+	// Keep is in MiB, or -1 without a limit.
+	Keep int64 `json:"keep"`
+	// WALKeep is in MiB.
+	WALKeep  int64       `json:"wal_keep"`
 	Standbys string      `json:"standbys"`
 	Waited   string      `json:"waited"`
 	Slots    []slotRow   `json:"slots"`
@@ -181,9 +197,10 @@ func (r *slotRow) slot() (Slot, error) {
 		s.InactiveSince = *r.InactiveSince
 	}
 	var err error
-	if s.Confirmed, err = parse(r.Confirmed); err == nil {
-		s.Restart, err = parse(r.Restart)
+	if s.Confirmed, err = parse(r.Confirmed); err != nil {
+		return s, err
 	}
+	s.Restart, err = parse(r.Restart)
 	return s, err
 }
 

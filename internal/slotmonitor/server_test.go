@@ -350,14 +350,14 @@ func TestBacklogIsCounted(t *testing.T) {
 		return func(r slotmonitor.Report) bool { return r.Backlog != nil && r.Backlog.Rows == n }
 	}
 	w.await(t, "counted", "an empty backlog", rows(0))
-	// Other databases may have written WAL since the slot was created. A commit flushes it, so that the slot can pass the watcher's mark.
+	// Other databases may have written WAL since the slot was created. A commit flushes it, so that the slot can pass the watcher's snapshot.
 	testkit.Exec(t, url, "SELECT pg_logical_emit_message(true, 'filler', 'x')")
 	testkit.Exec(t, url, "SELECT pg_replication_slot_advance('counted', pg_current_wal_lsn())")
 	testkit.Exec(t, url, "INSERT INTO outbox (created_at) SELECT now() - interval '1 hour' FROM generate_series(1, 20)")
 	testkit.Exec(t, url, "INSERT INTO outbox SELECT FROM generate_series(1, 4980)")
 	testkit.Exec(t, url, "BEGIN; INSERT INTO outbox SELECT; ROLLBACK; INSERT INTO plain SELECT")
 	r := w.await(t, "counted", "5001 rows", rows(5001))
-	if r.Backlog.Age > 30 { // the last confirmed mark limits the age, although created_at is an hour old
+	if r.Backlog.Age > 30 { // the last confirmed snapshot limits the age, although created_at is an hour old
 		t.Errorf("the oldest is %v s old", r.Backlog.Age)
 	}
 	late, _ := start(t, slotmonitor.Options{Connect: connector(url), Slot: "counted", Outboxes: outboxes}, nil)

@@ -28,7 +28,8 @@ type StandbySlot struct {
 	Doubt string `json:"doubt,omitempty"`
 
 	confirmed decoder.LSN
-	copied    bool // it is a current copy of the primary's slot
+	// copied means that it is a current copy of the primary's slot.
+	copied bool
 }
 
 // HasPatroni is an SQL condition: Patroni manages the server. It keeps a session open, whose name every role may see.
@@ -107,7 +108,11 @@ func eachHost(all *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
 			continue
 		}
 		c := all.Copy()
-		c.Host, c.Port, c.TLSConfig, c.Fallbacks, c.ValidateConnect = f.Host, f.Port, f.TLSConfig, nil, nil
+		c.Host = f.Host
+		c.Port = f.Port
+		c.TLSConfig = f.TLSConfig
+		c.Fallbacks = nil
+		c.ValidateConnect = nil
 		hosts = append(hosts, c)
 	}
 	return hosts
@@ -123,8 +128,15 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	}
 	defer func() { _ = conn.Close(ctx) }()
 	there, err := slot.Inspect(ctx, conn, slot.Config{Slot: name})
-	if err != nil || !there.Standby || there.Slot == nil || there.SystemID != ours.SystemID && there.SystemID != "" && ours.SystemID != "" {
+	if err != nil {
 		return nil, err
+	}
+	if !there.Standby || there.Slot == nil {
+		return nil, nil
+	}
+	bothIdentified := there.SystemID != "" && ours.SystemID != ""
+	if bothIdentified && there.SystemID != ours.SystemID {
+		return nil, nil
 	}
 	const query = `SELECT coalesce((to_jsonb(s) ->> 'synced')::bool, false), active, coalesce(datoid, 0),
 		coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::float8,
@@ -139,7 +151,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 		return s, nil
 	}
 	switch {
-	case there.SystemID == "" || ours.SystemID == "":
+	case !bothIdentified:
 		s.Doubt = "the role may not call pg_control_system(), so the host may be a standby of another primary"
 	case database != ours.DatabaseOID:
 		s.Doubt = "it does not belong to database " + ours.Database
@@ -153,7 +165,7 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	return s, nil
 }
 
-// judge tells a slot that is left over from a copy. Patroni and pg_failover_slots do not mark their copies, but advance them. A slot that a
+// judge tells a slot that is left over from a copy. Patroni and pg_failover_slots do not label their copies, but advance them. A slot that a
 // former primary has kept cannot be confirmed beyond the promotion of its successor. managed means that one of these programs runs there.
 func (s *StandbySlot) judge(ctx context.Context, url string, ours *slot.State, managed bool) {
 	advanced, err := isAfterPromotion(ctx, slot.Config{URL: url, Slot: s.Slot, Publication: s.Slot}, s.confirmed)

@@ -5,11 +5,13 @@ type Unsent struct {
 	Table  string `json:"table"`
 	Reason string `json:"reason"`
 	Rows   int    `json:"rows"`
-	More   bool   `json:"more,omitempty"` // there may be more than Rows
+	// More means that there may be more than Rows.
+	More bool `json:"more,omitempty"`
 
-	What    string `json:"what"`
-	Why     string `json:"why"`
-	Command string `json:"command,omitempty"` // publishes them
+	What string `json:"what"`
+	Why  string `json:"why"`
+	// Command is the command that publishes the rows, if there is one.
+	Command string `json:"command,omitempty"`
 }
 
 // String returns what is wrong, and what to do.

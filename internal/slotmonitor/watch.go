@@ -79,14 +79,15 @@ func Watch(ctx context.Context, o Options) {
 	}
 }
 
-// confirmedWithin is how long Once waits until an active bridge has confirmed the first look's mark.
+// confirmedWithin is how long Once waits until an active bridge has confirmed the first look's snapshot.
 const confirmedWithin = 4 * time.Second
 
 // Once looks twice, a moment apart, so that growth can be measured. It returns the reports of the last look. If the slot is active, it
-// looks until the mark of the first look is confirmed: without one, rows count as unpublished that were published seconds ago.
+// looks until the snapshot of the first look is confirmed: without one, rows count as unpublished that were published seconds ago.
 func Once(ctx context.Context, o Options, between time.Duration) ([]Report, error) {
 	w := newWatcher(o)
-	w.once, w.counted.once = true, true
+	w.once = true
+	w.counted.once = true
 	defer w.close(ctx)
 	reports, err := w.reports(ctx)
 	for began := time.Now(); err == nil; {
@@ -96,8 +97,9 @@ func Once(ctx context.Context, o Options, between time.Duration) ([]Report, erro
 		case <-time.After(between):
 		}
 		reports, err = w.reports(ctx)
-		uncertain := slices.ContainsFunc(reports, func(r Report) bool { return r.Active && r.Backlog != nil && r.Backlog.Rows > 0 })
-		if !uncertain || !w.counted.marks.proven.At.IsZero() || time.Since(began) > confirmedWithin {
+		uncertain := slices.ContainsFunc(reports, func(r Report) bool { return r.Active && r.hasWaitingRows() })
+		confirmed := !w.counted.snapshots.proven.At.IsZero()
+		if !uncertain || confirmed || time.Since(began) > confirmedWithin {
 			break
 		}
 	}
@@ -107,19 +109,25 @@ func Once(ctx context.Context, o Options, between time.Duration) ([]Report, erro
 // watcher belongs to one goroutine.
 type watcher struct {
 	Options
-	once  bool // an absent slot is reported at once
+	// once means that a command looks only briefly. An absent slot is then reported at once.
+	once  bool
 	began time.Time
 
 	conn    *pgx.Conn
 	last    *View
 	history map[string]*History
-	opened  map[string]time.Time // when a transaction was first seen
+	// opened holds when each open transaction was first seen.
+	opened  map[string]time.Time
 	counted backlog
 	levels  map[string]Level
-	seen    bool // the slot has been seen
-	failed  bool // the last look failed
-	lapsed  bool // because the login was refused
-	mute    string
+	// seen means that the configured slot has existed at some look.
+	seen bool
+	// failed means that the last look failed.
+	failed bool
+	// lapsed means that it failed because the login was refused.
+	lapsed bool
+	// heartbeatProblem says why the last heartbeat failed. It is kept so that only changes are logged.
+	heartbeatProblem string
 }
 
 func newWatcher(o Options) *watcher {
@@ -143,9 +151,12 @@ func (w *watcher) check(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	if lapsed := login.IsLapsed(err); (err != nil) != w.failed || lapsed != w.lapsed {
+	failed := err != nil
+	lapsed := login.IsLapsed(err)
+	if failed != w.failed || lapsed != w.lapsed {
+		w.failed = failed
 		w.lapsed = lapsed
-		if w.failed = err != nil; w.failed {
+		if failed {
 			w.Log.Warn("slot monitoring failed", "slot", w.Slot, "error", err)
 		} else {
 			w.Log.Info("slot monitoring resumed", "slot", w.Slot)
@@ -192,13 +203,14 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	for _, name := range w.watched(v) {
 		s := v.Slot(name)
 		r := w.measure(v, s, name)
-		if s != nil && name == w.Slot && len(w.Outboxes) > 0 && !v.ReadOnly {
+		servesOutboxes := s != nil && name == w.Slot && len(w.Outboxes) > 0
+		if servesOutboxes && !v.ReadOnly {
 			if r.Backlog, err = w.counted.count(ctx, conn, v, s); err != nil {
 				return nil, err
 			}
 		}
 		drift := ""
-		if s != nil && name == w.Slot && len(w.Outboxes) > 0 {
+		if servesOutboxes {
 			if drift, err = w.drift(ctx, conn); err != nil {
 				return nil, err
 			}
@@ -219,7 +231,11 @@ func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
 	if err == nil {
 		return "", nil
 	}
-	if server := (*pgconn.PgError)(nil); slot.Transient(err) || errors.As(err, &server) && server.Code == "57014" { // query_canceled
+	if slot.Transient(err) {
+		return "", err
+	}
+	const queryCanceled = "57014"
+	if server, ok := errors.AsType[*pgconn.PgError](err); ok && server.Code == queryCanceled {
 		return "", err
 	}
 	return err.Error(), nil
@@ -283,12 +299,21 @@ func (w *watcher) measure(v *View, s *Slot, name string) Report {
 		return r
 	}
 	h := w.history[name]
-	r.Exists, r.Type, r.Plugin, r.Database = true, s.Type, s.Plugin, s.Database
-	r.Active, r.Holder, r.WALStatus, r.Invalid, r.Spilled = s.Holder != nil, s.Holder, s.WALStatus, s.Invalid, s.Spilled
+	r.Exists = true
+	r.Type = s.Type
+	r.Plugin = s.Plugin
+	r.Database = s.Database
+	r.Active = s.Holder != nil
+	r.Holder = s.Holder
+	r.WALStatus = s.WALStatus
+	r.Invalid = s.Invalid
+	r.Spilled = s.Spilled
 	if s.Confirmed != 0 {
 		r.Confirmed = s.Confirmed.String()
 	}
-	r.Restart, r.Retained, r.Unconfirmed = uint64(s.Restart), v.Retained(s), v.Unconfirmed(s)
+	r.Restart = uint64(s.Restart)
+	r.Retained = v.Retained(s)
+	r.Unconfirmed = v.Unconfirmed(s)
 	if s.Type == "physical" {
 		r.Unconfirmed = Unknown()
 	}
@@ -330,14 +355,18 @@ func (w *watcher) judge(r *Report, v *View, s *Slot, bridge *Bridge, drift strin
 	}
 	if s != nil {
 		h := w.history[r.Slot]
-		f.Spilling, f.Confirming, settled = h.spilling(), h.confirming(3*w.Interval), h.settled(v.At)
+		f.Spilling = h.spilling()
+		f.Confirming = h.confirming(3 * w.Interval)
+		settled = h.settled(v.At)
 	} else if !w.seen && !w.once && time.Since(w.began) < w.Limits.Critical.Inactive {
 		r.Level = OK // a first start: the bridge is about to create the slot
 		r.Causes = Causes(f)
 		return
 	}
 	r.Level, r.Reasons = w.Limits.Judge(r, settled)
-	if w.once && r.Level == OK && !r.Active && r.Backlog != nil && r.Backlog.Rows > 0 { // one look cannot await a reader
+	// A brief look cannot wait to see whether a reader comes.
+	rowsLackReader := !r.Active && r.hasWaitingRows()
+	if w.once && r.Level == OK && rowsLackReader {
 		r.Level, r.Reasons = Warn, []string{"rows are waiting, and the slot is inactive"}
 	}
 	r.Causes = Causes(f)
