@@ -22,6 +22,9 @@ const (
 	keepalive  = 1 + 2*8 + 1
 )
 
+// copyData is the type of the messages that carry the replication stream.
+const copyData = 'd'
+
 // XLogHeader is the length of an XLogData message before its payload.
 const XLogHeader = 1 + 3*8
 
@@ -29,18 +32,25 @@ const XLogHeader = 1 + 3*8
 type Message struct {
 	Kind byte
 	Body []byte
-	Size int  // of the whole body; more than len(body) if cut
-	Cut  bool // body is a prefix; the rest is dropped
+	// Size is the length of the whole body, also if it was cut.
+	Size int
+	// Cut is set if Body is only a prefix. The rest is dropped.
+	Cut bool
 }
 
 // Reader splits a byte stream into protocol messages without copying them. Of a CopyData message
 // whose body is longer than limit, it returns a prefix and drops the rest as it arrives.
 type Reader struct {
+	// buf is the buffer in use. It is base, the initial one, unless a message needed more room.
 	buf, base []byte
-	r, w      int // buf[r:w] is unread
-	skip      int // bytes still to be dropped
-	limit     int // longest CopyData body that is buffered whole
-	large     bool
+	// The unread bytes are buf[r:w].
+	r, w int
+	// skip counts the bytes that are still to be dropped.
+	skip int
+	// limit is the length of the longest CopyData body that is buffered whole.
+	limit int
+	// large is set if base would have been too small at some time since the last Shrink.
+	large bool
 }
 
 // NewReader returns a Reader that buffers CopyData messages of up to limit bytes.
@@ -75,23 +85,26 @@ func (f *Reader) Next() (m Message, ok bool, err error) {
 func (f *Reader) header() (kind byte, size int, err error) {
 	kind = f.buf[f.r]
 	n := binary.BigEndian.Uint32(f.buf[f.r+1:])
-	if n < 4 || n > 1<<31-1 || (kind != 'd' && n > maxControl) {
+	// The length is a signed 32-bit number that includes its own four bytes.
+	impossible := n < 4 || n > 1<<31-1
+	if impossible || (kind != copyData && n > maxControl) {
 		return 0, 0, fmt.Errorf("%w: type %q of %d bytes", ErrMalformed, kind, n)
 	}
 	return kind, int(n) - 4, nil
 }
 
 // holds reports whether a message is short enough to be buffered whole.
-func (f *Reader) holds(kind byte, size int) bool { return kind != 'd' || size <= f.limit }
+func (f *Reader) holds(kind byte, size int) bool { return kind != copyData || size <= f.limit }
 
-// prefix returns the beginning of a message that is too long to buffer, and marks the rest to be dropped.
+// prefix returns the beginning of a message that is too long to buffer. The rest will be dropped.
 func (f *Reader) prefix(kind byte, size int) (Message, bool, error) {
 	keep := min(size, prefixLen)
 	if f.w-f.r < headerLen+keep {
 		return Message{}, false, nil
 	}
 	from := f.r + headerLen
-	f.r, f.skip = from+keep, size-keep
+	f.r = from + keep
+	f.skip = size - keep
 	return Message{Kind: kind, Body: f.buf[from:f.r:f.r], Size: size, Cut: true}, true, nil
 }
 
@@ -160,9 +173,13 @@ func (f *Reader) grow(want int) {
 func (f *Reader) Shrink() {
 	idle := !f.large
 	f.large = false
-	if have := f.w - f.r; idle && len(f.buf) > len(f.base) && have+minRead <= len(f.base) {
+	have := f.w - f.r
+	grown := len(f.buf) > len(f.base)
+	fitsBase := have+minRead <= len(f.base)
+	if idle && grown && fitsBase {
 		copy(f.base, f.buf[f.r:f.w])
-		f.buf, f.r, f.w = f.base, 0, have
+		f.buf = f.base
+		f.r, f.w = 0, have
 	}
 }
 
