@@ -12,9 +12,11 @@ import (
 // Blocker is an open transaction that has written, and that the creation of a slot waits for. Fields
 // that the role may not see are "" or 0.
 type Blocker struct {
-	PID         int // 0 for a prepared transaction
-	XID         string
-	Prepared    string // global identifier of a prepared transaction
+	// PID is 0 for a prepared transaction.
+	PID int
+	XID string
+	// Prepared is the global identifier of a prepared transaction.
+	Prepared    string
 	User        string
 	Application string
 	State       string

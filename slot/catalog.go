@@ -23,11 +23,14 @@ type Catalog struct {
 	LSN decoder.LSN
 	At  time.Time
 
-	name        string // of the publication
+	// name is the name of the publication.
+	name        string
 	publication catalogRow
 	tables      map[string]*catalogTable
-	open        bool
-	ended       []string // rows whose xmax is a committed transaction, with that xmax
+	// open is set if the xmax of one of the rows is a transaction in progress.
+	open bool
+	// ended lists the rows whose xmax is a committed transaction, each with that xmax.
+	ended []string
 }
 
 // catalogRow identifies one version of a catalog row. Its oid is 0 if the row does not exist.
@@ -40,10 +43,14 @@ type catalogRow struct {
 const remote = "remote"
 
 type catalogTable struct {
-	oid         uint32
-	persistence string                // relpersistence of the table and of partitions that are not permanent
-	children    string                // OIDs of its child tables; "0": none now, but some since the last ANALYZE; "": none
-	covers      map[uint32]catalogRow // catalog rows that put it in the publication: its own, a partitioned parent's, a schema's
+	oid uint32
+	// persistence holds the relpersistence of the table, and of those partitions that are not permanent.
+	persistence string
+	// children lists the OIDs of the table's child tables. It is "0" if there are none now, but were some since the last ANALYZE. It is
+	// "" if there were none.
+	children string
+	// covers holds the catalog rows that put the table in the publication: its own, a partitioned parent's, or a schema's.
+	covers map[uint32]catalogRow
 }
 
 // Open reports whether a transaction that alters one of the rows may be in progress, or was when the catalog was read.
@@ -65,16 +72,17 @@ func (c *Catalog) Equal(o *Catalog) bool {
 	}
 	for name, t := range c.tables {
 		other := o.tables[name]
-		if other == nil || t.oid != other.oid || t.persistence != other.persistence || t.children != other.children || len(t.covers) != len(other.covers) {
+		if other == nil || !t.equal(other) {
 			return false
-		}
-		for oid, cover := range t.covers {
-			if other.covers[oid] != cover {
-				return false
-			}
 		}
 	}
 	return true
+}
+
+// equal reports whether o is the same table, stores its rows in the same way, and is published by the same catalog rows.
+func (t *catalogTable) equal(o *catalogTable) bool {
+	sameStorage := t.persistence == o.persistence && t.children == o.children
+	return t.oid == o.oid && sameStorage && maps.Equal(t.covers, o.covers)
 }
 
 // Compare returns a *DriftError if rows may have been missing from the stream between c and now,
@@ -238,7 +246,8 @@ func (c *Catalog) take(rows pgx.Rows) error {
 		case "publication":
 			c.publication = catalogRow{oid, xmin}
 		case "table":
-			t.oid, t.persistence = oid, t.persistence+detail
+			t.oid = oid
+			t.persistence += detail
 		case "children":
 			t.children = detail
 		case "part":
@@ -249,7 +258,8 @@ func (c *Catalog) take(rows pgx.Rows) error {
 		switch status {
 		case "in progress":
 			c.open = true
-		case "committed": // a lock, because the row is still visible; or a change that committed after our snapshot
+		case "committed":
+			// The row is still visible. So the transaction only locked it, or committed after our snapshot.
 			c.ended = append(c.ended, fmt.Sprintf("%s %d %s", kind, oid, xmax))
 		}
 		return nil

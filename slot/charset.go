@@ -13,7 +13,8 @@ const keptText = 1 << 20
 
 // readUnconverted has the server send its own encoding, if it could fail to convert a value. The slot could never pass that row.
 func (s *Stream) readUnconverted(ctx context.Context) error {
-	if s.charset = charset.Of(s.pg); s.charset == nil {
+	s.charset = charset.Of(s.pg)
+	if s.charset == nil {
 		return nil
 	}
 	return pgsession.Set(ctx, s.pg, pgsession.Setting{Name: "client_encoding", Value: s.charset.Name})
@@ -25,7 +26,8 @@ func (s *Stream) decode(data []byte) error {
 	if err := s.dec.Decode(data, m); err != nil || s.charset == nil {
 		return err
 	}
-	if s.text = s.text[:0]; cap(s.text) > keptText {
+	s.text = s.text[:0]
+	if cap(s.text) > keptText {
 		s.text = nil
 	}
 	switch m.Kind {
@@ -35,14 +37,17 @@ func (s *Stream) decode(data []byte) error {
 			s.convert(&s.text, m.Old)
 		}
 	case decoder.KindRelation:
-		if r := m.Relation; r != s.tables[r.OID] { // the decoder returns a known description again
-			r.Namespace, r.Name = s.charset.String(r.Namespace), s.charset.String(r.Name)
+		// The decoder returns the same Relation for a repeated description. Its names must not be converted twice.
+		if r := m.Relation; r != s.tables[r.OID] {
+			r.Namespace = s.charset.String(r.Namespace)
+			r.Name = s.charset.String(r.Name)
 			for i := range r.Columns {
 				r.Columns[i].Name = s.charset.String(r.Columns[i].Name)
 			}
 		}
 	case decoder.KindType:
-		m.Type.Namespace, m.Type.Name = s.charset.Decode(&s.text, m.Type.Namespace), s.charset.Decode(&s.text, m.Type.Name)
+		m.Type.Namespace = s.charset.Decode(&s.text, m.Type.Namespace)
+		m.Type.Name = s.charset.Decode(&s.text, m.Type.Name)
 	case decoder.KindOrigin:
 		m.Origin.Name = s.charset.Decode(&s.text, m.Origin.Name)
 	case decoder.KindLogical:

@@ -53,7 +53,8 @@ func (s *Server) Problems(c Config) (all []error) {
 // decodes reports whether wal_level allows a logical slot. From PostgreSQL 19 on, the server raises
 // replica to logical while one exists.
 func (s *Server) decodes() bool {
-	return s.WALLevel == "logical" || s.WALLevel == "replica" && s.Version >= 190000
+	raisedOnDemand := s.WALLevel == "replica" && s.Version >= 190000
+	return s.WALLevel == "logical" || raisedOnDemand
 }
 
 func (s *State) check(c Config, database string) error {
@@ -120,7 +121,7 @@ func standbyNames(setting string) []string {
 		case r == '(':
 			name.Reset()
 			names = nil
-		case r == ',' || r == ')' || r == ' ' || r == '\t' || r == '\n' || r == '\r':
+		case strings.ContainsRune(",) \t\n\r", r):
 			flush()
 		default:
 			name.WriteRune(r)

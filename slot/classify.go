@@ -40,21 +40,21 @@ func classify(err error, c Config) error {
 
 func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 	switch {
-	case pe.Code == "55006":
+	case pe.Code == objectInUse:
 		return &ActiveError{Slot: c.Slot, PID: pidIn(pe.Message), Err: err}
-	case pe.Code == "42704" && pe.File == "slot.c":
+	case pe.Code == undefinedObject && pe.File == "slot.c":
 		return &MissingSlotError{Slot: c.Slot, Err: err}
-	case pe.Code == "42704" && names(pe.Message, c.Publication):
+	case pe.Code == undefinedObject && names(pe.Message, c.Publication):
 		return publicationGone(c.Publication, err)
-	case pe.Code == "42704" && names(pe.Message, c.Features):
+	case pe.Code == undefinedObject && names(pe.Message, c.Features):
 		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
-	case pe.Code == "42704" && names(pe.Message, c.Changes):
+	case pe.Code == undefinedObject && names(pe.Message, c.Changes):
 		return fmt.Errorf("%w: %w", ErrChangesAbsent, err)
 	case disagrees(pe) && c.Changes != "":
 		return fmt.Errorf("%w: %w", ErrChangesAbsent, err)
 	case disagrees(pe) && c.Features != "":
 		return fmt.Errorf("%w: %w", ErrFeaturesAbsent, err)
-	case pe.Code == "55000" && lostText(pe):
+	case pe.Code == notInPrerequisiteState && lostText(pe):
 		return &LostError{Slot: c.Slot, Reason: pe.Message, Err: err}
 	case Transient(err):
 		return err
@@ -67,7 +67,7 @@ func classifyServer(err error, pe *pgconn.PgError, c Config) error {
 
 // disagrees reports whether two of the slot's publications send different columns of a table. The slot can pass with one of them.
 func disagrees(pe *pgconn.PgError) bool {
-	return pe.Code == "0A000" && (pe.Routine == "check_and_init_gencol" || pe.Routine == "pgoutput_column_list_init")
+	return pe.Code == featureNotSupported && (pe.Routine == "check_and_init_gencol" || pe.Routine == "pgoutput_column_list_init")
 }
 
 // names reports whether a server message contains name as a whole word. The message may be
@@ -156,9 +156,9 @@ func Transient(err error) bool {
 // with which poolers answer; for operator intervention; and for insufficient resources, except limits set by configuration.
 func transientCode(code string) bool {
 	switch code {
-	case "08P01", "53400", "57014", "57P04":
+	case protocolViolation, configurationLimitExceeded, queryCanceled, databaseDropped:
 		return false
-	case "55006", "25006":
+	case objectInUse, readOnlyTransaction:
 		return true
 	}
 	return strings.HasPrefix(code, "08") || strings.HasPrefix(code, "57P") || strings.HasPrefix(code, "53")
@@ -166,8 +166,10 @@ func transientCode(code string) bool {
 
 // transientInPooler reports whether a pooler has no session to offer for now, or has begun to lead to a standby.
 func transientInPooler(pe *pgconn.PgError) bool {
-	return pgsession.PoolerIsOut(pe) ||
-		pe.Code == "0A000" && strings.Contains(pe.Message, "read-write mode during recovery")
+	if pgsession.PoolerIsOut(pe) {
+		return true
+	}
+	return pe.Code == featureNotSupported && strings.Contains(pe.Message, "read-write mode during recovery")
 }
 
 // tlsTrouble reports whether TLS negotiation failed for a reason that a retry does not remove. If TLS is optional, the error
@@ -188,8 +190,13 @@ func tlsTrouble(err error) bool {
 	if errors.As(err, &peer) && peer.Op == "remote error" { // an alert from the server
 		return true
 	}
-	return errors.As(err, &authority) || errors.As(err, &host) || errors.As(err, &invalid) || errors.As(err, &verify) ||
-		errors.As(err, &record) || errors.As(err, &alert) || strings.Contains(err.Error(), pgsession.DeclinedTLS)
+	switch {
+	case errors.As(err, &authority), errors.As(err, &host), errors.As(err, &invalid), errors.As(err, &verify):
+		return true // The server's certificate was not accepted.
+	case errors.As(err, &record), errors.As(err, &alert):
+		return true // The handshake failed.
+	}
+	return strings.Contains(err.Error(), pgsession.DeclinedTLS)
 }
 
 // tlsOptional reports whether pc allows a TCP connection without TLS, as sslmode=prefer and allow do. A Unix socket never has TLS,

@@ -21,10 +21,14 @@ const (
 // several times as much. So between two reads of a busy stream, the kernel reports the socket as
 // readable only when gatherBytes have arrived, or gatherFor has passed. Other streams are read at once.
 type gather struct {
-	raw    syscall.RawConn // nil if the connection does not expose its socket
-	last   time.Time       // time of the last read
+	// raw is nil if the connection does not expose its socket.
+	raw syscall.RawConn
+	// last is the time of the last read.
+	last time.Time
+	// streak counts the consecutive reads that each came within gatherFor of the one before.
 	streak int
-	on     bool
+	// on is set while the socket's threshold is gatherBytes.
+	on bool
 }
 
 func newGather(c net.Conn) gather {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -115,11 +116,8 @@ func (c Config) validate() error {
 
 // ValidName returns a *RefusedError unless name is valid for a replication slot: 1 to 63 of the characters a-z, 0-9 and _.
 func ValidName(name string) error {
-	bad := name == "" || len(name) > maxName
-	for _, r := range name {
-		bad = bad || (r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z'))
-	}
-	if !bad {
+	onlyAllowed := strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
+	if name != "" && len(name) <= maxName && onlyAllowed {
 		return nil
 	}
 	return &RefusedError{

@@ -43,9 +43,10 @@ func (c *Created) Release() {
 // CreateTimeoutError means that creating the slot took too long. Blockers are the transactions it waited for. The slot was
 // removed, unless a wrapping error reports that it may be left behind.
 type CreateTimeoutError struct {
-	Slot     string
-	After    time.Duration
-	Blockers []Blocker // oldest first
+	Slot  string
+	After time.Duration
+	// Blockers has the oldest transaction first.
+	Blockers []Blocker
 }
 
 func (e *CreateTimeoutError) Error() string {
@@ -136,7 +137,8 @@ func (k creation) run(ctx context.Context, command string) (*Created, error) {
 		slot, err := pglogrepl.ParseCreateReplicationSlot(k.pg.Exec(context.WithoutCancel(ctx), command))
 		done <- creationResult{slot, err}
 	}()
-	timer, ticker := time.NewTimer(k.cfg.createTimeout()), time.NewTicker(time.Second)
+	timer := time.NewTimer(k.cfg.createTimeout())
+	ticker := time.NewTicker(time.Second)
 	defer timer.Stop()
 	defer ticker.Stop()
 	for {
@@ -184,7 +186,9 @@ func (k creation) giveUp(ctx context.Context, done <-chan creationResult, why er
 	defer cancel()
 	err := k.terminate(ctx)
 	if err == nil {
-		if refused := (*pgconn.PgError)(nil); errors.As((<-done).err, &refused) && refused.Code == "42710" {
+		result := <-done
+		var refused *pgconn.PgError
+		if errors.As(result.err, &refused) && refused.Code == duplicateObject {
 			return why // the slot existed before: it is not ours to drop
 		}
 		err = DropSlot(ctx, k.sql, k.cfg.Slot)

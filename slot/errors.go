@@ -26,10 +26,14 @@ var ErrFeaturesAbsent = errors.New("the feature publication does not exist at th
 
 // RefusedError means that PostgreSQL, or a check of this package, does not allow the configuration.
 type RefusedError struct {
-	Check string // what was checked: "wal_level"
-	Seen  string // what was found
-	Fix   string // the command or setting that fixes it
-	Err   error  // the server's error, if there is one
+	// Check names what was checked, such as "wal_level".
+	Check string
+	// Seen says what was found.
+	Seen string
+	// Fix is the command or setting that fixes it.
+	Fix string
+	// Err is the server's error, if there is one.
+	Err error
 }
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("check %s: %s", e.Check, e.Seen) }
@@ -60,10 +64,12 @@ func (e *MissingSlotError) Hint() string {
 
 // LostError means that the server no longer has WAL that the slot needs. The gap begins at Confirmed.
 type LostError struct {
-	Slot      string
-	Confirmed decoder.LSN // 0 if unknown
-	Reason    string      // wal_status or invalidation_reason
-	Err       error
+	Slot string
+	// Confirmed is 0 if it is unknown.
+	Confirmed decoder.LSN
+	// Reason is the slot's wal_status or invalidation_reason.
+	Reason string
+	Err    error
 }
 
 func (e *LostError) Error() string {
@@ -80,10 +86,13 @@ func (e *LostError) Hint() string {
 
 // DriftError means that the publication or a table no longer yields every row that is configured.
 type DriftError struct {
-	Object string // "publication tidegate"
+	// Object names what has changed, such as "publication tidegate".
+	Object string
 	Seen   string
-	Fix    string   // SQL
-	Tables []string // whose rows may be missing; nil if unknown
+	// Fix says how to repair it, usually in SQL.
+	Fix string
+	// Tables lists the tables whose rows may be missing. It is nil if they are unknown.
+	Tables []string
 	Err    error
 	// Overwrites is set if Fix replaces settings of the publication on which another reader may rely.
 	Overwrites bool
@@ -105,8 +114,9 @@ func (e *DriftError) Hint() string {
 // ActiveError means that another session holds the slot. It is transient: WaitFree waits for the slot.
 type ActiveError struct {
 	Slot string
-	PID  int // 0 if the server did not name it
-	Err  error
+	// PID is 0 if the server did not name the session.
+	PID int
+	Err error
 }
 
 func (e *ActiveError) Error() string {

@@ -65,7 +65,8 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	e := &RefusedError{Check: "table " + table, Fix: "set geometry: lookup for its outbox, and drop the table from publication " + c.Features}
 	switch {
 	case virtual != "":
-		e.Seen, e.Fix = "its virtual column "+virtual+fmt.Sprintf(fails, c.Features), "make the column STORED, or "+e.Fix
+		e.Seen = "its virtual column " + virtual + fmt.Sprintf(fails, c.Features)
+		e.Fix = "make the column STORED, or " + e.Fix
 	case unsent == "":
 		e.Seen = "publications " + c.Publication + " and " + c.Features + " send different columns of it, which stops the slot"
 		e.Fix = "give both the same publish_generated_columns and no column list, or " + e.Fix
@@ -73,7 +74,8 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
 		e.Fix = "set " + sendStored + " for both publications " + c.Publication + " and " + c.Features + ", or " + e.Fix
 	default:
-		e.Seen, e.Fix = "its generated column "+unsent+fmt.Sprintf(fails, c.Features), "ALTER PUBLICATION "+pgquote.Ident(c.Features)+" SET ("+sendStored+")"
+		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
+		e.Fix = "ALTER PUBLICATION " + pgquote.Ident(c.Features) + " SET (" + sendStored + ")"
 	}
 	return stored, e
 }

@@ -32,12 +32,14 @@ func (s *Stream) Finish(ctx context.Context) error {
 	return nil
 }
 
+// sendTerminate sends the last status and CopyDone, and then Terminate once the server is ready for a query. The server reads in
+// order, so its answer proves that it has the status.
 func (s *Stream) sendTerminate() error {
 	if err := s.status(time.Now(), false); err != nil {
 		return err
 	}
-	s.publish()
-	if _, err := s.conn.Write([]byte{'c', 0, 0, 0, 4}); err != nil {
+	s.shareProgress()
+	if _, err := s.conn.Write([]byte{msgCopyDone, 0, 0, 0, 4}); err != nil {
 		return err
 	}
 	for {
@@ -53,10 +55,10 @@ func (s *Stream) sendTerminate() error {
 			continue
 		}
 		switch m.Kind {
-		case 'E':
+		case msgError:
 			return s.control(m)
-		case 'Z':
-			_, err := s.conn.Write([]byte{'X', 0, 0, 0, 4})
+		case msgReadyForQuery:
+			_, err := s.conn.Write([]byte{msgTerminate, 0, 0, 0, 4})
 			return err
 		}
 	}

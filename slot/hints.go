@@ -69,10 +69,17 @@ func hintServer(err error, pe *pgconn.PgError) string {
 
 // hintToken returns what to add if a login for replication is refused. By default, RDS takes an IAM token there for a wrong password.
 func hintToken(connect *pgconn.ConnectError, pe *pgconn.PgError) string {
-	if connect == nil || connect.Config == nil || connect.Config.RuntimeParams["replication"] == "" || !strings.HasPrefix(pe.Code, "28") {
+	if connect == nil || connect.Config == nil {
 		return ""
 	}
-	if pe.Code != "28P01" && !strings.Contains(pe.Message, "PAM") && !strings.Contains(connect.Config.Password, "X-Amz-Signature=") {
+	forReplication := connect.Config.RuntimeParams["replication"] != ""
+	loginRefused := strings.HasPrefix(pe.Code, "28")
+	if !forReplication || !loginRefused {
+		return ""
+	}
+	passwordRefused := pe.Code == invalidPassword || strings.Contains(pe.Message, "PAM")
+	sentToken := strings.Contains(connect.Config.Password, "X-Amz-Signature=")
+	if !passwordRefused && !sentToken {
 		return ""
 	}
 	return "; on RDS and Aurora, an IAM token needs the parameter rds.iam_auth_for_replication = 1"

@@ -15,26 +15,32 @@ import (
 
 // Server is what Inspect has read about a server and the slot on it.
 type Server struct {
-	SystemID         string // "" when the role may not read it
-	Timeline         uint32 // 0 when the role may not read it
-	Database         string
-	DatabaseOID      uint32
-	Version          int // server_version_num: 150018
+	// SystemID is "" if the role may not read it.
+	SystemID string
+	// Timeline is 0 if the role may not read it.
+	Timeline    uint32
+	Database    string
+	DatabaseOID uint32
+	// Version is server_version_num, such as 150018.
+	Version          int
 	WALLevel         string
 	SynchronousNames string
 	Standby          bool
 	WALEnd           decoder.LSN
-	Slot             *State // nil if it does not exist
+	// Slot is nil if the slot does not exist.
+	Slot *State
 }
 
 // State is the slot's row in pg_replication_slots. LSNs that are NULL there are 0.
 type State struct {
 	Type, Plugin, Database string
 	Temporary, TwoPhase    bool
-	ActivePID              int // 0 if no session holds it
-	Confirmed, Restart     decoder.LSN
-	WALStatus              string
-	Invalidation           string // the reason, from PostgreSQL 16; "" while the slot is usable
+	// ActivePID is 0 if no session holds the slot.
+	ActivePID          int
+	Confirmed, Restart decoder.LSN
+	WALStatus          string
+	// Invalidation says why the slot is unusable, from PostgreSQL 16 on. It is "" while the slot is usable.
+	Invalidation string
 }
 
 // Lost reports whether the server has removed WAL or catalog rows that the slot needs. This is permanent.
@@ -164,8 +170,9 @@ func (r *slotRow) state() (*State, error) {
 
 // held describes a slot that our own walsender holds.
 type held struct {
-	walsender      Walsender
-	confirmed, end decoder.LSN // confirmed_flush_lsn of the slot, and the end of the server's WAL
+	walsender Walsender
+	// confirmed is the slot's confirmed_flush_lsn, and end is the end of the server's WAL.
+	confirmed, end decoder.LSN
 }
 
 // readHeld reads the confirmed_flush_lsn of a slot that our own walsender holds, and then the server's WAL end. If pid does
@@ -188,7 +195,8 @@ func readHeld(ctx context.Context, c Config, pid int) (h held, err error) {
 			Fix:   "point postgres.url and postgres.replication_url to the same server and database",
 		}
 	}
-	h.confirmed, h.walsender.PID = state.Confirmed, pid
+	h.confirmed = state.Confirmed
+	h.walsender.PID = pid
 	var text string
 	const query = `SELECT pg_current_wal_flush_lsn()::text, coalesce((SELECT ` + backendStart + ` FROM pg_stat_activity a WHERE a.pid = $1), 0)`
 	if err := conn.QueryRow(ctx, query, int32(pid)).Scan(&text, &h.walsender.Since); err != nil {

@@ -9,8 +9,9 @@ import (
 
 // Walsender identifies a server process, even if its PID is used again: the start time then differs. The zero value means none.
 type Walsender struct {
-	PID   int
-	Since int64 // backend_start in microseconds; 0 if not visible
+	PID int
+	// Since is backend_start in microseconds, or 0 if the role may not see it.
+	Since int64
 }
 
 // backendStart is the SQL for Walsender.Since, given a row a of pg_stat_activity.

@@ -92,9 +92,9 @@ func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (c
 		return true, nil
 	case !errors.As(err, &pe):
 		return false, err
-	case pe.Code == "42710" || pe.Code == "23505": // another instance has just created it
+	case pe.Code == duplicateObject || pe.Code == uniqueViolation: // another instance has just created it
 		return false, nil
-	case pe.Code == "42501":
+	case pe.Code == insufficientPrivilege:
 		return false, &RefusedError{
 			Check: "publication " + name, Seen: pe.Message,
 			Fix: "the owner of the tables must run: " + sql, Err: err,
@@ -242,7 +242,9 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", pgquote.Ident(name)))
 	}
 	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; ")}
-	if e.Overwrites = held || len(fixes) > 1; e.Overwrites { // adding the table is not enough
+	addingSuffices := !held && len(fixes) == 1
+	if !addingSuffices {
+		e.Overwrites = true
 		e.Seen += " under that name"
 	}
 	return e

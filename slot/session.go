@@ -37,31 +37,41 @@ type Stream struct {
 	log     *slog.Logger
 	system  System
 	version int
-	timeout time.Duration // wal_sender_timeout; 0 if it is off
+	// timeout is the server's wal_sender_timeout, or 0 if that is off.
+	timeout time.Duration
 	pid     uint32
 
 	walsender Walsender
 
-	pg     *pgconn.PgConn // until Start
-	conn   net.Conn       // from Start
+	// pg is the connection until Start, and nil afterwards.
+	pg *pgconn.PgConn
+	// conn is the socket that Start has taken over from pg.
+	conn   net.Conn
 	closed sync.Once
 
-	frames  *wire.Reader
-	sieve   *sieve // of the oversized change that is arriving, or nil
-	dec     *decoder.Decoder
-	msg     decoder.Message
-	charset *charset.Charset // nil: the server converts text
-	text    []byte           // the converted values of msg
-	tables  map[uint32]*decoder.Relation
-	pos     *Position
-	begin   decoder.Begin
-	open    bool // a transaction is open in the stream
-	fresh   bool // messages were handed over since the last Flush
-	out     []byte
+	frames *wire.Reader
+	// sieve reads the oversized change that is arriving. It is nil at other times.
+	sieve *sieve
+	dec   *decoder.Decoder
+	msg   decoder.Message
+	// charset converts text to UTF-8. It is nil if the server does that.
+	charset *charset.Charset
+	// text holds the converted values of msg.
+	text   []byte
+	tables map[uint32]*decoder.Relation
+	pos    *Position
+	begin  decoder.Begin
+	// inTransaction is set from a Begin until its Commit.
+	inTransaction bool
+	// needsFlush is set if the handler has received something since its last Flush.
+	needsFlush bool
+	// out is the reused buffer for status updates.
+	out []byte
 
 	clock  timers
 	gather gather
 	signals
+	// These are the values that Progress reads from other goroutines.
 	received, flushed, walEnd, statuses atomic.Uint64
 }
 
@@ -192,7 +202,7 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 	if err != nil {
 		return 0, &LostError{Slot: s.cfg.Slot, Confirmed: held.confirmed, Reason: "it is ahead of the server's WAL", Err: err}
 	}
-	s.publish()
+	s.shareProgress()
 	return held.confirmed, nil
 }
 
@@ -205,7 +215,8 @@ func (s *Stream) hijack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.conn, s.pg = hijacked.Conn, nil
+	s.conn = hijacked.Conn
+	s.pg = nil
 	s.gather = newGather(s.conn)
 	if n := hijacked.Frontend.ReadBufferLen(); n != 0 {
 		return fmt.Errorf("take over connection: %d bytes were read ahead", n)
@@ -241,9 +252,9 @@ func (s *Stream) startReplication() error {
 			continue
 		}
 		switch m.Kind {
-		case 'W':
+		case msgCopyBothResponse:
 			return nil
-		case 'd', 'C', 'Z':
+		case msgCopyData, msgCommandComplete, msgReadyForQuery:
 			return fmt.Errorf("%w: type %q before the stream", wire.ErrMalformed, m.Kind)
 		}
 		if err := s.control(m); err != nil {
@@ -263,7 +274,7 @@ func (s *Stream) pendingError() error {
 		if err != nil {
 			return nil //nolint:nilerr // it has sent nothing
 		}
-		if ok && m.Kind == 'E' {
+		if ok && m.Kind == msgError {
 			return s.control(m)
 		}
 	}

@@ -12,7 +12,8 @@ import (
 // sessionSettings are the settings that this program relies on. The role, the database or the server may have other values
 // for them. search_path is not set, because PostgreSQL uses it to find the operators of the application's own types.
 var sessionSettings = []struct {
-	since       int // the first major version that has the setting; 0 means all supported versions
+	// since is the first major version that has the setting, or 0 if all supported versions do.
+	since       int
 	name, value string
 }{
 	// Values must have the same text on every connection, whether they come from the WAL or from a table.

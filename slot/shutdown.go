@@ -81,5 +81,11 @@ const (
 // accepted the connection, so it has been up since the last shutdown, even if the connection was not ready for use yet.
 func beginsToStop(err error, reported bool) bool {
 	var pe *pgconn.PgError
-	return errors.As(err, &pe) && (pe.Code == adminShutdown || pe.Code == cannotConnectNow && !reported)
+	if !errors.As(err, &pe) {
+		return false
+	}
+	if pe.Code == cannotConnectNow {
+		return !reported
+	}
+	return pe.Code == adminShutdown
 }

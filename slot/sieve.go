@@ -24,19 +24,28 @@ const rowHeader = 1 + 4
 
 // sieve rewrites a change while its bytes arrive, without the values that are unwanted or too large.
 type sieve struct {
-	to          partHandler
-	row         *TooLargeError
+	to  partHandler
+	row *TooLargeError
+	// wanted and key are the results of partHandler.Wanted.
 	wanted, key []int
 
-	out        []byte
+	// out is the rewritten message so far.
+	out []byte
+	// incomplete is set once a wanted value was left out.
 	incomplete bool
-	missing    int // bytes of the message that have not arrived
+	// missing counts the bytes of the message that have not arrived.
+	missing int
 
-	head            []byte // the beginning of a tuple's or a value's header
-	column, columns int    // of the current tuple
-	room            int    // bytes that it may still take
-	value           int    // bytes left of the current value
-	keep            bool   // the current value is read
+	// head holds as much of a tuple's or a value's header as has arrived.
+	head []byte
+	// column is the index of the next value, and columns the number of values, in the current tuple.
+	column, columns int
+	// room is how many more bytes the values of the current tuple may take.
+	room int
+	// value counts the bytes of the current value that are still to come.
+	value int
+	// keep is set if the current value is copied to out.
+	keep bool
 }
 
 // startSieve begins to read the change of which data is the beginning. It returns false if h wants no part of it.
@@ -57,10 +66,12 @@ func (s *Stream) startSieve(h Handler, e *TooLargeError, data []byte) bool {
 // sift passes the buffered bytes through the sieve, and hands the change over at its end.
 func (s *Stream) sift() (done bool, err error) {
 	v := s.sieve
-	if v.write(s.frames.Rest()); v.missing > 0 {
+	v.write(s.frames.Rest())
+	if v.missing > 0 {
 		return false, nil
 	}
-	s.sieve, s.fresh = nil, true
+	s.sieve = nil
+	s.needsFlush = true
 	if v.value > 0 || len(v.head) > 0 {
 		return false, fmt.Errorf("%w: the row at %s ends within a value", wire.ErrMalformed, v.row.LSN)
 	}
@@ -70,6 +81,7 @@ func (s *Stream) sift() (done bool, err error) {
 	return true, v.to.HandlePart(&s.msg, v.row, !v.incomplete)
 }
 
+// write takes the next bytes of the message. They may end anywhere, so headers are collected byte by byte.
 func (v *sieve) write(data []byte) {
 	v.missing -= len(data)
 	for len(data) > 0 {
@@ -77,8 +89,11 @@ func (v *sieve) write(data []byte) {
 		if v.keep {
 			v.out = append(v.out, data[:n]...)
 		}
-		if v.value, data = v.value-n, data[n:]; len(data) > 0 {
-			v.head, data = append(v.head, data[0]), data[1:]
+		v.value -= n
+		data = data[n:]
+		if len(data) > 0 {
+			v.head = append(v.head, data[0])
+			data = data[1:]
 			v.readHeader()
 		}
 	}
@@ -86,27 +101,41 @@ func (v *sieve) write(data []byte) {
 
 // readHeader begins a tuple or a value, once its header is whole.
 func (v *sieve) readHeader() {
-	inTuple, kind := v.column < v.columns, decoder.ValueKind(v.head[0])
+	const (
+		tupleHeader = 1 + 2 // its kind and the number of its columns
+		valueHeader = 1 + 4 // its kind and its length
+	)
+	inTuple := v.column < v.columns
+	kind := decoder.ValueKind(v.head[0])
 	switch {
-	case !inTuple && len(v.head) == 1+2:
-		v.column, v.columns, v.room = 0, int(binary.BigEndian.Uint16(v.head[1:])), v.row.Max
+	case !inTuple && len(v.head) == tupleHeader:
+		v.column = 0
+		v.columns = int(binary.BigEndian.Uint16(v.head[1:]))
+		v.room = v.row.Max
 	case inTuple && (kind == decoder.ValueNull || kind == decoder.ValueUnchanged):
 		v.column++
-	case len(v.head) == 1+4:
+	case len(v.head) == valueHeader:
 		v.beginValue(int(binary.BigEndian.Uint32(v.head[1:])))
 		v.column++
 	default:
 		return
 	}
-	v.out, v.head = append(v.out, v.head...), v.head[:0]
+	v.out = append(v.out, v.head...)
+	v.head = v.head[:0]
 }
 
+// beginValue decides whether a value is kept. If it is not, its header becomes that of an unchanged value, which has no bytes.
 func (v *sieve) beginValue(size int) {
 	wanted := slices.Contains(v.wanted, v.column)
-	v.value, v.keep = size, wanted && size <= v.room || slices.Contains(v.key, v.column)
+	wantedAndFits := wanted && size <= v.room
+	v.value = size
+	v.keep = wantedAndFits || slices.Contains(v.key, v.column)
 	if v.keep {
 		v.room -= size
 		return
 	}
-	v.head, v.incomplete = append(v.head[:0], byte(decoder.ValueUnchanged)), v.incomplete || wanted
+	v.head = append(v.head[:0], byte(decoder.ValueUnchanged))
+	if wanted {
+		v.incomplete = true
+	}
 }

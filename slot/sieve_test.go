@@ -50,3 +50,27 @@ func TestOversizedChangesKeepTheirWantedColumnsHoweverTheyArrive(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichValuesTheSieveKeeps(t *testing.T) {
+	const room = 10
+	first := []int{0}
+	for _, c := range []struct {
+		name             string
+		wanted, key      []int
+		size             int
+		keep, incomplete bool
+	}{
+		{name: "a wanted value that fits is kept", wanted: first, size: room, keep: true},
+		{name: "a wanted value that does not fit leaves the row incomplete", wanted: first, size: room + 1, incomplete: true},
+		{name: "an unwanted value is not missed", size: 1},
+		{name: "a value of the key is kept at any size", key: first, size: room + 1, keep: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			v := sieve{wanted: c.wanted, key: c.key, room: room}
+			v.beginValue(c.size)
+			if v.keep != c.keep || v.incomplete != c.incomplete {
+				t.Errorf("keep %t, incomplete %t; want %t, %t", v.keep, v.incomplete, c.keep, c.incomplete)
+			}
+		})
+	}
+}

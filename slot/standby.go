@@ -20,8 +20,10 @@ const (
 type Holder struct {
 	PID         int
 	Application string
-	Address     string    // "" for a local socket, or if not visible
-	Since       time.Time // start of the session; zero if not visible
+	// Address is "" for a local socket, or if the role may not see it.
+	Address string
+	// Since is the start of the session, or zero if the role may not see it.
+	Since time.Time
 }
 
 // WaitFree returns when no session holds the slot. It checks about once a second, and reconnects if the

@@ -16,9 +16,9 @@ const postgresEpoch = 946684800 * 1_000_000
 // appendStatus appends a CopyData message with a standby status update, as described in "Streaming
 // Replication Protocol" in PostgreSQL's manual. With reply, the server is asked to answer at once.
 func appendStatus(dst []byte, write, flush, apply decoder.LSN, clock time.Time, reply bool) []byte {
-	dst = append(dst, 'd')
+	dst = append(dst, msgCopyData)
 	dst = binary.BigEndian.AppendUint32(dst, 4+statusLen)
-	dst = append(dst, 'r')
+	dst = append(dst, copyStatus)
 	for _, lsn := range [...]decoder.LSN{write, flush, apply} {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(lsn))
 	}

@@ -60,17 +60,19 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 		if err == nil {
 			err = s.tick(ctx, time.Now())
 		}
-		s.publish()
+		s.shareProgress()
 		if err != nil {
 			return err
 		}
-		if s.fresh {
-			s.fresh = false
+		if s.needsFlush {
+			s.needsFlush = false
 			h.Flush()
 		}
 		if full {
 			s.pause(ctx)
-		} else if err := s.read(); err != nil {
+			continue
+		}
+		if err := s.read(); err != nil {
 			return err
 		}
 	}
@@ -92,11 +94,12 @@ func (s *Stream) drain(h Handler) (full bool, err error) {
 		if err != nil || !ok {
 			return false, err
 		}
-		if m.Kind != 'd' {
+		switch {
+		case m.Kind != msgCopyData:
 			err = s.control(m)
-		} else if m.Cut {
+		case m.Cut:
 			err = s.oversize(h, m)
-		} else {
+		default:
 			err = s.copyData(h, m.Body)
 		}
 		if err != nil {
@@ -111,14 +114,15 @@ func (s *Stream) copyData(h Handler, body []byte) error {
 		return fmt.Errorf("%w: empty CopyData", wire.ErrMalformed)
 	}
 	switch body[0] {
-	case 'w':
+	case copyXLogData:
 		return s.change(h, body)
-	case 'k':
+	case copyKeepalive:
 		return s.keepalive(h, body)
 	}
 	return fmt.Errorf("%w: CopyData of type %q", wire.ErrMalformed, body[0])
 }
 
+// change decodes the pgoutput message in an XLogData, notes where the stream is, and passes the message to h.
 func (s *Stream) change(h Handler, body []byte) error {
 	walStart, data, err := wire.XLogData(body)
 	if err != nil {
@@ -133,14 +137,15 @@ func (s *Stream) change(h Handler, body []byte) error {
 	s.pos.Received(walStart)
 	switch s.msg.Kind {
 	case decoder.KindBegin:
-		s.open, s.begin = true, s.msg.Begin
+		s.inTransaction = true
+		s.begin = s.msg.Begin
 	case decoder.KindCommit:
-		s.open = false
+		s.inTransaction = false
 		s.pos.Received(s.msg.Commit.EndLSN)
 	case decoder.KindRelation:
 		s.tables[s.msg.Relation.OID] = s.msg.Relation
 	}
-	s.fresh = true
+	s.needsFlush = true
 	return h.Handle(&s.msg, walStart)
 }
 
@@ -148,15 +153,17 @@ func (s *Stream) change(h Handler, body []byte) error {
 // large transaction that was rolled back. It has sent no row of that transaction, so there is nothing to undo.
 func isStreamAbort(data []byte) bool { return len(data) == 9 && data[0] == 'A' }
 
+// keepalive notes how far the server has read its WAL. h learns of that only between transactions, because inside one there are
+// rows that it has not received yet.
 func (s *Stream) keepalive(h Handler, body []byte) error {
 	walEnd, reply, err := wire.Keepalive(body)
 	if err != nil {
 		return err
 	}
 	s.pos.WALEnd(walEnd)
-	if !s.open {
+	if !s.inTransaction {
 		s.pos.Received(walEnd)
-		s.fresh = true
+		s.needsFlush = true
 		h.Idle(walEnd)
 	}
 	if reply {
@@ -187,7 +194,8 @@ func (s *Stream) oversize(h Handler, m wire.Message) error {
 	}
 }
 
-// oversizeRow handles the first bytes of an insert, update or delete of the given size.
+// oversizeRow handles the first bytes of an insert, update or delete of the given size. It offers the row to a partHandler first.
+// Otherwise a delete is skipped, and an OversizeHandler gets the rest. Without one, an update is skipped and an insert ends Run.
 func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size int) error {
 	kind := decoder.Kind(data[0])
 	oid, row := insertPrefix(data)
@@ -199,7 +207,9 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 		Relation: s.tables[oid], LSN: walStart, Commit: s.begin.FinalLSN, XID: s.begin.XID,
 		Size: size, Max: s.cfg.maxRow(), Prefix: row,
 	}
-	if tooLarge.Update = kind == decoder.KindUpdate; tooLarge.Update && !isNewRow(data) {
+	tooLarge.Update = kind == decoder.KindUpdate
+	if tooLarge.Update && !isNewRow(data) {
+		// The leading columns are those of the old row, and must not be taken for the new one.
 		tooLarge.Prefix = nil
 	}
 	if s.startSieve(h, tooLarge, data) {
@@ -210,7 +220,7 @@ func (s *Stream) oversizeRow(h Handler, walStart decoder.LSN, data []byte, size 
 		return nil
 	}
 	if oh, ok := h.(OversizeHandler); ok {
-		s.fresh = true
+		s.needsFlush = true
 		return oh.Oversize(tooLarge)
 	}
 	if tooLarge.Update {
@@ -226,7 +236,7 @@ func isNewRow(data []byte) bool { return len(data) > 5 && data[5] == 'N' }
 // stream in order, because the client has not requested that.
 func (s *Stream) control(m wire.Message) error {
 	switch m.Kind {
-	case 'E':
+	case msgError:
 		var e pgproto3.ErrorResponse
 		if err := e.Decode(m.Body); err != nil {
 			return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
@@ -236,7 +246,7 @@ func (s *Stream) control(m wire.Message) error {
 			s.charset.DecodeError(refusal)
 		}
 		return fmt.Errorf("read replication stream: %w", classify(refusal, s.cfg))
-	case 'N':
+	case msgNotice:
 		var n pgproto3.NoticeResponse
 		if err := n.Decode(m.Body); err != nil {
 			return fmt.Errorf("%w: %w", wire.ErrMalformed, err)
@@ -245,9 +255,9 @@ func (s *Stream) control(m wire.Message) error {
 			n.Message = s.charset.String(n.Message)
 		}
 		return s.notice(&n)
-	case 'S', 'A':
+	case msgParameterStatus, msgNotification:
 		return nil
-	case 'c', 'C', 'Z':
+	case msgCopyDone, msgCommandComplete, msgReadyForQuery:
 		return fmt.Errorf("read replication stream: ended by the server: %w", io.ErrUnexpectedEOF)
 	}
 	return fmt.Errorf("%w: type %q", wire.ErrMalformed, m.Kind)
@@ -256,10 +266,10 @@ func (s *Stream) control(m wire.Message) error {
 // notice returns an error if PostgreSQL 18 reports a missing publication. A notice is the only sign: the stream
 // continues without its rows. The text may be translated, so notice only looks for the publication's name.
 func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
-	if n.Code == "55000" && names(n.Message, s.cfg.Publication) {
+	if n.Code == notInPrerequisiteState && names(n.Message, s.cfg.Publication) {
 		return publicationGone(s.cfg.Publication, pgconn.ErrorResponseToPgError((*pgproto3.ErrorResponse)(n)))
 	}
-	if n.Code == "55000" && names(n.Message, s.cfg.Changes) {
+	if n.Code == notInPrerequisiteState && names(n.Message, s.cfg.Changes) {
 		return ErrChangesAbsent
 	}
 	s.log.Warn("the server sent a notice", slog.String("code", n.Code), slog.String("message", n.Message))
@@ -308,6 +318,7 @@ func (s *Stream) pause(ctx context.Context) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+	// Nothing was read during the pause, so it does not count as silence of the server.
 	s.clock.heard(time.Now())
 }
 

@@ -15,7 +15,8 @@ import (
 // History records which timeline each part of a server's WAL belongs to. The zero History has none.
 type History struct {
 	current uint32
-	ended   []ended // oldest first
+	// ended lists the earlier timelines, oldest first.
+	ended []ended
 }
 
 // ended is a timeline that was replaced by a later one.

@@ -12,9 +12,10 @@ import (
 
 const (
 	statusInterval = 10 * time.Second
-	progressPause  = 100 * time.Millisecond // between statuses that report progress, or test whether the session was ended
-	writeTimeout   = 10 * time.Second
-	silenceLimit   = 15 * time.Second
+	// progressPause is the time between statuses that report progress, or that test whether the session was ended.
+	progressPause = 100 * time.Millisecond
+	writeTimeout  = 10 * time.Second
+	silenceLimit  = 15 * time.Second
 )
 
 // past is a deadline that interrupts a read or write at once.
@@ -22,14 +23,19 @@ var past = time.Unix(1, 0)
 
 // timers determines when Run must act although nothing arrives.
 type timers struct {
-	interval time.Duration // between statuses
-	limit    time.Duration // longest silence of the server
-	sent     time.Time     // time of the last status
+	// interval is the time between regular statuses.
+	interval time.Duration
+	// limit is the longest silence of the server. A reply is requested after half of it.
+	limit time.Duration
+	// sent is the time of the last status.
+	sent time.Time
 	// paused is set while nothing is read because the handler is full. The server may have ended the
 	// session, and given the slot to another. Only writes reveal that: the second write after it fails.
 	paused bool
-	last   time.Time // when the server was last heard, or was not being read
-	asked  time.Time // when a reply was requested; zero if none is outstanding
+	// last is when the server was last heard, or when a pause in reading ended.
+	last time.Time
+	// asked is when a reply was requested. It is zero if none is outstanding.
+	asked time.Time
 	// samples counts how often the walsender was busy since that reply is overdue, last at sampled.
 	samples int
 	sampled time.Time
@@ -43,7 +49,12 @@ func (t *timers) start(now time.Time, walSenderTimeout time.Duration) {
 	t.heard(now)
 }
 
-func (t *timers) heard(now time.Time) { t.last, t.asked, t.samples = now, time.Time{}, 0 }
+// heard ends the server's silence.
+func (t *timers) heard(now time.Time) {
+	t.last = now
+	t.asked = time.Time{}
+	t.samples = 0
+}
 
 // watch returns when the server's silence must be checked next.
 func (t *timers) watch() time.Time {
@@ -58,23 +69,29 @@ func (t *timers) watch() time.Time {
 
 // signals carries requests from other goroutines to Run, which owns the socket.
 type signals struct {
-	asked  atomic.Uint64 // the LSN to confirm
-	dirty  atomic.Bool   // asked has advanced since the last status
-	ping   atomic.Bool   // a keepalive is to be requested
-	kicked atomic.Bool   // the current or next read must be interrupted
-	wake   chan struct{} // ends a pause
-	armed  time.Time     // the read deadline in force; zero if unknown. Owned by Run.
+	// durable is the highest LSN that was passed to Confirm.
+	durable atomic.Uint64
+	// dirty is set if durable has advanced since the last status.
+	dirty atomic.Bool
+	// ping is set if a keepalive is to be requested.
+	ping atomic.Bool
+	// kicked is set if the current or the next read must be interrupted.
+	kicked atomic.Bool
+	// wake ends a pause.
+	wake chan struct{}
+	// armed is the read deadline in force, or zero if that is unknown. Only Run uses it.
+	armed time.Time
 }
 
 // Confirm declares everything before lsn durable. Run reports it to the server within a fraction of a second. An LSN
 // below an earlier one is ignored; one beyond the server's WAL ends Run with an error. Any goroutine may call it.
 func (s *Stream) Confirm(lsn decoder.LSN) {
 	for {
-		old := s.signals.asked.Load()
+		old := s.durable.Load()
 		if uint64(lsn) <= old {
 			return
 		}
-		if s.signals.asked.CompareAndSwap(old, uint64(lsn)) {
+		if s.durable.CompareAndSwap(old, uint64(lsn)) {
 			break
 		}
 	}
@@ -136,10 +153,14 @@ func (g *signals) arm(conn net.Conn, due time.Time) bool {
 
 func (g *signals) disarm() { g.armed = time.Time{} }
 
+// wantsEarlyStatus reports whether the next status is due after progressPause. Either there is progress to report, or nothing is
+// being read, so that only a write can show that the session has ended.
+func (s *Stream) wantsEarlyStatus() bool { return s.dirty.Load() || s.clock.paused }
+
 // due returns when tick must run next.
 func (s *Stream) due() time.Time {
 	t := s.clock.sent.Add(s.clock.interval)
-	if s.dirty.Load() || s.clock.paused {
+	if s.wantsEarlyStatus() {
 		t = s.clock.sent.Add(progressPause)
 	}
 	if w := s.clock.watch(); w.Before(t) {
@@ -161,7 +182,7 @@ func (s *Stream) tick(ctx context.Context, now time.Time) error {
 		s.frames.Shrink()
 		return s.status(now, false)
 	}
-	if (s.dirty.Load() || s.clock.paused) && since >= progressPause {
+	if s.wantsEarlyStatus() && since >= progressPause {
 		return s.status(now, false)
 	}
 	return nil
@@ -180,7 +201,8 @@ func (s *Stream) tickSilence(ctx context.Context, now time.Time) error {
 	if !s.busy(ctx) {
 		return ErrSilent
 	}
-	if s.clock.samples++; s.clock.samples == busySamples {
+	s.clock.samples++
+	if s.clock.samples == busySamples {
 		s.log.Warn("walsender is still decoding and sends no data")
 		s.clock.heard(now)
 	} else {
@@ -191,8 +213,9 @@ func (s *Stream) tickSilence(ctx context.Context, now time.Time) error {
 
 // status sends a standby status update with the latest confirmed LSN.
 func (s *Stream) status(now time.Time, reply bool) error {
+	// The flag is cleared before the LSN is read, so that a Confirm in between causes another status.
 	s.dirty.Store(false)
-	if lsn := decoder.LSN(s.signals.asked.Load()); lsn != 0 {
+	if lsn := decoder.LSN(s.durable.Load()); lsn != 0 {
 		if _, err := s.pos.Confirm(lsn); err != nil {
 			return err
 		}
@@ -212,7 +235,8 @@ func (s *Stream) status(now time.Time, reply bool) error {
 // Progress holds the LSNs that a session has reached.
 type Progress struct {
 	Received, Confirmed, WALEnd decoder.LSN
-	Statuses                    uint64 // status updates sent
+	// Statuses counts the status updates that were sent.
+	Statuses uint64
 }
 
 // Progress returns the LSNs that the session has reached. Any goroutine may call it.
@@ -223,8 +247,8 @@ func (s *Stream) Progress() Progress {
 	}
 }
 
-// publish makes the current position visible to Progress.
-func (s *Stream) publish() {
+// shareProgress makes the current position visible to Progress.
+func (s *Stream) shareProgress() {
 	write, flush, _ := s.pos.Status()
 	s.received.Store(uint64(write))
 	s.flushed.Store(uint64(flush))

@@ -9,14 +9,21 @@ import (
 
 // TooLargeError describes a row above Config.MaxRow. Handle did not receive it. The stream can continue after it.
 type TooLargeError struct {
-	Relation *decoder.Relation // nil if the server never described it
-	Update   bool              // an UPDATE: no event is lost, but the row's current content is unknown
-	LSN      decoder.LSN       // LSN of the row
-	Commit   decoder.LSN       // LSN at which its transaction's commit record begins
-	XID      uint32
-	Size     int           // of the whole pgoutput message, in bytes
-	Max      int           // Config.MaxRow
-	Prefix   decoder.Tuple // copy of the leading columns that lie entirely within the first 64 KiB
+	// Relation is nil if the server never described the table.
+	Relation *decoder.Relation
+	// Update is set for an UPDATE. No event is lost then, but the row's current content is unknown.
+	Update bool
+	// LSN is the position of the row in the WAL.
+	LSN decoder.LSN
+	// Commit is the LSN at which the commit record of the row's transaction begins.
+	Commit decoder.LSN
+	XID    uint32
+	// Size is the length of the whole pgoutput message, in bytes.
+	Size int
+	// Max is Config.MaxRow.
+	Max int
+	// Prefix is a copy of the leading columns that lie entirely within the first 64 KiB.
+	Prefix decoder.Tuple
 }
 
 func (e *TooLargeError) Error() string {
