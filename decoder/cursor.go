@@ -8,6 +8,8 @@ import (
 // cursor reads one message from start to end. No other code indexes the message's bytes. The first read that goes
 // beyond the message is recorded as the fault. That read and all later ones return zero values. So a caller checks for
 // a fault only once, after its last read, and before it allocates memory by a length from the message.
+//
+// The parameter short of each read is the fault to record if the message ends too early.
 type cursor struct {
 	data  []byte
 	off   int

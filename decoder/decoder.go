@@ -14,9 +14,12 @@ var ErrMalformed = errors.New("malformed pgoutput message")
 // Relation messages, so a new session needs a new Decoder. It is not safe for concurrent use.
 type Decoder struct {
 	relations map[uint32]description
-	bases     map[uint32]string // underlying built-in type, by the domain's OID
-	last      *Relation         // of the last row; the next row usually has the same
+	// bases holds the name of each domain's underlying built-in type, by the domain's OID.
+	bases map[uint32]string
+	// last is the relation of the last row. The next row usually has the same, which saves a lookup.
+	last *Relation
 
+	// This memory is reused for the slices of each Message.
 	newTuple, oldTuple Tuple
 	truncated          []*Relation
 }

@@ -23,7 +23,8 @@ func (d *Decoder) relation(c *cursor, m *Message) {
 		ReplicaIdentity: c.uint8("short replica identity"),
 		Columns:         d.columns(c),
 	}
-	if c.end(); c.fault != "" {
+	c.end()
+	if c.fault != "" {
 		return
 	}
 	d.relations[oid] = description{wire: bytes.Clone(c.data), relation: r}
@@ -55,8 +56,13 @@ func (d *Decoder) typ(c *cursor, t *Type) {
 	t.OID = c.uint32("short type OID")
 	t.Namespace = c.cstring("short namespace")
 	t.Name = c.cstring("short name")
-	if c.end(); c.fault != "" || len(t.Namespace) > 0 || d.bases[t.OID] == string(t.Name) {
+	c.end()
+	if c.fault != "" {
 		return
 	}
-	d.bases[t.OID] = string(t.Name)
+	builtIn := len(t.Namespace) == 0
+	// The comparison saves an allocation if the type is known.
+	if builtIn && d.bases[t.OID] != string(t.Name) {
+		d.bases[t.OID] = string(t.Name)
+	}
 }
