@@ -25,23 +25,29 @@ const (
 
 // Binding maps the columns of a row to the parts of an Event. It is immutable and may be shared.
 type Binding struct {
-	table      *Table
-	width      int        // number of columns in a row
-	columns    []Column   // as passed to BindColumns
-	at         [parts]int // column index; -1: not mapped
-	name       [parts]string
-	notNull    [parts]bool
-	id         uint32 // type OID, like the next two
-	created    uint32
-	payload    uint32
-	collection []byte
-	keyless    bool // the columns that make up the key cannot be read
+	table *Table
+	// width is the number of columns in a row.
+	width int
+	// columns are those that were passed to BindColumns.
+	columns []Column
+	// at holds the index of each part's column, or -1 if the part has none.
+	at      [parts]int
+	name    [parts]string
+	notNull [parts]bool
+	// These are the type OIDs of three parts' columns.
+	idOID, createdOID, payloadOID uint32
+	collection                    []byte
+	// keyless is set if the columns that make up a row's key cannot be read.
+	keyless bool
 
-	absent      []string // the keys of Table.Optional that are unmapped
-	inputs      []input
-	readers     []reader // a part that has one has no entry in at and name
-	filters     []filter
-	shares      bool // NULL as aggregate id means sharedAggregate
+	// absent lists the keys of Table.Optional that are unmapped.
+	absent []string
+	inputs []input
+	// readers produce the values that are not whole columns. A part that has a reader has no entry in at and name.
+	readers []reader
+	filters []filter
+	// shares is set if the rows with NULL as aggregate id belong to sharedAggregate.
+	shares      bool
 	contentType string
 }
 
@@ -78,7 +84,7 @@ func (b *Binding) CreatedAtColumn() string { return b.name[partCreatedAt] }
 
 // IdentifiesRows reports whether the keys of rows stay unique even if the application uses ids again. That is so if the
 // id is a uuid, or if created_at is mapped and not NULL.
-func (b *Binding) IdentifiesRows() bool { return b.id == oidUUID || b.at[partCreatedAt] >= 0 }
+func (b *Binding) IdentifiesRows() bool { return b.idOID == oidUUID || b.at[partCreatedAt] >= 0 }
 
 // AggregateColumns returns the names of the columns that identify a row's aggregate. For kind feature typ is "",
 // because the type is the collection and not a column. So is any part that is not a whole column: see Field. For kind event, if
@@ -101,16 +107,19 @@ const (
 )
 
 func (b *Binding) payloadType() string {
-	f, oid := b.field(partPayload), uint32(0)
+	f := b.field(partPayload)
+	var oid uint32
 	if i := index(b.columns, f.Column); i >= 0 {
 		oid = b.columns[i].TypeOID
 	}
+	fromJSON := isJSON(oid) || f.Path != "" || len(f.Columns) > 0
+	uncut := f.Before == "" && f.After == ""
 	switch {
 	case f.Column == "" && f.Value == "" && len(f.Columns) == 0:
 		return ""
 	case f.Decode != "":
 		return binaryType
-	case (isJSON(oid) || f.Path != "" || len(f.Columns) > 0) && f.Before+f.After == "":
+	case fromJSON && uncut:
 		return jsonType
 	case oid == oidBytea:
 		return binaryType

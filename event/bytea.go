@@ -41,7 +41,7 @@ func appendEscapedBytea(dst, text []byte) (out []byte, ok bool) {
 		case len(text) >= 1 && text[0] == '\\':
 			dst = append(dst, '\\')
 			text = text[1:]
-		case len(text) >= 3 && isOctal(text[0], '3') && isOctal(text[1], '7') && isOctal(text[2], '7'):
+		case len(text) >= 3 && isOctalByte(text[0], text[1], text[2]):
 			dst = append(dst, (text[0]-'0')<<6|(text[1]-'0')<<3|(text[2]-'0'))
 			text = text[3:]
 		default:
@@ -49,6 +49,11 @@ func appendEscapedBytea(dst, text []byte) (out []byte, ok bool) {
 		}
 	}
 	return dst, true
+}
+
+// isOctalByte reports whether three digits are an octal number from 000 to 377.
+func isOctalByte(high, middle, low byte) bool {
+	return isOctal(high, '3') && isOctal(middle, '7') && isOctal(low, '7')
 }
 
 func isOctal(b, greatest byte) bool { return b >= '0' && b <= greatest }

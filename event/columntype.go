@@ -56,7 +56,8 @@ func notText(oid uint32) string {
 }
 
 func notTimestamp(oid uint32) string {
-	if oid == oidTimestamptz || oid == oidTimestamp || oid == oidInt8 || oid >= oidFirstOfUsers {
+	isTime := oid == oidTimestamptz || oid == oidTimestamp || oid == oidInt8
+	if isTime || oid >= oidFirstOfUsers {
 		return ""
 	}
 	return "a type other than timestamptz, timestamp or bigint cannot be used"
@@ -72,7 +73,11 @@ func notFloats(oid uint32) string {
 func isJSON(oid uint32) bool { return oid == oidJSON || oid == oidJSONB }
 
 func isNumber(oid uint32) bool {
-	return oid == oidInt2 || oid == oidInt4 || oid == oidInt8 || oid == oidNumeric || oid == oidFloat4 || oid == oidFloat8
+	switch oid {
+	case oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8:
+		return true
+	}
+	return false
 }
 
 func notJSONText(oid uint32) string {

@@ -5,7 +5,7 @@ import "strings"
 // RunMark precedes the name of the run that deliberately redelivers a row, in its message id.
 //
 // Deprecated: Use [AppendMsgID] and [ParseMsgID].
-const RunMark = runMark
+const RunMark = runTag
 
 // AppendRun appends the end of the message id of a row that a run redelivers, nothing if run is "".
 //
@@ -14,18 +14,18 @@ func AppendRun(dst []byte, run string) []byte {
 	if run == "" {
 		return dst
 	}
-	return append(append(dst, runMark...), run...)
+	return append(append(dst, runTag...), run...)
 }
 
 // IsLeft reports whether a message says that a feature has left a place. id is the value of its HeaderID.
 //
 // Deprecated: Use [ParseMsgID] and MsgID.Left.
 func IsLeft(msgID, id string) bool {
-	// In format 1 the ';' of an outbox id is not encoded, so the id itself may end like the mark.
+	// In format 1 the ';' of an outbox id is not encoded, so the id itself may end with LeftMark.
 	return strings.HasSuffix(msgID, LeftMark) && !strings.HasSuffix(msgID, "/"+id)
 }
 
-// SplitMsgID returns the decoded parts of a message id. id is the row's key (see AppendKey), with the marks that follow it.
+// SplitMsgID returns the decoded parts of a message id. id is the row's key (see AppendKey), with the tags that follow it.
 //
 // Deprecated: Use [ParseMsgID], and [KeyID] for the outbox id.
 func SplitMsgID(s string) (source, table, id string, ok bool) {
@@ -75,7 +75,8 @@ func (p Position) IsUnannounced() bool { return p.Index >= unannounced }
 //
 // Deprecated: See [HeaderUnannounced].
 func (t *Table) Unannounced() *Binding {
-	b := &Binding{table: t, collection: []byte(t.Collection), created: oidTimestamptz, id: oidUUID} // like a uuid, a position is a key by itself
+	// Like a uuid, a position is a key by itself.
+	b := &Binding{table: t, collection: []byte(t.Collection), createdOID: oidTimestamptz, idOID: oidUUID}
 	for p := range b.at {
 		b.at[p] = -1
 	}
@@ -90,7 +91,9 @@ func (t *Table) Unannounced() *Binding {
 		{partCreatedAt, Column{"created_at", oidTimestamptz}},
 		{partPreviousKey, Column{"previous_routing_key", oidText}},
 	} {
-		b.at[of.part], b.name[of.part], b.notNull[of.part] = i, of.Name, of.part != partVersion && of.part != partPreviousKey
+		b.at[of.part] = i
+		b.name[of.part] = of.Name
+		b.notNull[of.part] = of.part != partVersion && of.part != partPreviousKey
 		b.columns = append(b.columns, of.Column)
 	}
 	b.width = len(b.columns)
@@ -106,7 +109,9 @@ func (b *Binding) FillUnannounced(ev *Event, feature, eventType, version []byte)
 	ev.reserve(PositionLen + len(feature) + len(eventType) + len(version))
 	ev.buf = ev.Position.AppendText(ev.buf)
 	ev.ID = ev.buf[:PositionLen:PositionLen]
-	ev.AggregateID, ev.EventType, ev.Version = ev.keep(feature), ev.keep(eventType), ev.keep(version)
+	ev.AggregateID = ev.keep(feature)
+	ev.EventType = ev.keep(eventType)
+	ev.Version = ev.keep(version)
 	ev.CreatedAt = ev.CommittedAt
 	ev.created = ev.CreatedAt.UTC().AppendFormat(nil, "2006-01-02 15:04:05.999999-07")
 	b.fillKey(ev)

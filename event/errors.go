@@ -5,8 +5,9 @@ import "strconv"
 // SchemaError reports that a table does not fit the outbox in the configuration, for example after a schema change. It depends on
 // the table's columns only, so it occurs before any row is read.
 type SchemaError struct {
-	Table  string
-	Column string // "" if it concerns no single column
+	Table string
+	// Column is "" if the error concerns no single column.
+	Column string
 	Reason string
 }
 
@@ -19,9 +20,11 @@ func (e *SchemaError) Error() string {
 
 // PoisonError reports that a row can never be published as it is. It does not affect the other rows.
 type PoisonError struct {
-	Table  string
-	Column string // "" if it concerns no single column
-	ID     string // the outbox id; "" if that is the problem
+	Table string
+	// Column is "" if the error concerns no single column.
+	Column string
+	// ID is the outbox id, or "" if the id itself is the problem.
+	ID     string
 	Reason string
 }
 

@@ -40,35 +40,52 @@ type Event struct {
 	// Run is the name of the deliberate redelivery that the event belongs to. Fill leaves it empty.
 	Run string
 
-	ID            []byte
-	Key           []byte // see AppendKey; nil without an ID
-	AggregateType []byte // kind feature: the collection
-	AggregateID   []byte // kind feature: the feature id
-	EventType     []byte
-	Version       []byte    // kind feature: the feature's version
-	CreatedAt     time.Time // zero if NULL, infinite or not mapped
-	Traceparent   []byte
-	Tracestate    []byte // only from Java properties in the column of Traceparent
-	Headers       []byte // the row's own headers: a JSON object
+	ID []byte
+	// Key identifies the row: see AppendKey. It is nil without an ID.
+	Key []byte
+	// AggregateType is the collection for kind feature.
+	AggregateType []byte
+	// AggregateID is the feature's id for kind feature.
+	AggregateID []byte
+	EventType   []byte
+	// Version is the feature's version for kind feature.
+	Version []byte
+	// CreatedAt is zero if the column is NULL, infinite or not mapped.
+	CreatedAt   time.Time
+	Traceparent []byte
+	// Tracestate is set only if the column of Traceparent holds Java properties.
+	Tracestate []byte
+	// Headers holds the row's own headers as a JSON object.
+	Headers []byte
 
-	Payload     []byte // kind event
+	// Payload belongs to kind event.
+	Payload     []byte
 	PayloadNull bool
-	ContentType string // of the payload, derived from its column's type
+	// ContentType is the media type of the payload, derived from its column's type.
+	ContentType string
 
-	RoutingKey    []byte // kind feature
-	SchemaVersion []byte // kind feature
+	// The next four fields belong to kind feature.
+
+	RoutingKey    []byte
+	SchemaVersion []byte
 	// PreviousKey is the routing key that the feature had before, or nil if it is unknown. Fill reads it from the row.
 	// If it is known from another source, the caller sets it before the event is routed.
-	PreviousKey []byte // kind feature
+	PreviousKey []byte
 	// PreviousPlace is where the feature was before, as geometry.ParsePlace reads it. It is not validated.
-	PreviousPlace []byte // kind feature
+	PreviousPlace []byte
 
-	from    *Binding
-	created []byte // created_at as text, unchanged
-	buf     []byte
+	from *Binding
+	// created is the text of created_at, unchanged.
+	created []byte
+	// buf is the reused memory into which the row's values are copied.
+	buf []byte
 
-	aggregate  []byte       // the aggregate id's column, unchanged
-	properties []byte       // the traceparent's column, if it has Java properties
-	inputs     []inputValue // by Binding.inputs
-	values     [][]byte     // by Binding.readers
+	// aggregate is the value of the aggregate id's column, unchanged.
+	aggregate []byte
+	// properties is the value of the traceparent's column, if that holds Java properties.
+	properties []byte
+	// inputs has one entry for each of Binding.inputs.
+	inputs []inputValue
+	// values has one entry for each of Binding.readers.
+	values [][]byte
 }

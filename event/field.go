@@ -37,7 +37,10 @@ func (f Field) converts() bool {
 
 // Validate returns what is wrong with f in any table.
 func (f Field) Validate() error {
-	switch column, columns, value := f.Column != "", len(f.Columns) > 0, f.Value != ""; {
+	column := f.Column != ""
+	columns := len(f.Columns) > 0
+	value := f.Value != ""
+	switch {
 	case !column && !columns && !value:
 		return errors.New("needs a column or a value")
 	case column && columns, value && (column || columns):
@@ -48,9 +51,14 @@ func (f Field) Validate() error {
 		return errors.New("has both before and after")
 	case f.Decode != "" && f.Decode != "base64":
 		return errors.New("has a decode other than base64")
-	case slices.Contains(f.Columns, "") || len(slices.Compact(slices.Sorted(slices.Values(f.Columns)))) < len(f.Columns):
+	case slices.Contains(f.Columns, "") || hasRepeats(f.Columns):
 		return errors.New("has an empty or repeated name in columns")
 	}
 	_, err := parsePath(f.Path)
 	return err
+}
+
+func hasRepeats(names []string) bool {
+	distinct := slices.Compact(slices.Sorted(slices.Values(names)))
+	return len(distinct) < len(names)
 }

@@ -33,7 +33,12 @@ func (b *Binding) Fill(ev *Event, row decoder.Tuple) error {
 		ev.PreviousPlace = ev.keep(b.text(row, partPreviousPlace))
 		ev.SchemaVersion = ev.keep(b.text(row, partSchemaVersion))
 	}
-	err := firstError(b.check(ev, row), b.fillCreatedAt(ev, row), b.fillPayload(ev, row), b.fillFields(ev, row))
+	// Every step runs even after a failure, because a row that is parked needs all that can be read of it.
+	checkErr := b.check(ev, row)
+	createdErr := b.fillCreatedAt(ev, row)
+	payloadErr := b.fillPayload(ev, row)
+	fieldsErr := b.fillFields(ev, row)
+	err := firstError(checkErr, createdErr, payloadErr, fieldsErr)
 	ev.fillTrace()
 	b.fillKey(ev)
 	return err
@@ -44,7 +49,8 @@ func (b *Binding) fillKey(ev *Event) {
 		return
 	}
 	start := len(ev.buf)
-	if b.table.Changes && !ev.Position.IsZero() { // its id is its position, which can recur after a restore
+	if b.table.Changes && !ev.Position.IsZero() {
+		// The id of a change is its position, which can recur after a restore. The time of the commit tells the two apart.
 		ev.buf = AppendKey(ev.buf, ev.ID, ev.CommittedAt.UnixMicro())
 	} else {
 		ev.buf = b.AppendKey(ev.buf, ev.ID, ev.created)
@@ -55,7 +61,7 @@ func (b *Binding) fillKey(ev *Event) {
 // AppendKey appends the key of a row of the table: see the function AppendKey. created is the row's created_at as text,
 // or nil if it is NULL.
 func (b *Binding) AppendKey(dst, id, created []byte) []byte {
-	if b.id == oidUUID {
+	if b.idOID == oidUUID {
 		return AppendKey(dst, id, Undated)
 	}
 	at, _, ok := b.parseCreated(created) // without a zone it counts as UTC, because the server's TimeZone may change
@@ -67,7 +73,7 @@ func (b *Binding) AppendKey(dst, id, created []byte) []byte {
 
 // parseCreated is parseTimestamp for the type of created_at.
 func (b *Binding) parseCreated(text []byte) (t time.Time, zoned, ok bool) {
-	if b.created != oidInt8 {
+	if b.createdOID != oidInt8 {
 		return parseTimestamp(text)
 	}
 	const year1, year10000 = -62135596800000, 253402300800000
@@ -114,7 +120,7 @@ func (b *Binding) fillCreatedAt(ev *Event, row decoder.Tuple) *PoisonError {
 		return nil
 	}
 	at, zoned, ok := b.parseCreated(ev.created)
-	if !ok && b.created == oidInt8 {
+	if !ok && b.createdOID == oidInt8 {
 		return b.poison(ev, b.name[partCreatedAt], "not a time in milliseconds since 1970")
 	}
 	if !ok {
@@ -134,11 +140,12 @@ func (b *Binding) fillPayload(ev *Event, row decoder.Tuple) *PoisonError {
 	}
 	ev.PayloadNull = row[i].Kind == decoder.ValueNull
 	text := b.text(row, partPayload)
-	if text == nil || b.payload != oidBytea {
+	if text == nil || b.payloadOID != oidBytea {
 		ev.Payload = ev.keep(text)
 		return nil
 	}
-	if ev.Payload = ev.keepBytea(text); ev.Payload == nil {
+	ev.Payload = ev.keepBytea(text)
+	if ev.Payload == nil {
 		return b.poison(ev, b.name[partPayload], "not a valid bytea")
 	}
 	return nil
@@ -158,8 +165,9 @@ func (b *Binding) size(row decoder.Tuple) int {
 	for p := range parts {
 		switch text := b.text(row, p); {
 		case p == partID:
-			n += len(text) + len(text) + len("@-9223372036854775808") // and the key
-		case p == partPayload && b.payload == oidBytea:
+			// The id is kept twice: by itself, and in the key with a time.
+			n += len(text) + len(text) + len("@-9223372036854775808")
+		case p == partPayload && b.payloadOID == oidBytea:
 			n += byteaLen(text)
 		default:
 			n += len(text)

@@ -39,7 +39,11 @@ var usual = func() (set [256]bool) {
 func appendEscaped[T string | []byte](dst []byte, v T, separator, another byte) []byte {
 	plain := 0 // v[plain:i] is still to be copied unchanged
 	for i := range len(v) {
-		if usual[v[i]] || v[i] != separator && v[i] != another && !mustEscape(v[i], i == 0 || i == len(v)-1) {
+		if usual[v[i]] {
+			continue
+		}
+		separates := v[i] == separator || v[i] == another
+		if !separates && !mustEscape(v[i], i == 0 || i == len(v)-1) {
 			continue
 		}
 		const digits = "0123456789ABCDEF"
@@ -50,6 +54,7 @@ func appendEscaped[T string | []byte](dst []byte, v T, separator, another byte) 
 	return append(dst, v[plain:]...)
 }
 
+// mustEscape reports whether a header value cannot hold b as it is. edge is set for the value's first and last byte.
 func mustEscape(b byte, edge bool) bool {
 	switch {
 	case b > '%' && b < 0x7f:

@@ -15,8 +15,10 @@ func IsJSON(text []byte) bool {
 // pathTree holds all paths into one column.
 type pathTree struct {
 	step
-	ends     []int // the numbers of the paths that end here
-	passes   []int // and of those that continue
+	// ends holds the numbers of the paths that end here.
+	ends []int
+	// passes holds the numbers of the paths that continue into children.
+	passes   []int
 	children []*pathTree
 }
 
@@ -46,7 +48,10 @@ func (t *pathTree) child(name []byte, index int) *pathTree {
 		name = unquote(name)
 	}
 	for _, c := range t.children {
-		if name == nil && c.index == index || name != nil && c.name == string(name) {
+		if name == nil && c.index == index {
+			return c
+		}
+		if name != nil && c.name == string(name) {
 			return c
 		}
 	}
@@ -138,7 +143,8 @@ func (s *jsonScanner) begin() (end byte) {
 
 // items reads the rest of an object or an array.
 func (s *jsonScanner) items(end byte, t *pathTree) bool {
-	if s.space(); s.char(end) {
+	s.space()
+	if s.char(end) {
 		return true
 	}
 	for i := 0; ; i++ {
@@ -146,7 +152,8 @@ func (s *jsonScanner) items(end byte, t *pathTree) bool {
 		if !ok || !s.value(t.child(name, i)) {
 			return false
 		}
-		if s.space(); !s.char(',') {
+		s.space()
+		if !s.char(',') {
 			return s.char(end)
 		}
 	}
@@ -169,22 +176,28 @@ func (s *jsonScanner) name(end byte) (quoted []byte, ok bool) {
 
 // skip reads a value of any depth, without recursion.
 func (s *jsonScanner) skip() bool {
-	ends := make([]byte, 0, 32) // of the open objects and arrays
+	// ends holds the closing brackets of the objects and arrays that are open.
+	ends := make([]byte, 0, 32)
 	for {
 		s.space()
-		end, complete := s.begin(), true
+		end := s.begin()
+		complete := true
 		if end != 0 {
-			if s.space(); !s.char(end) {
-				ends, complete = append(ends, end), false
+			s.space()
+			if !s.char(end) {
+				ends = append(ends, end)
+				complete = false
 			}
 		} else if !s.scalar() {
 			return false
 		}
+		// After a complete value, brackets close until a comma announces the next item.
 		for complete {
 			if len(ends) == 0 {
 				return true
 			}
-			if s.space(); s.char(',') {
+			s.space()
+			if s.char(',') {
 				break
 			}
 			if !s.char(ends[len(ends)-1]) {
@@ -215,7 +228,8 @@ func (s *jsonScanner) text() bool {
 		for i < len(doc) && doc[i] >= ' ' && doc[i] != '"' && doc[i] != '\\' {
 			i++
 		}
-		if s.at = i; !s.char('\\') {
+		s.at = i
+		if !s.char('\\') {
 			return s.char('"')
 		}
 		if !s.char('u') {
@@ -239,7 +253,11 @@ func (s *jsonScanner) word(w string) bool {
 
 func (s *jsonScanner) number() bool {
 	s.char('-')
-	if !s.char('0') && !s.digits() || s.char('.') && !s.digits() {
+	hasInteger := s.char('0') || s.digits()
+	if !hasInteger {
+		return false
+	}
+	if s.char('.') && !s.digits() {
 		return false
 	}
 	if s.char('e') || s.char('E') {

@@ -12,18 +12,25 @@ const sharedAggregate = "all"
 // input is a column that readers or Table.Only use. An Event keeps its whole value.
 type input struct {
 	Column
-	at    int       // index in a row
-	paths *pathTree // numbered like the readers; nil if there are none
+	// at is the column's index in a row.
+	at int
+	// paths holds the paths into the column, numbered like their readers. It is nil if there are none.
+	paths *pathTree
 }
 
 // reader produces a value that is not a plain column of a part.
 type reader struct {
 	Field
-	part     part   // parts for a header or a carried column
-	key      string // of the configuration
-	inputs   []int  // indexes in Binding.inputs
-	fallback []byte // the constant or the default
-	broken   bool   // it does not fit the table
+	// part is the part that gets the value. For a header or a carried column it is parts, which stands for none.
+	part part
+	// key is the configuration key that errors name.
+	key string
+	// inputs holds indexes into Binding.inputs.
+	inputs []int
+	// fallback is the constant or the default.
+	fallback []byte
+	// broken is set if the field does not fit the table.
+	broken bool
 }
 
 // Field returns where the part with a configuration key such as "aggregate_id" comes from, with default names, constants and defaults
@@ -77,10 +84,19 @@ func (t *Table) absent(wants []want, cols []Column) (keys []string) {
 			found++
 		}
 	}
-	if found >= 2 || len(keys) == 1 && !t.Sparse {
+	if looksDamaged(found, len(keys), t.Sparse) {
 		return nil
 	}
 	return keys
+}
+
+// looksDamaged reports whether a table seems to have lost the optional columns that it lacks, rather than never to have had them.
+// They then stay mapped, so that binding fails. found counts those that it has, except created_at, which any table may have.
+func looksDamaged(found, lacking int, sparse bool) bool {
+	if found >= 2 {
+		return true
+	}
+	return lacking == 1 && !sparse
 }
 
 // fieldOf returns the field of a part, and whether it needs a reader.
@@ -94,17 +110,26 @@ func (t *Table) fieldOf(w want, cols []Column) (f Field, read bool) {
 		f.Value = map[part]string{partAggregateType: cmp.Or(name, t.Name), partAggregateID: sharedAggregate, partEventType: "event"}[w.part]
 		return f, f.Value != "" && t.Kind == KindEvent
 	}
+	if !f.IsColumn() {
+		return f, true
+	}
+	// Headers in a bytea must be decoded. Such a column is used only if the configuration names it.
+	namedHeaders := w.part == partHeaders && w.must != detected
 	i := index(cols, f.Column)
-	return f, !f.IsColumn() || w.part == partHeaders && w.must != detected && i >= 0 && cols[i].TypeOID == oidBytea
+	isBytea := i >= 0 && cols[i].TypeOID == oidBytea
+	return f, namedHeaders && isBytea
 }
 
-// bindExtras adds the readers of Table.Headers and Table.Carried. They must be the first ones.
+// bindExtras adds the readers of Table.Headers and Table.Carried. They must be the first ones, because Event.HeaderValue and
+// Event.Column find their values by index. So it adds all of them even after an error, and returns the first error.
 func (b *Binding) bindExtras() (wrong error) {
 	for _, h := range b.table.Headers {
-		wrong = cmp.Or(wrong, b.addReader(reader{Field: h.Field, part: parts, key: "headers." + h.Name}, nil))
+		err := b.addReader(reader{Field: h.Field, part: parts, key: "headers." + h.Name}, nil)
+		wrong = cmp.Or(wrong, err)
 	}
 	for _, name := range b.table.Carried {
-		wrong = cmp.Or(wrong, b.addReader(reader{Field: Field{Column: name}, part: parts, key: "subject"}, nil))
+		err := b.addReader(reader{Field: Field{Column: name}, part: parts, key: "subject"}, nil)
+		wrong = cmp.Or(wrong, err)
 	}
 	return wrong
 }

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// A message id is "<source>/<schema.table>/<key>", followed by those of the marks below that apply, in this order. The
+// A message id is "<source>/<schema.table>/<key>", followed by those of the tags below that apply, in this order. The
 // separators '@' and ';' are percent-encoded in the id that a key contains.
 const (
-	// runMark precedes the name of the run that deliberately redelivers the row.
-	runMark = ";replay="
-	// atMark precedes the position of a row whose id another event has used shortly before.
-	atMark = ";at="
+	// runTag precedes the name of the run that deliberately redelivers the row.
+	runTag = ";replay="
+	// atTag precedes the position of a row whose id another event has used shortly before.
+	atTag = ";at="
 	// LeftMark ends the id of the message for subscribers of the place that a feature has left.
 	LeftMark = ";left"
 )
@@ -45,21 +45,25 @@ func AppendMsgID(dst []byte, source, table string, key []byte, run string) []byt
 	dst = append(appendEscaped(dst, table, '/', ';'), '/')
 	dst = append(dst, key...)
 	if run != "" {
-		dst = append(append(dst, runMark...), run...)
+		dst = append(append(dst, runTag...), run...)
 	}
 	return dst
 }
 
 // MsgIDAt returns the id of a row's message if another event has used the row's own id shortly before.
-func MsgIDAt(msgID string, p Position) string { return msgID + atMark + p.String() }
+func MsgIDAt(msgID string, p Position) string { return msgID + atTag + p.String() }
 
 // MsgID is a parsed message id.
 type MsgID struct {
 	Source, Table string
-	Key           string // as written by AppendKey
-	Run           string // name of a deliberate redelivery; otherwise ""
-	Reused        bool   // another event has used the id shortly before: see MsgIDAt
-	Left          bool   // see LeftMark
+	// Key is the row's key, as AppendKey writes it.
+	Key string
+	// Run is the name of a deliberate redelivery, and otherwise "".
+	Run string
+	// Reused is set if another event has used the id shortly before: see MsgIDAt.
+	Reused bool
+	// Left is set if the id ends with LeftMark.
+	Left bool
 }
 
 // ParseMsgID parses a message id. ok is false if it is not the id of a row's message.
@@ -72,8 +76,8 @@ func ParseMsgID(s string) (id MsgID, ok bool) {
 	id.Source, ok1 = DecodeHeaderValue(source)
 	id.Table, ok2 = DecodeHeaderValue(table)
 	key, id.Left = strings.CutSuffix(key, LeftMark)
-	key, _, id.Reused = strings.Cut(key, atMark)
-	id.Key, id.Run, _ = strings.Cut(key, runMark)
+	key, _, id.Reused = strings.Cut(key, atTag)
+	id.Key, id.Run, _ = strings.Cut(key, runTag)
 	if !ok1 || !ok2 {
 		return MsgID{}, false
 	}
@@ -82,7 +86,7 @@ func ParseMsgID(s string) (id MsgID, ok bool) {
 
 // OwnMsgID returns a message id without the part that MsgIDAt adds.
 func OwnMsgID(msgID string) string {
-	before, rest, reused := strings.Cut(msgID, atMark)
+	before, rest, reused := strings.Cut(msgID, atTag)
 	if !reused || len(rest) < PositionLen {
 		return msgID
 	}

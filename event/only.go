@@ -17,8 +17,10 @@ const Null = "\x00"
 
 // filter is an entry of Table.Only.
 type filter struct {
-	at     int
-	values map[string]bool // as PostgreSQL prints them, without padding
+	// at is the column's index in a row.
+	at int
+	// values holds the accepted values as PostgreSQL prints them, without padding.
+	values map[string]bool
 }
 
 // Selects reports whether Table.Only includes a row. NULL matches only Null. A row that cannot be judged is included, so that Fill
@@ -29,16 +31,26 @@ func (b *Binding) Selects(row decoder.Tuple) bool {
 	}
 	for _, f := range b.filters {
 		v := row[f.at]
-		if v.Kind == decoder.ValueNull && !f.values[Null] || v.Kind == decoder.ValueText && !f.values[string(unpadded(b.columns[f.at].TypeOID, v.Data))] {
-			return false
+		switch v.Kind {
+		case decoder.ValueNull:
+			if !f.values[Null] {
+				return false
+			}
+		case decoder.ValueText:
+			text := unpadded(b.columns[f.at].TypeOID, v.Data)
+			if !f.values[string(text)] {
+				return false
+			}
 		}
 	}
 	return true
 }
 
+// bindOnly adds every filter of Table.Only that fits the table, and returns the error of the first that does not.
 func (b *Binding) bindOnly() (wrong error) {
 	for _, name := range slices.Sorted(maps.Keys(b.table.Only)) {
-		wrong = cmp.Or(wrong, b.addFilter(name))
+		err := b.addFilter(name)
+		wrong = cmp.Or(wrong, err)
 	}
 	return wrong
 }
@@ -48,7 +60,8 @@ func (b *Binding) addFilter(name string) error {
 	if err != nil {
 		return err
 	}
-	f, oid := filter{at: b.inputs[n].at, values: map[string]bool{}}, b.inputs[n].TypeOID
+	f := filter{at: b.inputs[n].at, values: map[string]bool{}}
+	oid := b.inputs[n].TypeOID
 	for _, value := range b.table.Only[name] {
 		text, want := printed(oid, value)
 		if want != "" {
@@ -81,21 +94,18 @@ func printed(oid uint32, value string) (text, want string) {
 	if value == Null {
 		return Null, ""
 	}
-	switch lower := strings.ToLower(value); oid {
+	lower := strings.ToLower(value)
+	switch oid {
 	case oidBool:
-		if i := slices.Index([]string{"t", "f", "true", "false", "yes", "no", "y", "n", "on", "off", "1", "0"}, lower); i >= 0 {
-			return string("tf"[i%2]), ""
+		switch lower {
+		case "t", "true", "yes", "y", "on", "1":
+			return "t", ""
+		case "f", "false", "no", "n", "off", "0":
+			return "f", ""
 		}
 		return "", "true or false"
 	case oidInt2, oidInt4, oidInt8, oidNumeric:
-		m := numberForm.FindStringSubmatch(value)
-		if m == nil || m[3] != "" && oid != oidNumeric {
-			return "", "a decimal number of the column's type"
-		}
-		if strings.Trim(value, "-0.") == "" {
-			return "0", ""
-		}
-		return m[1] + m[2] + m[3], ""
+		return printedNumber(oid, value)
 	case oidUUID:
 		if m := uuidForm.FindStringSubmatch(lower); m != nil {
 			return strings.Join(m[1:], "-"), ""
@@ -108,4 +118,22 @@ func printed(oid uint32, value string) (text, want string) {
 		}
 	}
 	return value, ""
+}
+
+// printedNumber is printed for the integer types and numeric.
+func printedNumber(oid uint32, value string) (text, want string) {
+	const decimal = "a decimal number of the column's type"
+	m := numberForm.FindStringSubmatch(value)
+	if m == nil {
+		return "", decimal
+	}
+	integer := m[1] + m[2]
+	fraction := m[3]
+	if fraction != "" && oid != oidNumeric {
+		return "", decimal
+	}
+	if strings.Trim(value, "-0.") == "" {
+		return "0", ""
+	}
+	return integer + fraction, ""
 }

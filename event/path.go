@@ -10,8 +10,9 @@ import (
 
 // step selects a member of an object or an element of an array. As with PostgreSQL's #>, a number does both.
 type step struct {
-	name  string
-	index int // -1 if name is not a number
+	name string
+	// index is name as a number, or -1 if it is none.
+	index int
 }
 
 var pathStep = regexp.MustCompile(`^(?:\.([^.\[\]"]+)|\.("(?:[^"\\]|\\.)*")|\.?\[(\d+|"(?:[^"\\]|\\.)*")\])`)
@@ -20,7 +21,8 @@ var pathStep = regexp.MustCompile(`^(?:\.([^.\[\]"]+)|\.("(?:[^"\\]|\\.)*")|\.?\
 // stands for the whole document.
 func parsePath(path string) (steps []step, err error) {
 	rest := "." + path
-	if path == "" || path == "$" || strings.HasPrefix(path, "$.") || strings.HasPrefix(path, "$[") {
+	hasRoot := path == "$" || strings.HasPrefix(path, "$.") || strings.HasPrefix(path, "$[")
+	if path == "" || hasRoot {
 		rest = strings.TrimPrefix(path, "$")
 	}
 	for rest != "" {
@@ -37,7 +39,8 @@ func parsePath(path string) (steps []step, err error) {
 		if n, err := strconv.Atoi(s.name); err == nil && n >= 0 && strconv.Itoa(n) == s.name {
 			s.index = n
 		}
-		steps, rest = append(steps, s), rest[len(m[0]):]
+		steps = append(steps, s)
+		rest = rest[len(m[0]):]
 	}
 	return steps, nil
 }

@@ -2,7 +2,6 @@ package event
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -14,9 +13,12 @@ import (
 
 // inputValue is the value of an input in one row.
 type inputValue struct {
-	data    []byte // nil: NULL; a bytea is decoded
-	unread  string // why there is no data
-	notJSON string // why paths cannot be read
+	// data is nil for NULL. A bytea is decoded.
+	data []byte
+	// unread says why the value could not be read, or is "".
+	unread string
+	// notJSON says why the paths into the value cannot be read, or is "".
+	notJSON string
 }
 
 // Column returns the value of a column in Table.Carried as text, or nil if it is NULL.
@@ -66,7 +68,8 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 	for i := range b.inputs {
 		in := &b.inputs[i]
 		v := b.readInput(ev, in, row[in.at])
-		if ev.inputs = append(ev.inputs, v); v.unread != "" && first == nil {
+		ev.inputs = append(ev.inputs, v)
+		if v.unread != "" && first == nil {
 			first = b.poison(ev, in.Name, v.unread)
 		}
 	}
@@ -76,8 +79,9 @@ func (b *Binding) fillFields(ev *Event, row decoder.Tuple) (first *PoisonError) 
 		if why != "" && first == nil {
 			first = b.poison(ev, r.Column, r.describe(why))
 		}
-		if ev.values[i] = value; ev.target(r.part) != nil {
-			*ev.target(r.part) = value
+		ev.values[i] = value
+		if target := ev.target(r.part); target != nil {
+			*target = value
 		}
 		if r.part == partPayload {
 			ev.PayloadNull = value == nil && why == ""
@@ -101,7 +105,8 @@ func (b *Binding) readInput(ev *Event, in *input, value decoder.Value) (v inputV
 	case in.at == b.at[partPayload]:
 		v.data = ev.Payload
 	case in.TypeOID == oidBytea:
-		if v.data = ev.keepBytea(value.Data); v.data == nil {
+		v.data = ev.keepBytea(value.Data)
+		if v.data == nil {
 			v.unread = "not a valid bytea"
 		}
 	default:
@@ -129,15 +134,21 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 		return r.fallback, ""
 	}
 	in := &ev.inputs[r.inputs[0]]
-	if value, why = in.data, in.unread; r.Path != "" {
-		if why = cmp.Or(why, in.notJSON); why == "" {
-			value, why = r.decode(ev, member)
+	if in.unread != "" {
+		return nil, in.unread
+	}
+	value = in.data
+	if r.Path != "" {
+		if in.notJSON != "" {
+			return nil, in.notJSON
+		}
+		value, why = r.decode(ev, member)
+		if why != "" {
+			return nil, why
 		}
 	}
 	switch {
-	case why != "":
-		return nil, why
-	case in.data == nil && r.Default == nil && r.part == partAggregateID && b.shares:
+	case in.data == nil && b.nullIsShared(r):
 		return ev.keep([]byte(sharedAggregate)), ""
 	case in.data == nil, string(member) == "null":
 		return r.without("must not be null", r.identifies())
@@ -145,6 +156,16 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 		return r.without("the member is missing", r.identifies() || r.part == partPayload)
 	}
 	return r.cut(ev, value)
+}
+
+// nullIsShared reports whether NULL in the column of r puts the row into sharedAggregate.
+func (b *Binding) nullIsShared(r *reader) bool {
+	return r.Default == nil && r.part == partAggregateID && b.shares
+}
+
+// needsScalar reports whether the value must not be a JSON object or array.
+func (r *reader) needsScalar() bool {
+	return r.identifies() || r.part == partVersion || r.part == partTraceparent
 }
 
 // identifies reports whether every event needs the value.
@@ -162,7 +183,7 @@ func (r *reader) without(reason string, required bool) (value []byte, why string
 
 // decode returns the text of a string, and other JSON as it is.
 func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
-	if isContainer(member) && (r.identifies() || r.part == partVersion || r.part == partTraceparent) {
+	if isContainer(member) && r.needsScalar() {
 		return nil, "an object or array cannot be used in " + r.key
 	}
 	if len(member) == 0 || member[0] != '"' {
@@ -171,8 +192,11 @@ func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 		}
 		return member, ""
 	}
-	if value = unquote(member); len(value) != len(member)-2 {
-		value = ev.keep(value) // so that Size counts it
+	value = unquote(member)
+	hadEscapes := len(value) != len(member)-2
+	if hadEscapes {
+		// The text is in new memory. Size counts it only if it is in that of ev.
+		value = ev.keep(value)
 	}
 	if r.part == partPayload && r.Decode == "" && !isDocument(value) {
 		ev.ContentType = textType

@@ -22,7 +22,8 @@ func (ev *Event) Row() ([]Column, decoder.Tuple) {
 		if text != nil {
 			value = decoder.Value{Kind: decoder.ValueText, Data: append([]byte{}, text...)}
 		}
-		columns, values = append(columns, Column{Name: name, TypeOID: oid}), append(values, value)
+		columns = append(columns, Column{Name: name, TypeOID: oid})
+		values = append(values, value)
 	}
 	b := ev.from
 	for n, v := range ev.inputs {
@@ -30,7 +31,8 @@ func (ev *Event) Row() ([]Column, decoder.Tuple) {
 		add(in.Name, in.TypeOID, textOf(in.TypeOID, v.data))
 	}
 	for p, i := range b.at {
-		if i < 0 && (part(p) != partPreviousKey || ev.PreviousKey == nil || b.name[p] == "") {
+		storesPreviousKey := part(p) == partPreviousKey && ev.PreviousKey != nil && b.name[p] != ""
+		if i < 0 && !storesPreviousKey {
 			continue
 		}
 		oid, text := ev.part(part(p))
@@ -46,7 +48,7 @@ func (ev *Event) Row() ([]Column, decoder.Tuple) {
 func (ev *Event) part(p part) (oid uint32, text []byte) {
 	switch p {
 	case partID:
-		return ev.from.id, ev.ID
+		return ev.from.idOID, ev.ID
 	case partAggregateType:
 		return oidText, ev.AggregateType
 	case partAggregateID:
@@ -59,9 +61,9 @@ func (ev *Event) part(p part) (oid uint32, text []byte) {
 	case partVersion:
 		return oidText, ev.Version
 	case partPayload:
-		return ev.from.payload, textOf(ev.from.payload, ev.Payload)
+		return ev.from.payloadOID, textOf(ev.from.payloadOID, ev.Payload)
 	case partCreatedAt:
-		return ev.from.created, ev.created
+		return ev.from.createdOID, ev.created
 	case partHeaders:
 		return oidJSON, ev.Headers
 	case partTraceparent:

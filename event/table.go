@@ -78,7 +78,8 @@ func debeziumColumns() Columns {
 
 // Table is an outbox as configured. It must not change while it is in use.
 type Table struct {
-	Name string // "schema.table"
+	// Name has the form "schema.table".
+	Name string
 	Kind Kind
 	// Columns may be left zero. The default names then apply or, if a table of kind event has Debezium's names and not the
 	// default ones, Debezium's names.
@@ -109,7 +110,8 @@ type Table struct {
 	// AggregateID and Payload, and Collection is their aggregate type.
 	Changes bool
 
-	pinned atomic.Value // []string: see Binding.Pin
+	// pinned holds the unmapped keys of Optional as a []string, once Binding.Pin was called.
+	pinned atomic.Value
 }
 
 // Column is a column of a table that is read by SQL, with values as text. TypeOID is its type, or for a domain the
@@ -140,28 +142,41 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	for p := range b.at {
 		b.at[p] = -1
 	}
-	extras := cmp.Or(b.bindExtras(), b.bindOnly())
-	usual, wants := wanted(t.Kind, DefaultColumns(t.Kind)), wanted(t.Kind, t.effective(cols))
+	// Every step runs even after an error, so that the binding reads as much as the table has.
+	extrasErr := b.bindExtras()
+	onlyErr := b.bindOnly()
+	defaults := wanted(t.Kind, DefaultColumns(t.Kind))
+	wants := wanted(t.Kind, t.effective(cols))
 	if t.Changes {
 		wants = wantedOfChanges(t.Columns)
 	}
 	b.absent = t.absent(wants, cols)
 	for n, w := range wants {
-		if _, given := t.Fields[w.key]; w.must == detected && (given || w.column != usual[n].column || slices.Contains(t.Named, w.key)) {
+		if w.must == detected && t.configures(w, defaults[n].column) {
 			w.must = optional
 		}
 		if slices.Contains(b.absent, w.key) {
 			w.column = ""
 		}
 		err := b.bindPart(w)
-		b.keyless = b.keyless || err != nil && (w.part == partID || w.part == partCreatedAt)
+		partOfKey := w.part == partID || w.part == partCreatedAt
+		if err != nil && partOfKey {
+			b.keyless = true
+		}
 		wrong = cmp.Or(wrong, err)
 	}
-	if b.shares = t.Kind == KindEvent && b.name[partAggregateType] == ""; b.shares {
+	b.shares = t.Kind == KindEvent && b.name[partAggregateType] == ""
+	if b.shares {
 		b.notNull[partAggregateID] = false
 	}
 	b.contentType = b.payloadType()
-	return b, cmp.Or(wrong, extras)
+	return b, cmp.Or(wrong, extrasErr, onlyErr)
+}
+
+// configures reports whether the configuration says where a part comes from, instead of leaving it to the default name.
+func (t *Table) configures(w want, defaultColumn string) bool {
+	_, hasField := t.Fields[w.key]
+	return hasField || w.column != defaultColumn || slices.Contains(t.Named, w.key)
 }
 
 func (b *Binding) bindPart(w want) error {
@@ -171,17 +186,19 @@ func (b *Binding) bindPart(w want) error {
 	}
 	w.column = f.Column
 	i, err := w.find(b.table, b.columns)
-	b.at[w.part], b.name[w.part], b.notNull[w.part] = i, w.column, w.must == notNull
+	b.at[w.part] = i
+	b.name[w.part] = w.column
+	b.notNull[w.part] = w.must == notNull
 	if i < 0 {
 		return err
 	}
 	switch oid := b.columns[i].TypeOID; w.part {
 	case partID:
-		b.id = oid
+		b.idOID = oid
 	case partCreatedAt:
-		b.created = oid
+		b.createdOID = oid
 	case partPayload:
-		b.payload = oid
+		b.payloadOID = oid
 	}
 	return nil
 }

@@ -20,14 +20,22 @@ func parseTimestamp(text []byte) (t time.Time, zoned, ok bool) {
 	micro := s.fraction()
 	zoned = len(s.text) > 0
 	offset := s.offset()
-	if !s.ok || len(s.text) > 0 || year == 0 || hour > 23 || minute > 59 || second > 59 {
+	if !s.ok || len(s.text) > 0 {
+		return time.Time{}, false, false
+	}
+	if hour > 23 || minute > 59 || second > 59 {
+		return time.Time{}, false, false
+	}
+	if year == 0 || month < 1 || month > 12 {
 		return time.Time{}, false, false
 	}
 	if bc {
 		year = 1 - year
 	}
 	t = time.Date(year, time.Month(month), day, hour, minute, second, micro*1000, time.UTC)
-	if month < 1 || month > 12 || day < 1 || day > 28 && t.Day() != day {
+	// time.Date moves a day that the month does not have into a later month. Every month has 28.
+	beyondMonth := day > 28 && t.Day() != day
+	if day < 1 || beyondMonth {
 		return time.Time{}, false, false
 	}
 	return t.Add(-offset), zoned, true

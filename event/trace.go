@@ -9,16 +9,20 @@ import (
 // tracestate. Any other text stays as it is.
 func (ev *Event) fillTrace() {
 	text := ev.Traceparent
-	if len(text) == 0 || text[0] == '0' { // the version of a traceparent
+	// A plain traceparent begins with its version, 00.
+	if len(text) == 0 || text[0] == '0' {
 		return
 	}
 	parent := ev.property(text, "traceparent")
-	if parent == nil && (text[0] != '#' || !bytes.HasSuffix(text, []byte("\n"))) { // without a span there is only the date
+	// Properties that were written without a span have no traceparent, only a comment line with the date.
+	if parent == nil && (text[0] != '#' || !bytes.HasSuffix(text, []byte("\n"))) {
 		return
 	}
-	ev.properties, ev.Traceparent = text, nil
+	ev.properties = text
+	ev.Traceparent = nil
 	if len(parent) > 0 {
-		ev.Traceparent, ev.Tracestate = parent, ev.property(text, "tracestate")
+		ev.Traceparent = parent
+		ev.Tracestate = ev.property(text, "tracestate")
 	}
 }
 
@@ -36,7 +40,8 @@ func (ev *Event) property(text []byte, key string) (value []byte) {
 			c := rest[i]
 			if c == '\\' && i+1 < len(rest) {
 				i++
-				if c = rest[i]; c == 't' {
+				c = rest[i]
+				if c == 't' {
 					c = '\t'
 				}
 			}

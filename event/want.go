@@ -4,21 +4,26 @@ import "slices"
 
 // want describes a part of an Event: the configuration key that names its column, and what is required of that column.
 type want struct {
-	part    part
-	key     string
-	column  string
-	must    need
-	refuses func(oid uint32) string // returns why a column of this type cannot be used, or ""
+	part   part
+	key    string
+	column string
+	must   need
+	// refuses returns why a column of this type cannot be used, or "". If it is nil, every type can be used.
+	refuses func(oid uint32) string
 }
 
 // need is how strictly a part is required.
 type need uint8
 
 const (
+	// An optional part may be unmapped. If it is mapped, the table must have its column.
 	optional need = iota
-	detected      // the same, but a column with the default name is used only if the table has it with a fitting type
-	mapped        // a column must be mapped; its value may be NULL
-	notNull       // the same, and a row with NULL cannot be published
+	// A detected part uses the column with the default name, but only if the table has it with a fitting type.
+	detected
+	// A mapped part must have a column, whose value may be NULL.
+	mapped
+	// A notNull part must have a column, and a row with NULL in it cannot be published.
+	notNull
 )
 
 // wanted returns the parts of an outbox of kind k.
@@ -78,12 +83,16 @@ func (w want) find(t *Table, cols []Column) (int, error) {
 		}
 		return -1, &SchemaError{Table: table, Reason: "no column for " + w.key + ": set columns." + w.key}
 	}
-	i, why := index(cols, w.column), ""
+	i := index(cols, w.column)
+	why := ""
 	if i >= 0 && w.refuses != nil {
 		why = w.refuses(cols[i].TypeOID)
 	}
 	switch {
-	case w.must == detected && (i < 0 || why != "" || w.part == partHeaders && !isJSON(cols[i].TypeOID)): // a text may be anything
+	case w.must == detected && (i < 0 || why != ""):
+		return -1, nil
+	case w.must == detected && w.part == partHeaders && !isJSON(cols[i].TypeOID):
+		// A text column that happens to be called headers may hold anything.
 		return -1, nil
 	case i < 0 && slices.Contains(t.Optional, w.key):
 		return -1, &SchemaError{

@@ -9,7 +9,9 @@ import (
 func IntersectSubjects(as, bs []string) (both []string) {
 	for _, a := range as {
 		for _, b := range bs {
-			if p := strings.Join(meet(strings.Split(a, "."), strings.Split(b, ".")), "."); p != "" && !slices.Contains(both, p) {
+			tokens := meet(strings.Split(a, "."), strings.Split(b, "."))
+			p := strings.Join(tokens, ".")
+			if p != "" && !slices.Contains(both, p) {
 				both = append(both, p)
 			}
 		}
