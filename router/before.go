@@ -13,6 +13,14 @@ type place struct {
 	cell uint64
 }
 
+// isAddressable reports whether enough is known of the place to make its subject. usesH3 is set if the subject has the token {h3}.
+func (p *place) isAddressable(usesH3 bool) bool {
+	if len(p.key) == 0 {
+		return p.cell == everywhere
+	}
+	return !usesH3 || p.cell != 0
+}
+
 // locateBefore determines where the feature was. As in locateNow, the row's key takes precedence, and the geometry's
 // point provides what is missing.
 func (r *Route) locateBefore(ev *event.Event, g *geometry.Feature) {
@@ -38,7 +46,8 @@ func (r *Route) cellBefore(ev *event.Event, g *geometry.Feature) uint64 {
 	}
 	resolution := geometry.Resolution(own)
 	before := cellOf(g.Previous, resolution)
-	deleted := g.Status == geometry.StatusMissing && g.Previous.Status != "" // by the event's own transaction
+	// A feature that is missing, but whose previous geometry is known, was deleted by the event's own transaction.
+	deleted := g.Status == geometry.StatusMissing && g.Previous.Status != ""
 	if before != 0 && (deleted || before == cellOf(g, resolution)) {
 		return own
 	}

@@ -98,3 +98,25 @@ func TestPreviousGeometryDeterminesThePreviousSubject(t *testing.T) {
 		})
 	}
 }
+
+func TestWhenAPlaceIsAddressable(t *testing.T) {
+	key := []byte("north")
+	for _, c := range []struct {
+		name         string
+		place        place
+		usesH3, want bool
+	}{
+		{name: "an unknown place has no subject"},
+		{name: "a key is enough for a subject without cells", place: place{key: key}, want: true},
+		{name: "a key is not enough for a subject with cells", place: place{key: key}, usesH3: true},
+		{name: "a key and a cell are enough for a subject with cells", place: place{key: key, cell: 1}, usesH3: true, want: true},
+		{name: "a cell is not enough without a key", place: place{cell: 1}, usesH3: true},
+		{name: "a row that may have been anywhere needs no key", place: place{cell: everywhere}, usesH3: true, want: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got := c.place.isAddressable(c.usesH3); got != c.want {
+				t.Errorf("got %t, want %t", got, c.want)
+			}
+		})
+	}
+}

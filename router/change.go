@@ -32,14 +32,24 @@ func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
 	if r.marker {
 		r.cell = everywhere
 	} else if string(ev.EventType) == "removed" {
-		r.key, r.cell = append(r.key, r.before.key...), r.before.cell
+		r.key = append(r.key, r.before.key...)
+		r.cell = r.before.cell
 	}
 }
 
 // coversAll reports whether the current message stands for every value of a token.
 func (r *Route) coversAll(t token) bool {
-	return r.cell == everywhere && (t == h3Cells || t == routingKey) || r.marker && (t == aggregateID || t == partition || t == keyColumn)
+	if r.cell == everywhere && t.namesPlace() {
+		return true
+	}
+	return r.marker && t.namesRow()
 }
+
+// namesPlace reports whether the token's value depends on where a row is.
+func (t token) namesPlace() bool { return t == h3Cells || t == routingKey }
+
+// namesRow reports whether the token's value depends on a row's key.
+func (t token) namesRow() bool { return t == aggregateID || t == partition || t == keyColumn }
 
 // appendAll appends allToken for each token of the subject that t expands to.
 func (r *Route) appendAll(dst []byte, t token) []byte {

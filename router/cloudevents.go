@@ -10,8 +10,9 @@ import (
 
 // cloudEvents holds what the CloudEvents attributes of an outbox's messages share.
 type cloudEvents struct {
-	source                 []byte
-	contentType, mediaType string // the last Content-Type, and its datacontenttype
+	source []byte
+	// contentType is the last Content-Type that was seen, and mediaType is its datacontenttype.
+	contentType, mediaType string
 }
 
 func newCloudEvents(source, table string) *cloudEvents {
@@ -22,7 +23,9 @@ func newCloudEvents(source, table string) *cloudEvents {
 func appendSegment(dst []byte, s string) []byte {
 	dst = append(dst, '/')
 	for _, b := range []byte(s) {
-		if lower := b | 0x20; lower >= 'a' && lower <= 'z' || strings.IndexByte("0123456789-._~", b) >= 0 {
+		lower := b | 0x20
+		isLetter := lower >= 'a' && lower <= 'z'
+		if isLetter || strings.IndexByte("0123456789-._~", b) >= 0 {
 			dst = append(dst, b)
 		} else {
 			dst = fmt.Appendf(dst, "%%%02X", b)
@@ -35,7 +38,8 @@ func appendSegment(dst []byte, s string) []byte {
 // percent-encoded, and the Go SDK does not decode them.
 func (c *cloudEvents) mediaTypeOf(contentType string) string {
 	if contentType != c.contentType {
-		c.contentType, c.mediaType = contentType, ""
+		c.contentType = contentType
+		c.mediaType = ""
 		if name, parameters, err := mime.ParseMediaType(contentType); err == nil && strings.Contains(name, "/") {
 			c.mediaType = strings.ReplaceAll(mime.FormatMediaType(name, parameters), "; ", ";")
 		}
@@ -54,9 +58,12 @@ func (r *Route) cloudHeaders(ev *event.Event) {
 		return
 	}
 	r.addConstant("ce-specversion", "1.0")
-	r.addAttribute(event.HeaderCloudEventsID, r.text[r.fields[0].from:r.fields[0].to])
+	msgID := &r.fields[0]
+	r.addAttribute(event.HeaderCloudEventsID, r.text[msgID.from:msgID.to])
 	r.addAttribute("ce-source", r.cloud.source)
-	if r.addAttribute("ce-type", ev.EventType); len(ev.EventType) == 0 {
+	if len(ev.EventType) > 0 {
+		r.addAttribute("ce-type", ev.EventType)
+	} else {
 		r.addConstant("ce-type", "event")
 	}
 	r.addAttribute("ce-subject", ev.AggregateID)

@@ -41,7 +41,9 @@ func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geo
 func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) []byte {
 	var properties []byte
 	if r.config.Table.Changes && !r.marker {
-		dst, properties = append(append(dst, ','), ev.Payload...), ev.Column(previousProperties)
+		dst = append(dst, ',')
+		dst = append(dst, ev.Payload...)
+		properties = ev.Column(previousProperties)
 	}
 	moved := g != nil && g.Previous != nil && !r.stayed(g)
 	if !moved && properties == nil {
@@ -49,17 +51,26 @@ func (r *Route) appendValues(dst []byte, ev *event.Event, g *geometry.Feature) [
 	}
 	dst = append(dst, `,"previous":{`...)
 	if moved {
-		dst = append(appendShape(appendBBox(appendRoutingKey(dst, r.before.key), g.Previous), g.Previous), ',')
+		dst = appendRoutingKey(dst, r.before.key)
+		dst = appendBBox(dst, g.Previous)
+		dst = appendShape(dst, g.Previous)
+		dst = append(dst, ',')
 	}
 	if properties != nil {
-		dst = append(append(append(dst, `"properties":`...), properties...), ',')
+		dst = append(dst, `"properties":`...)
+		dst = append(dst, properties...)
+		dst = append(dst, ',')
 	}
+	// The brace replaces the last comma.
 	return append(dst[:len(dst)-1], '}')
 }
 
 // stayed reports whether the feature is where it was, if nothing but its previous place is known.
 func (r *Route) stayed(g *geometry.Feature) bool {
-	return g.Previous.Status == "" && g.HasBBox && g.BBox == g.Previous.BBox && bytes.Equal(r.key, r.before.key)
+	if g.Previous.Status != "" {
+		return false
+	}
+	return g.HasBBox && g.BBox == g.Previous.BBox && bytes.Equal(r.key, r.before.key)
 }
 
 // appendRoutingKey appends the member "routing_key".
@@ -93,7 +104,8 @@ func (r *Route) appendTiles(dst []byte, g *geometry.Feature) []byte {
 		dst = strconv.AppendInt(append(dst, before, '['), int64(tile.Z), 10)
 		dst = strconv.AppendInt(append(dst, ','), int64(tile.X), 10)
 		dst = strconv.AppendInt(append(dst, ','), int64(tile.Y), 10)
-		dst, before = append(dst, ']'), ','
+		dst = append(dst, ']')
+		before = ','
 	}
 	return append(dst, ']')
 }
@@ -121,7 +133,9 @@ func appendBBox(dst []byte, g *geometry.Feature) []byte {
 
 // appendGeometry appends the members that describe the geometry.
 func appendGeometry(dst []byte, g *geometry.Feature) []byte {
-	dst = appendString(append(appendBBox(appendShape(dst, g), g), `,"geometry_status":`...), []byte(g.Status))
+	dst = appendShape(dst, g)
+	dst = appendBBox(dst, g)
+	dst = appendString(append(dst, `,"geometry_status":`...), []byte(g.Status))
 	if g.HasValid && (g.JSON != nil || g.HasBBox) {
 		dst = append(dst, `,"valid":`...)
 		dst = strconv.AppendBool(dst, g.Valid)

@@ -13,10 +13,12 @@ const headerTracestate = "tracestate"
 
 // field is a header whose name and value may be parts of Route.text.
 type field struct {
-	name             string // "": it is text[nameFrom:nameTo]
+	// If name is "", the name is Route.text[nameFrom:nameTo].
+	name             string
 	nameFrom, nameTo int
-	value            string // "": it is text[from:to]
-	from, to         int
+	// If value is "", the value is Route.text[from:to].
+	value    string
+	from, to int
 }
 
 // header returns f as a Header, whose strings are parts of text if f does not have them.
@@ -111,7 +113,8 @@ func (r *Route) isNamed(f field, name string) bool {
 func (r *Route) add(name string, start int) {
 	r.fields = append(r.fields, field{}) // filling it in place is faster than copying a literal
 	f := &r.fields[len(r.fields)-1]
-	f.name, f.from, f.to = name, start, len(r.text)
+	f.name = name
+	f.from, f.to = start, len(r.text)
 }
 
 func (r *Route) addValue(name string, value []byte) {
@@ -130,15 +133,18 @@ func (r *Route) addConstant(name, value string) {
 // clock formats times. It remembers the text of the last second, which most rows share with the row before.
 type clock struct {
 	second int64
-	text   []byte // of that second, without a zone
+	// text is that second in RFC 3339, without a zone.
+	text []byte
 }
 
 // append appends t as RFC 3339 in UTC with microseconds. The length is fixed, so times can be compared as text.
 func (c *clock) append(dst []byte, t time.Time) []byte {
 	if second := t.Unix(); second != c.second || c.text == nil {
-		c.second, c.text = second, bytes.TrimSuffix(t.UTC().AppendFormat(c.text[:0], time.RFC3339), []byte("Z"))
+		c.second = second
+		c.text = bytes.TrimSuffix(t.UTC().AppendFormat(c.text[:0], time.RFC3339), []byte("Z"))
 	}
 	dst = append(append(dst, c.text...), ".000000Z"...)
+	// The digits of the microseconds replace the zeros, from the right.
 	for i, micros := len(dst)-2, t.Nanosecond()/1000; micros > 0; i, micros = i-1, micros/10 {
 		dst[i] += byte(micros % 10)
 	}

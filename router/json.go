@@ -28,7 +28,10 @@ func isInteger(v []byte) bool {
 			return false
 		}
 	}
-	return len(v) == 1 || len(v) > 1 && v[0] != '0'
+	if len(v) > 1 {
+		return v[0] != '0' // JSON allows no leading zero.
+	}
+	return len(v) == 1
 }
 
 // appendString appends v as a JSON string. Bytes that are not UTF-8 become U+FFFD, because JSON cannot represent them.
@@ -46,7 +49,8 @@ func appendString(dst, v []byte) []byte {
 			escape = controls[b]
 		case b >= utf8.RuneSelf:
 			var r rune
-			if r, size = utf8.DecodeRune(v[i:]); r == utf8.RuneError && size == 1 {
+			r, size = utf8.DecodeRune(v[i:])
+			if r == utf8.RuneError && size == 1 {
 				escape = `\ufffd`
 			}
 		}

@@ -11,10 +11,12 @@ import (
 // readKeyColumns reads the values of the key columns that the subject of a table names. The error is a *event.PoisonError.
 func (r *Route) readKeyColumns(ev *event.Event) error {
 	for i := range r.subject {
-		e, found := &r.subject[i], true
-		if e.token == keyColumn && !r.marker {
-			e.value, found = appendKeyValue(e.value[:0], ev, e.text)
+		e := &r.subject[i]
+		if e.token != keyColumn || r.marker {
+			continue
 		}
+		var found bool
+		e.value, found = appendKeyValue(e.value[:0], ev, e.text)
 		if !found {
 			return r.poison(ev, "", fmt.Sprintf("its subject needs %s, which was not in the table's key at the time of this change: "+
 				"discard it, and run tidegate snapshot %s", e.text, r.config.Table.Name))
@@ -34,7 +36,8 @@ func appendKeyValue(dst []byte, ev *event.Event, name string) (_ []byte, found b
 	for more := true; more; {
 		var member, value []byte
 		member, members, more = cutItem(members, true)
-		if value, values, _ = cutItem(values, false); hasName(member, name) {
+		value, values, _ = cutItem(values, false)
+		if hasName(member, name) {
 			return appendUnquoted(dst, value), true
 		}
 	}

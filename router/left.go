@@ -18,11 +18,13 @@ const actionLeft = "left"
 // The error is a *event.PoisonError, as for Fill.
 func (r *Route) Left(m, now *event.Message, ev *event.Event, g *geometry.Feature) (bool, error) {
 	m.Reset()
-	if len(r.before.key) == 0 && r.before.cell != everywhere || r.usesH3 && r.before.cell == 0 {
+	if !r.before.isAddressable(r.usesH3) {
 		return false, nil
 	}
+	// The previous place stands in for the present one only while the subject is made. The body names the present one.
 	key, cell := r.key, r.cell
-	if r.cell = r.before.cell; !keepsKey(ev) {
+	r.cell = r.before.cell
+	if !keepsKey(ev) {
 		r.key = r.before.key
 	}
 	r.text = r.appendSubject(r.text[:0], ev)

@@ -18,12 +18,18 @@ const DefaultMaxSubject = 3840
 
 // Config describes the messages of one outbox.
 type Config struct {
-	Source       string       // the source's name, part of every Nats-Msg-Id
-	Table        *event.Table // the outbox
-	Subject      string       // the subject template
-	H3Resolution int          // of {h3} and of computed routing keys: 0 to 15
-	Tiles        Tiles        // the map tiles listed in a feature's message
-	MaxSubject   int          // the longest subject in bytes; 0 is DefaultMaxSubject
+	// Source is the source's name, which is part of every Nats-Msg-Id.
+	Source string
+	// Table is the outbox.
+	Table *event.Table
+	// Subject is the subject template.
+	Subject string
+	// H3Resolution is the resolution of {h3} and of computed routing keys, from 0 to 15.
+	H3Resolution int
+	// Tiles selects the map tiles that a feature's message lists.
+	Tiles Tiles
+	// MaxSubject is the length of the longest subject in bytes. 0 means DefaultMaxSubject.
+	MaxSubject int
 	// Format is "cloudevents" for CloudEvents in binary mode. "" and "tidegate" mean the bridge's own headers alone.
 	Format string
 	// TileBuffer is the margin around each tile, in 4096ths of a tile, within which a feature counts as being in it.
@@ -48,22 +54,34 @@ type Route struct {
 	config  Config
 	subject []element
 	filter  string
-	source  string // the encoded source and its slash, with which positions begin
-	table   string // the same with the table, with which message ids begin
-	usesH3  bool
+	// source is the encoded source and its slash, with which positions begin.
+	source string
+	// table is source followed by the encoded table and its slash, with which message ids begin.
+	table  string
+	usesH3 bool
 
-	open       bool         // see Open
-	openPrefix bool         // the template is open, and its first token depends on the row
-	cloud      *cloudEvents // nil unless that is the format
+	// open is set if rows choose their destination: see Open.
+	open bool
+	// openPrefix is set if the template is open, and its first token depends on the row.
+	openPrefix bool
+	// cloud is nil unless the format is CloudEvents.
+	cloud *cloudEvents
 
-	// State of the current message, in reused memory.
-	text   []byte // subject and headers, before they become one string
+	// The remaining fields describe the current message, in reused memory.
+
+	// text holds the subject and the headers, before they become one string.
+	text   []byte
 	fields []field
-	names  [][]byte // see checkRepeated
-	key    []byte   // routing key
-	cell   uint64   // H3 cell; 0 if there is none
-	before place    // where the feature was
-	marker bool     // it concerns a whole table
+	// names is where checkRepeated sorts the names of the row's headers.
+	names [][]byte
+	// key is the routing key.
+	key []byte
+	// cell is the H3 cell, or 0 if there is none.
+	cell uint64
+	// before is where the feature was.
+	before place
+	// marker is set if the message concerns a whole table.
+	marker bool
 	tiles  []geometry.Tile
 
 	committed, created clock
@@ -134,7 +152,8 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 			return err
 		}
 	}
-	r.text, r.fields = r.appendSubject(r.text[:0], ev), r.fields[:0]
+	r.text = r.appendSubject(r.text[:0], ev)
+	r.fields = r.fields[:0]
 	subject := len(r.text)
 	if subject > r.config.MaxSubject {
 		return r.poison(ev, "", fmt.Sprintf("its subject has %d bytes: at most %d are allowed", subject, r.config.MaxSubject))
@@ -142,6 +161,7 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if err := r.checkPrefix(ev); err != nil {
 		return err
 	}
+	// The order matters: the row's headers override the bridge's, the configured ones override both, and CloudEvents copies the result.
 	r.ownHeaders(ev)
 	if err := r.rowHeaders(ev); err != nil {
 		return err
@@ -150,6 +170,7 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	if r.cloud != nil {
 		r.cloudHeaders(ev)
 	}
+	// The subject and all headers share this one allocation.
 	text := string(r.text)
 	m.Subject = text[:subject]
 	m.Headers = slices.Grow(m.Headers, len(r.fields))

@@ -27,7 +27,8 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	if len(rest) > maxRowHeaders {
 		return r.badHeaders(ev, "longer than %d bytes", maxRowHeaders)
 	}
-	if rest[0] == '[' && event.IsJSON(rest) && space(rest[1:])[0] == ']' { // PHP's empty object
+	// PHP encodes an empty map as an empty array.
+	if rest[0] == '[' && event.IsJSON(rest) && space(rest[1:])[0] == ']' {
 		return nil
 	}
 	if rest[0] != '{' || !event.IsJSON(rest) {
@@ -43,8 +44,11 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 		rest = space(space(rest)[1:]) // skips the colon
 		if rest[0] == '"' {
 			value, rest = quoted(rest)
-		} else if value, rest = unquoted(rest); string(value) == "null" {
-			continue
+		} else {
+			value, rest = unquoted(rest)
+			if string(value) == "null" {
+				continue
+			}
 		}
 		if err := r.addRowHeader(ev, own, name, value); err != nil {
 			return err
@@ -153,7 +157,8 @@ func quoted(b []byte) (value, rest []byte) {
 // unquoted returns the text of the value at the start of b, and the rest. b is the end of a valid JSON object.
 func unquoted(b []byte) (value, rest []byte) {
 	rest = b
-	for depth := 0; depth > 0 || rest[0] != ',' && rest[0] != '}'; {
+	depth := 0
+	for depth > 0 || (rest[0] != ',' && rest[0] != '}') {
 		switch rest[0] {
 		case '"':
 			_, rest = quoted(rest)

@@ -13,7 +13,8 @@ import (
 // locate determines the routing key and the cell of ev. If neither the row nor the geometry provides them, the previous
 // ones apply: for a deleted feature they are the last that is known.
 func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
-	r.key, r.cell = r.key[:0], 0
+	r.key = r.key[:0]
+	r.cell = 0
 	if r.config.Table.Changes {
 		r.locateChange(ev, g)
 		return
@@ -39,7 +40,11 @@ func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 		r.cell = cell
 		return
 	}
-	if g == nil || !g.HasPoint || len(r.key) > 0 && !r.usesH3 {
+	if g == nil || !g.HasPoint {
+		return
+	}
+	needsCell := len(r.key) == 0 || r.usesH3
+	if !needsCell {
 		return
 	}
 	if cell, ok := geometry.Cell(g.Lon, g.Lat, r.config.H3Resolution); ok {
@@ -93,7 +98,8 @@ func (e *element) appendValue(dst, v []byte) []byte {
 		if !found {
 			break
 		}
-		dst, v = append(AppendToken(dst, part), '.'), rest
+		dst = append(AppendToken(dst, part), '.')
+		v = rest
 	}
 	return AppendToken(dst, v)
 }

@@ -13,12 +13,17 @@ import (
 
 // element is a part of a subject template: literal text, or a token.
 type element struct {
-	token  token
-	text   string // of a literal; of a column its name
-	dots   bool   // the dots of the value separate tokens
-	orType bool   // of a column: the event type replaces NULL and an empty text
-	modulo uint64 // of a partition
-	value  []byte // of a keyColumn, in the current message
+	token token
+	// text is the text of a literal, or the name of a column.
+	text string
+	// dots is set if the dots of the value separate tokens.
+	dots bool
+	// orType is set if the event type replaces a column that is NULL or empty.
+	orType bool
+	// modulo is the number of partitions.
+	modulo uint64
+	// value is the value of a keyColumn in the current message.
+	value []byte
 }
 
 type token uint8
@@ -37,9 +42,10 @@ const (
 
 // vocabulary lists the tokens, in the order in which errors name them.
 var vocabulary = []struct {
-	name    string
-	token   token
-	feature bool // only for kind feature
+	name  string
+	token token
+	// feature is set if only an outbox of kind feature may use the token.
+	feature bool
 }{
 	{"aggregate_type", aggregateType, false},
 	{"aggregate_id", aggregateID, false},
@@ -68,7 +74,8 @@ func Columns(template string) []string {
 	template = strings.ReplaceAll(template, "{"+topicPrefix, "{"+columnPrefix)
 	for _, rest := range strings.Split(template, "{"+columnPrefix)[1:] {
 		name, _, closed := strings.Cut(rest, "}")
-		if name = strings.TrimSuffix(name, dotsSuffix); closed && name != "" && !slices.Contains(columns, name) {
+		name = strings.TrimSuffix(name, dotsSuffix)
+		if closed && name != "" && !slices.Contains(columns, name) {
 			columns = append(columns, name)
 		}
 	}
@@ -126,7 +133,8 @@ func parseTemplate(s string, kind event.Kind) ([]element, error) {
 		if err != nil {
 			return nil, err
 		}
-		if e.dots = dots; dots && (e.token == partition || e.token == h3Cells) {
+		e.dots = dots
+		if dots && (e.token == partition || e.token == h3Cells) {
 			return nil, fmt.Errorf("token {%s...} has no dots to keep; write {%s}", name, name)
 		}
 		elements = append(elements, e)
@@ -192,14 +200,18 @@ func checkH3(elements []element) error {
 		if e.token != h3Cells {
 			continue
 		}
-		before := i == 0 || elements[i-1].token == literal && strings.HasSuffix(elements[i-1].text, ".")
-		after := i == len(elements)-1 || elements[i+1].token == literal && strings.HasPrefix(elements[i+1].text, ".")
-		if !before || !after {
+		beginsToken := i == 0 || elements[i-1].endsWithDot()
+		endsToken := i == len(elements)-1 || elements[i+1].beginsWithDot()
+		if !beginsToken || !endsToken {
 			return errors.New("{h3} expands to several tokens: put a dot before and after it")
 		}
 	}
 	return nil
 }
+
+func (e *element) beginsWithDot() bool { return e.token == literal && strings.HasPrefix(e.text, ".") }
+
+func (e *element) endsWithDot() bool { return e.token == literal && strings.HasSuffix(e.text, ".") }
 
 func render(elements []element, value func(element) string) string {
 	var b strings.Builder
