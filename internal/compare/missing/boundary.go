@@ -21,15 +21,17 @@ const (
 // openBoundary sets the conditions for the rows of the boundary. Unsent rows are doubtful, like those of a gap. A replay that is no
 // recovery leaves them to one.
 func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error) {
-	if s.unsent, s.unproven = "false", "false"; s.t.Marks {
+	s.unsent, s.unproven = "false", "false"
+	if s.t.Marks { // polling has no boundary
 		return nil
 	}
 	if s.Boundary, err = s.t.Applicable(ctx, tx, s.Boundary); err != nil {
 		return err
 	}
 	rules := rowstate.Of(s.t, rowstate.Records{Boundary: s.Boundary})
-	s.unsent, s.unproven = rules.Only(rowstate.NotSent).Any(), rules.Only(rowstate.Unknown).Any()
-	if w.Recovery || !s.Replay && !w.Bounded() && w.IsOpenEnded() {
+	s.unsent = rules.Only(rowstate.NotSent).Any()
+	s.unproven = rules.Only(rowstate.Unknown).Any()
+	if w.Recovery || (!s.Replay && w.isUnrestricted()) {
 		s.doubt(s.unsent, w.Doubtful)
 	}
 	return nil
@@ -37,7 +39,8 @@ func (s *side) openBoundary(ctx context.Context, tx pgx.Tx, w Window) (err error
 
 // doubt adds rows to those that may never have been published. With certain, they are selected.
 func (s *side) doubt(rows string, certain bool) {
-	if s.candidate = outboxsql.Or(s.candidate, rows); certain {
+	s.candidate = outboxsql.Or(s.candidate, rows)
+	if certain {
 		s.certain = outboxsql.Or(s.certain, rows)
 	}
 }
@@ -84,9 +87,12 @@ func (f *Found) Settlements(ctx context.Context, tx pgx.Tx, most int) (all []out
 
 // lacking describes the unproven rows that have no message.
 type lacking struct {
-	ids    []string // up to mostLacking + 1
-	last   string   // the key of the last one in the table's order
-	lastAt int64    // its row number
+	// ids holds their ids. It ends at mostLacking + 1, which shows that there are too many.
+	ids []string
+	// last is the key of the last one in the table's order.
+	last string
+	// lastAt is the number of that row.
+	lastAt int64
 }
 
 const mostLacking = 10_000

@@ -17,11 +17,14 @@ import (
 
 // TableAndStream is an outbox table and the stream that its rows are published to.
 type TableAndStream struct {
-	Table    outboxsql.Spec
-	Takeover outboxsql.Takeover // its rows are left out, unless the window begins at an id
-	Boundary outboxsql.Boundary // as it is stored; the rows that the slot has not sent are doubtful
-	As       PublishedAs        // as it is stored
-	Stream   *publish.Stream
+	Table outboxsql.Spec
+	// Takeover describes the rows of another relay. They are left out, unless the window begins at an id.
+	Takeover outboxsql.Takeover
+	// Boundary is the stored one, which may no longer apply. The rows that the slot has not sent are doubtful.
+	Boundary outboxsql.Boundary
+	// As is the stored record of how the table is published.
+	As     PublishedAs
+	Stream *publish.Stream
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked, and their positions say nothing about their age.
 	ForeignUpTo uint64
@@ -76,8 +79,10 @@ type Comparison struct {
 	// Discarded, if set, replaces Parked for rows that polling has marked. No retry publishes such a row, although a restored bucket
 	// may list it as parked.
 	Discarded func(table, key string) bool
-	Dir       string         // for temporary files; "": the system's directory
-	Each      func(*Finding) // receives every finding except missing rows, which Found.MissingOf yields in order
+	// Dir is the directory for temporary files. If it is empty, the system's is used.
+	Dir string
+	// Each receives every finding except missing rows, which Found.MissingOf yields in order.
+	Each func(*Finding)
 	// Progress is called now and then.
 	Progress func(Progress)
 }
@@ -96,7 +101,7 @@ const (
 	Missing    Kind = "missing"      // no message of the row is stored
 	Extra      Kind = "extra"        // the message belongs to no row
 	Duplicated Kind = "duplicated"   // the row has another message
-	OutOfOrder Kind = "out of order" // stored after a later row of its aggregate, and not marked as late
+	OutOfOrder Kind = "out of order" // stored after a later row of its aggregate, and not flagged as late
 )
 
 // Finding is one row or message that is wrong.
@@ -105,8 +110,10 @@ type Finding struct {
 	Table  string `json:"table"`
 	ID     string `json:"id"`
 	Stream string `json:"stream"`
-	Seq    uint64 `json:"seq,omitempty"`   // stream sequence of the message; 0: there is none
-	First  uint64 `json:"first,omitempty"` // stream sequence of the row's first message, or of the later row's
+	// Seq is the stream sequence of the message, or 0 if there is none.
+	Seq uint64 `json:"seq,omitempty"`
+	// First is the stream sequence of the row's first message or, for OutOfOrder, that of the later row's.
+	First uint64 `json:"first,omitempty"`
 }
 
 // Counts is the result for one table.
@@ -114,29 +121,46 @@ type Counts struct {
 	Table  string `json:"table"`
 	Stream string `json:"stream"`
 
-	Rows     int64 `json:"rows"`     // selected rows
-	Messages int64 `json:"messages"` // all messages of the table
+	// Rows counts the selected rows.
+	Rows int64 `json:"rows"`
+	// Messages counts all messages of the table.
+	Messages int64 `json:"messages"`
 
 	Missing    int64 `json:"missing"`
 	Extra      int64 `json:"extra"`
 	Duplicated int64 `json:"duplicated"`
 	OutOfOrder int64 `json:"out_of_order"`
 
-	Parked      int64 `json:"parked"`       // not stored, but in the bucket of parked rows
-	Unpublished int64 `json:"unpublished"`  // a polling source has not published them yet
-	NotDue      int64 `json:"not_due"`      // the time in outboxes[].due has not come: not judged
-	Late        int64 `json:"late"`         // messages that are marked as late, except those of the initial copy
-	Redelivered int64 `json:"redelivered"`  // messages of deliberate redeliveries
-	Superseded  int64 `json:"superseded"`   // not stored, but a later row of the aggregate is, in a stream that keeps only the newest
-	Older       int64 `json:"older"`        // rows older than the stream's first message: not judged
-	LeftOut     int64 `json:"left_out"`     // rows outside the window that a gap may concern, and that have no message
-	BeforeTable int64 `json:"before_table"` // messages without a row, older than the table's oldest row or than DeletedBefore: not judged
-	WithoutID   int64 `json:"without_id"`   // selected rows without an id, which cannot be published: not judged
-	DoneBefore  int64 `json:"done_before"`  // rows that were not pending at the first start: not judged
-	Excluded    int64 `json:"excluded"`     // rows outside outboxes[].only or, with polling, neither pending nor done: not judged
-	NotExamined int64 `json:"-"`            // those of Older that have no message, and that no gap concerns
-	Unsent      int64 `json:"-"`            // rows without a message that the slot has not sent, in or outside the window
-	Unproven    int64 `json:"-"`            // other rows without a message that no record shows to be published
+	// Parked counts the rows that are not stored, but are in the bucket of parked rows.
+	Parked int64 `json:"parked"`
+	// Unpublished counts the rows that polling has yet to publish.
+	Unpublished int64 `json:"unpublished"`
+	// NotDue counts the rows whose time in outboxes[].due has not come. They are not judged.
+	NotDue int64 `json:"not_due"`
+	// Late counts the messages that are flagged as late, except those of the initial copy.
+	Late int64 `json:"late"`
+	// Redelivered counts the messages of deliberate redeliveries.
+	Redelivered int64 `json:"redelivered"`
+	// Superseded counts the rows that a later row of their aggregate has replaced, in a stream that keeps only the newest.
+	Superseded int64 `json:"superseded"`
+	// Older counts the rows that are older than the stream's first message. They are not judged.
+	Older int64 `json:"older"`
+	// LeftOut counts the rows outside the window that a gap may concern, and that have no message.
+	LeftOut int64 `json:"left_out"`
+	// BeforeTable counts the messages without a row that are older than the table's oldest row, or than DeletedBefore. They are not judged.
+	BeforeTable int64 `json:"before_table"`
+	// WithoutID counts the selected rows that cannot be published because they have no id. They are not judged.
+	WithoutID int64 `json:"without_id"`
+	// DoneBefore counts the rows that were not pending at the first start. They are not judged.
+	DoneBefore int64 `json:"done_before"`
+	// Excluded counts the rows that are outside outboxes[].only or, with polling, neither pending nor done. They are not judged.
+	Excluded int64 `json:"excluded"`
+	// NotExamined counts those of Older that have no message, and that no gap concerns.
+	NotExamined int64 `json:"-"`
+	// Unsent counts the rows without a message that the slot has not sent, in or outside the window.
+	Unsent int64 `json:"-"`
+	// Unproven counts the other rows without a message that no record shows to be published.
+	Unproven int64 `json:"-"`
 }
 
 // Clean reports whether nothing is wrong with the table.
@@ -147,11 +171,13 @@ func (c *Counts) Clean() bool {
 // Found is the result of a comparison. Close removes its temporary files.
 type Found struct {
 	Tables []Counts
-	At     time.Time // when its snapshot was taken, by the server's clock
+	// At is when the snapshot was taken, by the server's clock.
+	At time.Time
 
 	sides   []*side
 	missing *spool
-	recent  bool // see Comparison.Recent
+	// recent is set if only recent rows were compared: see Comparison.Recent.
+	recent bool
 }
 
 // Close removes the temporary files of the result.
@@ -162,8 +188,13 @@ func (f *Found) TakenOver(i int) time.Time { return f.sides[i].Takeover.At }
 
 // Settles reports whether the boundary of the i-th table has rows that the comparison has shown to be stored.
 func (f *Found) Settles(i int) bool {
-	c, listed := &f.Tables[i], f.sides[i].listed
-	return c.Unsent == 0 && (listed[unsent] || listed[unproven] && c.Unproven == 0)
+	counts := &f.Tables[i]
+	if counts.Unsent != 0 {
+		return false
+	}
+	listed := f.sides[i].listed
+	unprovenAreFound := listed[unproven] && counts.Unproven == 0
+	return listed[unsent] || unprovenAreFound
 }
 
 // Missing returns how many rows are missing.
@@ -203,7 +234,8 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 	defer func() {
 		err = errors.Join(err, r.close())
 		if err != nil && r.found.missing != nil {
-			err, f = errors.Join(err, r.found.Close()), nil
+			err = errors.Join(err, r.found.Close())
+			f = nil
 		}
 	}()
 	if err := r.open(ctx); err != nil {
@@ -232,17 +264,21 @@ func Compare(ctx context.Context, c Comparison) (f *Found, err error) {
 			return nil, err
 		}
 	}
-	c.Memory.complete, c.Memory.floor = true, r.floor
+	c.Memory.complete = true
+	c.Memory.floor = r.floor
 	return r.found, nil
 }
 
 // run is a comparison in progress.
 type run struct {
 	*Comparison
-	found  *Found
-	states []publish.State // of the stream of each side
-	rows   *spool          // side, ordinal, row number, aggregate, its id, address, its doubt, its origin, its transaction; the row's key. The bucket is that of the row's id
-	key    []byte
+	found *Found
+	// states holds the state of each side's stream.
+	states []publish.State
+	// rows has a record for each row, in the bucket of its id. pairOf decodes its numbers, and its bytes are the row's key.
+	rows *spool
+	// key is a buffer that each call of rowKey overwrites.
+	key []byte
 	// floor becomes Memory.floor, and nextXID is the lowest transaction id above all that Tx sees.
 	floor, nextXID uint64
 	// skipped is set if StoredSince has left messages out.
@@ -263,7 +299,8 @@ func (r *run) open(ctx context.Context) (err error) {
 				return fmt.Errorf("compare stream %s: %w", s.Stream.Name, err)
 			}
 		}
-		byName[s.Stream.Name], r.states = state, append(r.states, state)
+		byName[s.Stream.Name] = state
+		r.states = append(r.states, state)
 		r.Recent = r.Recent && s.Stream.MaxMsgsPerSubject <= 0 // a row may be superseded by one that is not recent
 	}
 	if err := r.Memory.open(r.Dir, r.Sides, r.states); err != nil {

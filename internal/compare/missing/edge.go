@@ -19,8 +19,10 @@ const peerSpan = time.Second
 
 // edge holds what shows that a row cannot have been stored before the table's first message.
 type edge struct {
-	rows  string    // the condition for the rows that existed by then, and that no gap or boundary concerns
-	began time.Time // when that message was stored
+	// rows is the condition for the rows that existed by then, and that no gap or boundary concerns.
+	rows string
+	// began is when that message was stored.
+	began time.Time
 	// start is the number of that message's row. With outboxes[].due, lower numbers can be of later rows.
 	start int64
 	// end is the number of the first row that was stored more than edgeSpan later, and firsts that of each aggregate's first stored row.

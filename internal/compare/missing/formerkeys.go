@@ -42,17 +42,28 @@ func createdBy(key string, t time.Time) bool {
 
 // storedKey is what identifies the row of a message.
 type storedKey struct {
-	key       string
-	aggregate uint64 // a hash of the aggregate's id
+	key string
+	// aggregate is a hash of the aggregate's id.
+	aggregate uint64
 	at        time.Time
 }
 
 // isOf reports whether the message belongs to the row with this key and aggregate.
 func (m storedKey) isOf(key string, aggregate uint64, as *PublishedAs) bool {
-	storedUndated := m.key == undated(key) && createdBy(key, m.at.Add(zoneSlack))
+	if m.key == key {
+		return true
+	}
 	// Without created_at, the id alone identifies a row. The mapping of the aggregate may have changed too.
-	mappedSince, unmappedSince := m.key == undated(key) && as.isRedated(key), key == undated(m.key) && as.OtherIDs && !as.Keys.IsDated()
-	return m.key == key || mappedSince || unmappedSince || m.aggregate == aggregate && (storedUndated || as.MayHaveHad(key, m.key))
+	mappedSince := m.key == undated(key) && as.isRedated(key)
+	unmappedSince := key == undated(m.key) && as.OtherIDs && !as.Keys.IsDated()
+	if mappedSince || unmappedSince {
+		return true
+	}
+	if m.aggregate != aggregate {
+		return false
+	}
+	storedUndated := m.key == undated(key) && createdBy(key, m.at.Add(zoneSlack))
+	return storedUndated || as.MayHaveHad(key, m.key)
 }
 
 // IsOf reports whether m, which has the given key, is the message of an event.

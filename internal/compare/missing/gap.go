@@ -21,21 +21,25 @@ const LookBack = 24 * time.Hour
 // Gap describes the rows that a slot may not have delivered, or whose messages a stream has lost. They are compared even if the
 // stream has removed its older messages.
 type Gap struct {
-	Why   string    `json:"why"`
-	Since time.Time `json:"since,omitzero"` // rows that were created later were not published before the incident; zero if there are only Losses
+	Why string `json:"why"`
+	// Since is a time after which no new row was published before the incident. It is zero if there are only Losses.
+	Since time.Time `json:"since,omitzero"`
 	// Floor is a transaction id below which every row was published or parked. If it is 0, the rows are estimated from Since.
 	Floor uint64 `json:"floor,omitempty"`
 	// Ceiling is the first transaction id whose rows the slot delivers again, and Until the time at which it was read. They are zero
 	// while there is no slot.
-	Ceiling uint64          `json:"ceiling,omitempty"`
-	Until   time.Time       `json:"until,omitzero"`
-	Losses  map[string]Loss `json:"losses,omitempty"` // by stream
+	Ceiling uint64    `json:"ceiling,omitempty"`
+	Until   time.Time `json:"until,omitzero"`
+	// Losses holds what each stream may have lost, by its name.
+	Losses map[string]Loss `json:"losses,omitempty"`
 }
 
 // Loss describes the rows whose messages a stream may have lost.
 type Loss struct {
-	Since time.Time `json:"since,omitzero"`  // when the first of these messages was stored; zero if that is not known
-	Whole bool      `json:"whole,omitempty"` // rows of any age may be among them
+	// Since is when the first of these messages was stored. It is zero if that is not known.
+	Since time.Time `json:"since,omitzero"`
+	// Whole means that rows of any age may be among them.
+	Whole bool `json:"whole,omitempty"`
 }
 
 func (g *Gap) String() string {
@@ -57,13 +61,15 @@ func (g Gap) With(earlier *Gap) *Gap {
 	if g.Since.IsZero() {
 		g.Since, g.Floor = earlier.Since, earlier.Floor
 	} else if !earlier.Since.IsZero() {
-		g.Since, g.Floor = earliest(g.Since, earlier.Since), min(g.Floor, earlier.Floor)
+		g.Since = earliest(g.Since, earlier.Since)
+		g.Floor = min(g.Floor, earlier.Floor)
 	}
 	losses := map[string]Loss{}
 	maps.Copy(losses, g.Losses)
 	for stream, old := range earlier.Losses {
 		if now, also := losses[stream]; also {
-			old = Loss{earliest(old.Since, now.Since), old.Whole || now.Whole || old.Since.IsZero() || now.Since.IsZero()}
+			startUnknown := old.Since.IsZero() || now.Since.IsZero()
+			old = Loss{Since: earliest(old.Since, now.Since), Whole: old.Whole || now.Whole || startUnknown}
 		}
 		losses[stream] = old
 	}
@@ -97,16 +103,20 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 	}
 	// xmin has 32 bits. It is extended to the latest id with these bits, so a very old row may seem recent, but never the reverse.
 	xid := fmt.Sprintf("%[1]d - ((%[1]d - t.xmin::text::bigint) & 4294967295)", next)
-	dated, from, certain := s.t.CreatedName() != "", "false", "false"
+	dated := s.t.CreatedName() != ""
+	from, certain := "false", "false"
+	// add takes in the rows that were committed since a time. known is the condition for them, or "" if they have to be estimated.
 	add := func(since time.Time, known string) {
 		if !dated || since.IsZero() {
 			from += " OR " + cmp.Or(known, "true")
 			return
 		}
 		rows := cmp.Or(known, s.t.Ready(">=", since.Add(-LookBack)))
-		from, certain = from+" OR "+rows, certain+" OR "+rows+" AND "+s.t.Ready(">", since)
+		from += " OR " + rows
+		certain += " OR " + rows + " AND " + s.t.Ready(">", since)
 	}
-	if s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31; s.exact {
+	s.exact = g.Floor > 0 && g.Floor <= next && next-g.Floor < 1<<31
+	if s.exact {
 		add(g.Since, fmt.Sprint(xid, " >= ", g.Floor))
 		if dated { // after a restore that has left no trace, transaction ids are used again
 			from += " OR " + s.t.Ready(">", g.Since)
@@ -121,11 +131,14 @@ func (s *side) openGap(ctx context.Context, tx pgx.Tx, g *Gap, doubtful bool) er
 	}
 	to := "true"
 	if g.Ceiling > 0 {
-		if to = fmt.Sprint(xid, " < ", g.Ceiling); dated { // an update gives a row a new xmin
+		to = fmt.Sprint(xid, " < ", g.Ceiling)
+		if dated { // an update gives a row a new xmin
 			to = "(" + to + " OR " + s.t.Created("<", g.Until) + ")"
 		}
 	}
-	if s.candidate, s.certain = "("+from+") AND "+to, "("+certain+") AND "+to; doubtful {
+	s.candidate = "(" + from + ") AND " + to
+	s.certain = "(" + certain + ") AND " + to
+	if doubtful {
 		s.certain = s.candidate
 	}
 	return nil

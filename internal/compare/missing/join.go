@@ -13,32 +13,57 @@ import (
 
 // pair is a row and its first message.
 type pair struct {
-	side        int
-	ordinal     int64 // position among the selected rows, from 1; 0: not selected
-	rowNumber   int64 // position among all rows
-	aggregate   uint64
-	aggregateID uint64 // see storedKey
-	seq         uint64 // stream sequence of its first message; 0: none
-	at          outboxsql.Address
-	doubt       uint64
-	origin      uint64 // sent, unsent or unproven
-	age         uint64 // of its transaction id, at the snapshot
+	side int
+	// ordinal is the row's position among the selected rows, from 1. It is 0 if the row is not selected.
+	ordinal int64
+	// rowNumber is its position among all rows.
+	rowNumber int64
+	// aggregate is a hash of its table and aggregate. It is set only if the side is limited.
+	aggregate uint64
+	// aggregateID is the hash that is compared with storedKey.aggregate.
+	aggregateID uint64
+	// seq is the stream sequence of its first message, or 0 if it has none.
+	seq uint64
+	at  outboxsql.Address
+	// doubt is noDoubt, inGap, tooOld or nearEdge.
+	doubt uint64
+	// origin is sent, unsent or unproven.
+	origin uint64
+	// age is how far its transaction id is behind the snapshot.
+	age uint64
 	// inOrderAt is when its message was stored, in microseconds, and storedAggregate that message's aggregateID. Both are 0 for one out of turn.
 	inOrderAt       int64
 	storedAggregate uint64
+}
+
+// pairOf decodes a record of run.rows.
+func pairOf(n []uint64) pair {
+	return pair{
+		side:        int(n[0]),
+		ordinal:     int64(n[1]),
+		rowNumber:   int64(n[2]),
+		aggregate:   n[3],
+		aggregateID: n[4],
+		at:          outboxsql.Address{Table: n[5], Row: n[6]},
+		doubt:       n[7],
+		origin:      n[8],
+		age:         n[9],
+	}
 }
 
 // take makes a message the row's first.
 func (p *pair) take(seq uint64, m storedKey, flags uint64) {
 	p.seq = seq
 	if flags&outOfTurn == 0 {
-		p.inOrderAt, p.storedAggregate = m.at.UnixMicro(), m.aggregate
+		p.inOrderAt = m.at.UnixMicro()
+		p.storedAggregate = m.aggregate
 	}
 }
 
 // joined is a part of the rows, with their messages.
 type joined struct {
-	index   map[string]int32 // by rowKey
+	// index holds the position of each row in pairs and keys, by its rowKey.
+	index   map[string]int32
 	pairs   []pair
 	keys    []string
 	extra   []extra
@@ -125,14 +150,12 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 	size := rows.spool.records[rows.bucket]
 	b := &joined{index: make(map[string]int32, size), pairs: make([]pair, 0, size), keys: make([]string, 0, size)}
 	err := rows.read(func(n []uint64, key []byte) error {
-		index := r.rowKey(int(n[0]), string(key))
-		if _, taken := b.index[string(index)]; taken && n[1] == 0 { // a row outside outboxes[].only may have the id of one of ours
+		p := pairOf(n)
+		index := r.rowKey(p.side, string(key))
+		if _, taken := b.index[string(index)]; taken && p.ordinal == 0 { // a row outside outboxes[].only may have the id of one of ours
 			return nil
 		}
-		p := b.pair(index, key)
-		p.at, p.doubt, p.origin = outboxsql.Address{Table: n[5], Row: n[6]}, n[7], n[8]
-		p.age = n[9]
-		p.side, p.ordinal, p.rowNumber, p.aggregate, p.aggregateID = int(n[0]), int64(n[1]), int64(n[2]), n[3], n[4]
+		b.add(index, key, p)
 		return nil
 	})
 	if err != nil {
@@ -143,12 +166,16 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 		recent[undated(b.keys[i])] = true
 	}
 	err = messages.read(func(n []uint64, key []byte) error {
-		i, seq, flags := int(n[0]), n[1], n[2]
+		i := int(n[0])
+		seq := n[1]
+		flags := n[2]
 		s := r.found.sides[i]
 		at, known := b.index[string(r.rowKey(i, string(key)))]
 		switch {
-		case flags&redelivered != 0, !known && r.Recent && !recent[undated(string(key))]:
-		case !known && flags&unseen != 0, known && flags&reused != 0 && b.pairs[at].seq != 0:
+		case flags&redelivered != 0: // it was asked for, so it is no duplicate
+		case !known && r.Recent && !recent[undated(string(key))]: // its row was not read
+		case !known && flags&unseen != 0: // its row may be newer than the snapshot
+		case known && flags&reused != 0 && b.pairs[at].seq != 0: // it is another event with the same id
 		case !known:
 			stored := storedKey{string(key), n[3], time.UnixMicro(int64(n[4]))}
 			b.extra = append(b.extra, extra{Finding{Extra, s.Table.Name, event.KeyID(string(key)), s.Stream.Name, seq, 0}, stored, i, flags})
@@ -163,11 +190,10 @@ func (r *run) load(rows, messages part, twice func(side int, f Finding)) (*joine
 	return b, err
 }
 
-func (b *joined) pair(index, key []byte) *pair {
+func (b *joined) add(index, key []byte, p pair) {
 	b.index[string(index)] = int32(len(b.pairs))
-	b.pairs = append(b.pairs, pair{})
+	b.pairs = append(b.pairs, p)
 	b.keys = append(b.keys, string(key))
-	return &b.pairs[len(b.pairs)-1]
 }
 
 // isParked reports whether a row needs no message, because it is parked or discarded.
@@ -183,55 +209,68 @@ func (r *run) isParked(side int, key string) bool {
 func (r *run) settle(ctx context.Context, b *joined, newest map[uint64]int64) error {
 	for i, p := range b.pairs {
 		r.found.sides[p.side].listed[p.origin] = true
-		if p.ordinal == 0 && p.doubt == noDoubt && p.origin == sent || p.seq != 0 {
+		if p.seq != 0 {
 			continue
 		}
-		if p.ordinal > 0 || p.doubt == inGap {
-			r.floor = min(r.floor, max(r.nextXID, p.age+1)-p.age)
-		}
-		s, counts := r.found.sides[p.side], &r.found.Tables[p.side]
-		parked := r.isParked(p.side, b.keys[i])
-		superseded := s.limited && p.rowNumber <= newest[p.aggregate]
-		expired, err := r.mayHaveExpired(&p)
-		if err != nil {
+		if err := r.countAbsent(b, i, newest); err != nil {
 			return err
-		}
-		if expired && !parked && !superseded {
-			p.doubt = tooOld
-			counts.Rows--
-			counts.Older++
-			r.floor = 0 // a comparison of recent rows could not find the edge
-		} else if p.doubt == nearEdge {
-			p.doubt = noDoubt
-		}
-		switch {
-		case parked || superseded:
-		case p.origin == unsent:
-			counts.Unsent++
-		case p.origin == unproven:
-			counts.Unproven++
-			s.lacking.add(b.keys[i], p.rowNumber)
-		}
-		switch {
-		case p.ordinal == 0 && p.doubt == noDoubt:
-		case p.doubt != noDoubt && (parked || superseded):
-		case p.doubt == inGap:
-			counts.LeftOut++
-		case p.doubt == tooOld:
-			counts.NotExamined++
-		case parked:
-			counts.Parked++
-		case superseded:
-			counts.Superseded++
-		default:
-			counts.Missing++
-			b.missing = append(b.missing, record{p.side, p.ordinal, b.keys[i], p.at})
 		}
 	}
 	if r.Recent {
 		return nil
 	}
 	return r.settleExtra(ctx, b.extra)
+}
+
+// countAbsent gathers what is known about the i-th row of a part, which has no message, and counts the row.
+func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
+	p, key := &b.pairs[i], b.keys[i]
+	chosen := p.choice()
+	if chosen == notChosen && p.origin == sent {
+		return nil
+	}
+	if p.ordinal > 0 || p.doubt == inGap { // a comparison of recent rows must read it again
+		r.floor = min(r.floor, max(r.nextXID, p.age+1)-p.age)
+	}
+	s := r.found.sides[p.side]
+	known := facts{
+		origin:     p.origin,
+		parked:     r.isParked(p.side, key),
+		superseded: s.limited && p.rowNumber <= newest[p.aggregate],
+	}
+	var err error
+	if known.mayHaveExpired, err = r.mayHaveExpired(p); err != nil {
+		return err
+	}
+
+	counts := &r.found.Tables[p.side]
+	switch {
+	case known.isUnsent():
+		counts.Unsent++
+	case known.isUnproven():
+		counts.Unproven++
+		s.lacking.add(key, p.rowNumber)
+	}
+	switch judge(known, chosen) {
+	case notCounted:
+	case asLeftOut:
+		counts.LeftOut++
+	case asNotExamined:
+		counts.NotExamined++
+	case asExpired: // readTable has counted it as selected
+		counts.Rows--
+		counts.Older++
+		counts.NotExamined++
+		r.floor = 0 // a comparison of recent rows could not find the edge
+	case asParked:
+		counts.Parked++
+	case asSuperseded:
+		counts.Superseded++
+	case asMissing:
+		counts.Missing++
+		b.missing = append(b.missing, record{p.side, p.ordinal, key, p.at})
+	}
+	return nil
 }
 
 // settleExtra looks for the rows of extra messages in the current tables: a row may have become visible since the snapshot was

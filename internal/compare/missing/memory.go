@@ -9,11 +9,16 @@ import (
 // Memory holds what comparisons have read of the streams, so that the next one reads only what was stored since. The zero value is empty.
 // The caller closes it.
 type Memory struct {
-	seed      maphash.Seed
-	messages  *spool // side, stream sequence, flags, the aggregate's id, when it was stored; the row's key. The bucket is that of the row's id
-	positions *spool // side, stream sequence, timeline, LSN, index, aggregate; the row's key. The bucket is that of the aggregate
+	seed maphash.Seed
+	// messages has a record for each message, in the bucket of the row's id. Its numbers are the side, the stream sequence, the flags,
+	// the hash of the aggregate's id, and when it was stored. Its bytes are the row's key.
+	messages *spool
+	// positions has a record for each message whose order is checked, in the bucket of its aggregate. Its numbers are the side, the
+	// stream sequence, the timeline, the LSN, the index and the aggregate. Its bytes are the row's key.
+	positions *spool
 	sides     []remembered
-	complete  bool // the last comparison was not interrupted
+	// complete means that the last comparison was not interrupted.
+	complete bool
 	// floor is a transaction id. The last comparison has found no row below it that has to be published.
 	floor uint64
 }
@@ -22,10 +27,32 @@ type Memory struct {
 type remembered struct {
 	table, stream string
 	foreignUpTo   uint64
-	state         publish.State // of the stream, when it was last read
-	firsts        []storedKey   // the table's first messages. The first whose row still exists shows where the stream begins.
+	// state is that of the stream when it was last read.
+	state publish.State
+	// firsts holds the table's first messages. The first whose row still exists shows where the stream begins.
+	firsts []storedKey
 
 	messages, late, redelivered int64
+}
+
+// isValidFor reports whether a comparison may go on from what was read, now that the side's stream is in some state.
+func (r *remembered) isValidFor(s *TableAndStream, now publish.State) bool {
+	if r.table != s.Table.Name || r.stream != s.Stream.Name {
+		return false
+	}
+	if r.state.Last == 0 { // nothing was read
+		return true
+	}
+	return continues(r.state, now) && r.foreignUpTo == s.ForeignUpTo && !s.RemovesConsumed()
+}
+
+// continues reports whether a stream has only grown, or has lost messages at its beginning.
+func continues(was, now publish.State) bool {
+	if now.Last < was.Last || now.Deleted != was.Deleted {
+		return false
+	}
+	sameBeginning := now.First == was.First && now.FirstAt.Equal(was.FirstAt)
+	return sameBeginning || now.First > was.First
 }
 
 // HasRows reports whether a comparison with Recent can leave rows out.
@@ -42,13 +69,10 @@ func (m *Memory) Close() {
 func (m *Memory) open(dir string, sides []TableAndStream, states []publish.State) (err error) {
 	usable := m.complete && len(m.sides) == len(sides)
 	for i := 0; usable && i < len(sides); i++ {
-		was, now := &m.sides[i], states[i]
-		grown := now.Last >= was.state.Last && now.Deleted == was.state.Deleted &&
-			(now.First > was.state.First || now.First == was.state.First && now.FirstAt.Equal(was.state.FirstAt))
-		usable = was.table == sides[i].Table.Name && was.stream == sides[i].Stream.Name &&
-			(was.state.Last == 0 || grown && was.foreignUpTo == sides[i].ForeignUpTo && !sides[i].RemovesConsumed())
+		usable = m.sides[i].isValidFor(&sides[i], states[i])
 	}
-	if m.complete = false; usable {
+	m.complete = false
+	if usable {
 		return nil
 	}
 	m.Close()

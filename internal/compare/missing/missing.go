@@ -16,8 +16,9 @@ import (
 // MissingRow is a row without a stored message. Ordinal is its position among the selected rows, in the table's order, from 1.
 type MissingRow struct {
 	Ordinal int64
-	Key     string // event.AppendKey
-	at      outboxsql.Address
+	// Key is the result of event.AppendKey.
+	Key string
+	at  outboxsql.Address
 }
 
 // MissingOf yields the missing rows of a table, in the table's order. It may be called again.
@@ -64,7 +65,8 @@ func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, each fu
 		return nil
 	}
 	for row, err := range f.MissingOf(name) {
-		if addresses = append(addresses, row.at); err == nil && len(addresses) == askedAtOnce {
+		addresses = append(addresses, row.at)
+		if err == nil && len(addresses) == askedAtOnce {
 			err = read()
 		}
 		if err != nil {
@@ -132,7 +134,10 @@ func (m merger) Len() int { return len(m) }
 // Less orders by table, then by ordinal.
 func (m merger) Less(i, j int) bool {
 	a, b := m[i].numbers, m[j].numbers
-	return a[0] < b[0] || a[0] == b[0] && a[1] < b[1]
+	if a[0] != b[0] {
+		return a[0] < b[0]
+	}
+	return a[1] < b[1]
 }
 
 func (m merger) Swap(i, j int) { m[i], m[j] = m[j], m[i] }

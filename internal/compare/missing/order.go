@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// checkOrder finds messages that are stored after a later row of their aggregate. Messages marked as late are not checked. The
+// checkOrder finds messages that are stored after a later row of their aggregate. Messages flagged as late are not checked. The
 // second message of a row is a duplicate, and not also out of order.
 func (r *run) checkOrder(context.Context) error {
 	if r.Recent || r.OnlyMissing {

@@ -31,12 +31,16 @@ type PublishedAs struct {
 // Next returns what p becomes if the table is published to a stream as it is now.
 func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table, stream string) (next PublishedAs, err error) {
 	next = p
-	next.Table, next.Stream, next.Unrecorded = t.Name, stream, p.Table == ""
+	next.Table = t.Name
+	next.Stream = stream
+	next.Unrecorded = p.Table == ""
 	next.Keys, err = t.KeyForm(ctx, conn)
 	if err != nil {
 		return next, err
 	}
-	if next.Unrecorded && p.OtherIDs || !next.Unrecorded && p.Stream != stream {
+	underOtherIDs := next.Unrecorded && p.OtherIDs
+	inOtherStream := !next.Unrecorded && p.Stream != stream
+	if underOtherIDs || inOtherStream {
 		if err := conn.QueryRow(ctx, "SELECT now()").Scan(&next.Moved); err != nil {
 			return next, err
 		}
@@ -55,7 +59,8 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.Time, error) {
 	key, err := t.NewestKey(ctx, conn)
 	var refusal *pgconn.PgError
-	if outboxsql.TimedOut(err) || errors.As(err, &refusal) && refusal.Code == "42501" { // a slot needs no privilege on the table
+	denied := errors.As(err, &refusal) && refusal.Code == "42501" // a slot needs no privilege on the table
+	if outboxsql.TimedOut(err) || denied {
 		return time.Now().Add(zoneSlack), nil
 	}
 	if err != nil {

@@ -2,15 +2,11 @@ package missing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -45,7 +41,9 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 	var state, before publish.State
 	for i, s := range r.found.sides {
 		if s.Stream.Name == st.Name {
-			sides[s.Table.Name], state, before = i, r.states[i], r.Memory.sides[i].state
+			sides[s.Table.Name] = i
+			state = r.states[i]
+			before = r.Memory.sides[i].state
 		}
 	}
 	if state.Last > before.Last {
@@ -58,9 +56,13 @@ func (r *run) readStream(ctx context.Context, st *publish.Stream) error {
 		}
 	}
 	for _, i := range sides {
-		known, counts := &r.Memory.sides[i], &r.found.Tables[i]
-		known.state, known.foreignUpTo = state, r.Sides[i].ForeignUpTo
-		counts.Messages, counts.Late, counts.Redelivered = known.messages, known.late, known.redelivered
+		known := &r.Memory.sides[i]
+		known.state = state
+		known.foreignUpTo = r.Sides[i].ForeignUpTo
+		counts := &r.found.Tables[i]
+		counts.Messages = known.messages
+		counts.Late = known.late
+		counts.Redelivered = known.redelivered
 		if err := r.begin(ctx, i, state); err != nil {
 			return err
 		}
@@ -98,7 +100,9 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 	}
 	s, known := r.found.sides[i], &r.Memory.sides[i]
 	known.messages++
-	p, late, flags := m.Position(), m.Header.Get(event.HeaderLate), uint64(0)
+	p := m.Position()
+	late := m.Header.Get(event.HeaderLate)
+	var flags uint64
 	if id.Run != "" {
 		flags |= redelivered
 		known.redelivered++
@@ -107,16 +111,20 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 		flags |= outOfTurn
 		known.late++
 	}
-	if p.Commit >= r.Upto && m.Seq > s.ForeignUpTo || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
+	afterSnapshot := p.Commit >= r.Upto && m.Seq > s.ForeignUpTo
+	if afterSnapshot || p.IsUnannounced() { //nolint:staticcheck // such messages of format 1 never had a row
 		flags |= unseen
 	}
-	if made := earliest(m.CommittedAt(), m.At); !s.began.IsZero() && made.Before(s.began) || made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
+	made := earliest(m.CommittedAt(), m.At)
+	beforeOldestRow := !s.began.IsZero() && made.Before(s.began)
+	if beforeOldestRow || made.Before(r.DeletedBefore) || r.mayBeDeleted(late, id.Key) {
 		flags |= beforeTable
 	}
 	aggType, aggID, _ := m.Aggregate()
 	stored := storedKey{id.Key, hashID(aggID), m.At}
 	// An old row that was published again does not show that the stream still has the messages of the rows after it.
-	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && (!trimmed || flags&outOfTurn == 0) {
+	showsBeginning := !trimmed || flags&outOfTurn == 0
+	if len(known.firsts) < maxFirsts && !m.At.Before(s.As.Moved) && showsBeginning {
 		known.firsts = append(known.firsts, stored)
 	}
 	if id.Reused {
@@ -135,11 +143,18 @@ func (r *run) takeMessage(i int, m *publish.Message, id *event.MsgID, trimmed bo
 // mayBeDeleted reports whether the row of a message may be old enough to have been deleted, although the message is not. A late message
 // is younger than its row by any amount, and its key shows the row's age only if the id is no uuid.
 func (r *run) mayBeDeleted(late, key string) bool {
-	return !r.DeletedBefore.IsZero() && (createdBy(key, r.DeletedBefore) || late != "" && undated(key) == key)
+	if r.DeletedBefore.IsZero() {
+		return false
+	}
+	if createdBy(key, r.DeletedBefore) {
+		return true
+	}
+	return late != "" && undated(key) == key
 }
 
+// earliest returns the earlier of two times. It ignores one that is zero.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -150,82 +165,4 @@ func latest(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// begin leaves out the rows that are older than the stream's first message, unless the window has a start of its own. Rows of a gap
-// that were certainly not published are compared all the same.
-func (r *run) begin(ctx context.Context, i int, state publish.State) error {
-	s := r.found.sides[i]
-	if r.Window.Bounded() {
-		return nil
-	}
-	// A stream that has never removed a message should have every row, except those that an operator has left out, or
-	// that were published to another stream.
-	since := latest(r.Dismissed, s.As.Moved)
-	if !since.IsZero() { // a created_at that was added later may have given old rows a new time
-		since = latest(since, s.As.Redated.Add(time.Microsecond))
-	}
-	expected, none := "false", len(r.Memory.sides[i].firsts) == 0
-	if state.First <= 1 && !s.RemovesConsumed() && (!r.Begun || none && !r.Window.Recovery) {
-		if expected = "true"; !since.IsZero() && s.t.CreatedName() != "" {
-			expected = s.t.Ready(">=", since)
-		} else if !since.IsZero() {
-			expected = "false"
-		}
-	}
-	begun, byOrder := expected, false
-	if r.Window.Recovery || expected != "true" {
-		var err error
-		if begun, byOrder, err = r.beginning(ctx, i, state); err != nil {
-			return err
-		}
-	}
-	if r.Window.Recovery {
-		own, err := s.ownRows(ctx, r.Tx)
-		if err != nil {
-			return err
-		}
-		s.doubt(outboxsql.And(expected, own), r.Window.Doubtful)
-	} else if expected != begun {
-		begun = outboxsql.Or(expected, begun)
-	}
-	if !r.NotBefore.IsZero() && !r.Window.Recovery && s.t.CreatedName() != "" {
-		recent := s.t.Ready(">=", r.NotBefore)
-		if s.exact && byOrder { // the stream would have such a row if it had been published, however it is dated
-			recent += " OR " + s.candidate
-		}
-		begun += " AND (" + recent + ")"
-	}
-	if byOrder && !r.Recent {
-		s.openEdge(state, r.Memory.sides[i].firsts[0].at)
-	}
-	s.terms = append(s.terms, "("+begun+" OR "+s.certain+")")
-	return nil
-}
-
-// beginning returns the condition for the rows whose messages the stream has not removed. byOrder means that it names the order values of the
-// first such row.
-func (r *run) beginning(ctx context.Context, i int, state publish.State) (condition string, byOrder bool, err error) {
-	s := r.found.sides[i]
-	if r.Window.Recovery && s.RemovesConsumed() || len(r.Memory.sides[i].firsts) == 0 && state.First <= 1 {
-		return "false", false, nil
-	}
-	if s.ordered {
-		for _, m := range r.Memory.sides[i].firsts {
-			orderValues, err := s.readOrderValues(ctx, r.Tx, event.KeyID(m.key), func(key, aggregateID []byte) bool {
-				return m.isOf(string(key), hashID(aggregateID), &s.As)
-			})
-			if errors.Is(err, pgx.ErrNoRows) {
-				continue
-			}
-			if err != nil {
-				return "", false, err
-			}
-			return "(" + s.order.Compare(">=", orderValues) + ")", true, nil
-		}
-	}
-	if s.t.CreatedName() == "" || state.Messages == 0 { // nothing shows where the stream begins
-		return "false", false, nil
-	}
-	return s.t.Ready(">=", latest(state.FirstAt, s.As.Moved)), false, nil
 }

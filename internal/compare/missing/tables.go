@@ -27,7 +27,7 @@ func (r *run) readTables(ctx context.Context) error {
 
 func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	counts := &r.found.Tables[i]
-	older := !r.Window.Bounded() && r.Window.IsOpenEnded() // only the beginning of the stream leaves rows out
+	older := r.Window.isUnrestricted() // only the beginning of the stream leaves rows out
 	doing := "reading table " + s.Table.Name
 	r.showProgress(doing, 0, 0) // a large table is sorted before its first row arrives
 	var rowNumber, ordinal int64
@@ -40,7 +40,8 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 	return outboxsql.Rows(ctx, r.Tx, sql, nil, func(row decoder.Tuple) error {
 		rowNumber++
 		r.showProgress(doing, rowNumber, 0)
-		state, at := string(row[0].Data), outboxsql.AddressOf(row[1], row[2])
+		state := string(row[0].Data)
+		at := outboxsql.AddressOf(row[1], row[2])
 		meant := s.identify(&ev, row[5:]) && (state == selected || state == early)
 		if ev.ID == nil { // no message can have its id, so only a parked row can be it
 			if meant {
@@ -48,13 +49,15 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 			}
 			return nil
 		}
-		n, doubt := int64(0), noDoubt
+		var ownOrdinal int64
+		doubt := noDoubt
+		waits := state == pending || state == notDue
 		switch {
 		case meant:
 			ordinal++
-			n = ordinal
+			ownOrdinal = ordinal
 			counts.Rows++
-		case (state == pending || state == notDue) && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
+		case waits && r.Parked != nil && r.Parked(s.Table.Name, string(ev.Key)):
 			counts.Parked++
 		case state == pending:
 			counts.Unpublished++
@@ -84,7 +87,9 @@ func (r *run) readTable(ctx context.Context, i int, s *side) error {
 		}
 		xmin, _ := strconv.ParseUint(string(row[4].Data), 10, 32)
 		age := uint64(uint32(r.nextXID - xmin)) // see outboxsql.RowXID
-		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key, uint64(i), uint64(n), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, uint64(row[3].Data[0]-'0'), age)
+		origin := uint64(row[3].Data[0] - '0')
+		return r.rows.add(r.rowKey(i, undated(string(ev.Key))), ev.Key,
+			uint64(i), uint64(ownOrdinal), uint64(rank), aggregate, hashID(ev.AggregateID), at.Table, at.Row, doubt, origin, age)
 	})
 }
 
@@ -104,16 +109,16 @@ const (
 	noDoubt uint64 = iota
 	inGap
 	tooOld
-	nearEdge // until settle has decided
+	nearEdge // the row is selected, and mayHaveExpired decides
 )
 
 // state returns the expression for the state of a row.
 func (s *side) state() string {
-	inWindow := selected
+	ifSelected := selected
 	if s.edge != nil {
-		inWindow = "CASE WHEN " + s.edge.rows + " THEN " + early + " ELSE " + selected + " END"
+		ifSelected = "CASE WHEN " + s.edge.rows + " THEN " + early + " ELSE " + selected + " END"
 	}
-	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + inWindow
+	sql := "CASE WHEN " + outboxsql.And(s.terms...) + " THEN " + ifSelected
 	if s.t.Due != "" {
 		sql += " WHEN " + outboxsql.And(s.t.Unpublished(), "NOT "+s.t.IsDue()) + " THEN " + notDue
 	}

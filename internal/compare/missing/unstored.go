@@ -18,7 +18,8 @@ const MostKeys = 100_000
 
 // Keys holds the keys (event.AppendKey) of some rows of a table, each with a label. It is a comparison in memory, for few rows.
 type Keys struct {
-	Labels map[string]string // by key
+	// Labels holds the label of each row, by its key.
+	Labels map[string]string
 	// Incomplete holds the labels that had more rows than fit.
 	Incomplete map[string]bool
 }
@@ -35,7 +36,8 @@ func (k *Keys) Read(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, where, l
 	sql := fmt.Sprint("SELECT ", t.Key(), t.From(), " WHERE ", outboxsql.And(where, t.ID()+" IS NOT NULL"), " LIMIT ", MostKeys+1)
 	return outboxsql.Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 		key := string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
-		if read++; read > MostKeys || len(k.Labels) >= MostKeys {
+		read++
+		if read > MostKeys || len(k.Labels) >= MostKeys {
 			k.Incomplete[label] = true
 		} else if k.Labels[key] == "" {
 			k.Labels[key] = label
@@ -74,7 +76,8 @@ func (k *Keys) DropStored(ctx context.Context, st *publish.Stream, source, table
 			return err
 		}
 		if id, ok := m.ID(source); ok && id.Table == tableName && !id.Left {
-			if delete(k.Labels, cmp.Or(redated[id.Key], id.Key)); len(k.Labels) == 0 {
+			delete(k.Labels, cmp.Or(redated[id.Key], id.Key))
+			if len(k.Labels) == 0 {
 				break
 			}
 		}

@@ -16,15 +16,21 @@ import (
 
 // Window selects rows of the tables. Its zero value selects the rows that are not older than the stream's first message.
 type Window struct {
-	Since, Until time.Time // by the column mapped as created_at, or the due time if that is later; Until is exclusive
-	FromID, ToID string    // by the order of the rows that have these ids; both are inclusive
-	Table        string    // if set, the rows of other tables are not selected
-	Aggregate    string    // type/id
-	All          bool      // also rows older than the stream's first message
+	// Since and Until apply to the column mapped as created_at, or to the due time if that is later. Until is exclusive.
+	Since, Until time.Time
+	// FromID and ToID name the first and the last selected row, in the table's order.
+	FromID, ToID string
+	// Table, if set, leaves out the rows of other tables.
+	Table string
+	// Aggregate, if set, leaves out the rows of other aggregates. Its form is type/id.
+	Aggregate string
+	// All also selects the rows that are older than the stream's first message.
+	All bool
 	// Recovery selects only rows whose absence is known to be a fault: those of the gap, and those after the table's first message. From a
 	// stream that removes consumed messages, it selects those of the gap alone.
 	Recovery bool
-	Doubtful bool // also the rows of the gap that would be left out
+	// Doubtful also selects the rows of the gap that would be left out.
+	Doubtful bool
 }
 
 // Bounded reports whether the window has a start of its own.
@@ -34,6 +40,9 @@ func (w *Window) Bounded() bool { return w.All || !w.Since.IsZero() || w.FromID 
 func (w *Window) IsOpenEnded() bool {
 	return w.Until.IsZero() && w.ToID == "" && w.Aggregate == "" && w.Table == ""
 }
+
+// isUnrestricted reports whether the window has neither a start, nor an end, nor a filter.
+func (w *Window) isUnrestricted() bool { return !w.Bounded() && w.IsOpenEnded() }
 
 // WindowError means that rows cannot be selected as requested.
 type WindowError struct{ Table, Reason, Fix string }
@@ -46,25 +55,31 @@ func (e *WindowError) Hint() string { return e.Fix }
 // side is a table that is being compared.
 type side struct {
 	TableAndStream
-	t         *outboxsql.Table
-	order     outboxsql.Order
-	ordered   bool     // order is more than a guess
-	before    string   // the condition for the rows of the Takeover
-	terms     []string // the conditions for selected rows
-	aggregate string   // type/id of the selected rows, if terms cannot tell them from others
+	t     *outboxsql.Table
+	order outboxsql.Order
+	// ordered means that order is more than a guess.
+	ordered bool
+	// before is the condition for the rows of the Takeover.
+	before string
+	// terms holds the conditions that a selected row meets.
+	terms []string
+	// aggregate is the type/id of the selected rows, if terms cannot tell them from others.
+	aggregate string
 	// candidate is the condition for the rows that a gap may have left unpublished, and certain for those that were not published before
 	// it. exact means that transaction ids select the candidates.
 	candidate, certain string
 	exact              bool
 	// unsent is the condition for the rows that the slot has not sent, and unproven for those about which nothing is known.
 	unsent, unproven string
-	listed           [3]bool // whether the table has a row of each origin
-	lacking          lacking
+	// listed says for each origin whether the table has such a row.
+	listed  [3]bool
+	lacking lacking
 	// began is when the oldest row was created; zero if no column shows it.
 	began time.Time
 	// limited means that the stream keeps only the newest messages of a subject.
 	limited bool
-	edge    *edge // nil if every selected row must have a message
+	// edge is nil if every selected row must have a message.
+	edge *edge
 }
 
 // open reads the table's columns and applies the window. Only a window with ids requires a column that defines the order.
@@ -74,7 +89,8 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	if s.t, err = outboxsql.OpenToRead(ctx, tx, s.Table); err != nil {
 		return err
 	}
-	if s.RemovesConsumed() && !w.Recovery && (!s.Replay || !w.Bounded()) {
+	acceptsRepeats := w.Recovery || (s.Replay && w.Bounded())
+	if s.RemovesConsumed() && !acceptsRepeats {
 		fix := "compare with a mirror of the stream that has retention limits"
 		if s.Replay {
 			fix = "run tidegate recover, or select the rows with --since, --from-id or --all; those that were consumed already then arrive again, under the same id"
@@ -83,7 +99,8 @@ func (s *side) open(ctx context.Context, tx pgx.Tx, w Window) error {
 	}
 	s.candidate, s.certain = "false", "false"
 	s.order, err = s.t.Order()
-	s.ordered, s.before = err == nil, "false"
+	s.ordered = err == nil
+	s.before = "false"
 	if w.FromID == "" {
 		s.before = s.t.Before(s.Takeover)
 	}
@@ -99,12 +116,16 @@ func (s *side) published() string {
 	return outboxsql.And(s.t.Ours(), s.t.IsDue())
 }
 
+// showsAge reports whether a column tells recent rows from old ones.
+func (s *side) showsAge() bool { return s.ordered || s.t.CreatedName() != "" }
+
 // Check returns an error if a replay could not find the rows that a stream lacks: because of row security, a window that the
 // table does not support, or because no column shows which rows are recent.
 func Check(ctx context.Context, tx pgx.Tx, s TableAndStream, w Window) error {
 	opened := &side{TableAndStream: s}
 	err := opened.open(ctx, tx, w)
-	if err == nil && !opened.ordered && opened.t.CreatedName() == "" && !w.Bounded() && !w.Recovery {
+	selectsRecent := !w.Bounded() && !w.Recovery
+	if err == nil && selectsRecent && !opened.showsAge() {
 		err = &WindowError{s.Table.Name, "no column shows which are recent", "--all compares every row with the stream"}
 	}
 	if err != nil {
@@ -164,7 +185,8 @@ func (s *side) chooseAggregate(name string) error {
 		return &WindowError{s.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", name), "write it as order/1001"}
 	}
 	condition, exact := s.t.OfAggregate(typ, id)
-	if s.terms = append(s.terms, condition); !exact {
+	s.terms = append(s.terms, condition)
+	if !exact {
 		s.aggregate = name
 	}
 	return nil
@@ -198,11 +220,16 @@ func (s *side) readOrderValues(ctx context.Context, tx pgx.Tx, id string, matche
 	sql := "SELECT " + strings.Join(keys, ", ") + ", " + s.identity() + s.t.From() + " WHERE " + s.t.ID() + " = $1"
 	var ev event.Event
 	err = outboxsql.Rows(ctx, tx, sql, []any{id}, func(row decoder.Tuple) error {
-		if s.identify(&ev, row[len(keys):]); matches != nil && !matches(ev.Key, ev.AggregateID) {
+		s.identify(&ev, row[len(keys):])
+		if matches != nil && !matches(ev.Key, ev.AggregateID) {
 			return nil
 		}
-		for orderValues = nil; len(orderValues) < len(keys) && row[len(orderValues)].Kind != decoder.ValueNull; {
-			orderValues = append(orderValues, string(row[len(orderValues)].Data))
+		orderValues = nil
+		for _, value := range row[:len(keys)] {
+			if value.Kind == decoder.ValueNull { // NULL cannot be compared, so only the columns before it count
+				break
+			}
+			orderValues = append(orderValues, string(value.Data))
 		}
 		return nil
 	})
