@@ -51,12 +51,17 @@ const (
 type Rule struct {
 	Class  Class
 	Reason string
-	Where  string // the SQL condition on the row t. It may be NULL, which proves nothing.
-	Why    string // of one row or of several
-	Next   string // what to do, or ""
+	// Where is the SQL condition on the row t. It may be NULL, which proves nothing.
+	Where string
+	// Why explains the reason, in words that fit both one row and several.
+	Why string
+	// Next says what to do. It may be empty.
+	Next string
 
-	Indexed   []string // Where in parts that can each use an index; nil if there are none
-	Partition uint32   // the OID of the only partition that it concerns, or 0
+	// Indexed is Where in parts that can each use an index. It is nil if there are none.
+	Indexed []string
+	// Partition is the OID of the only partition that the rule concerns, or 0.
+	Partition uint32
 }
 
 // Rules is a list in which the first rule that holds judges a row.
@@ -64,7 +69,8 @@ type Rules []Rule
 
 // Records holds what is known about the rows of an outbox. The strings are SQL conditions, and "" means no row.
 type Records struct {
-	Boundary outboxsql.Boundary // from Table.Applicable; zero with polling
+	// Boundary is a result of Table.Applicable. It is zero with polling.
+	Boundary outboxsql.Boundary
 	Parked   string
 	// Doubtful is for the rows of an open gap, and InGap for those of them that were certainly not published before it.
 	InGap, Doubtful string
