@@ -66,8 +66,11 @@ func Before(ctx context.Context, st *publish.Stream, state publish.State, source
 			if err != nil {
 				return 0, err
 			}
+			if _, ours := m.ID(source); !ours {
+				continue
+			}
 			// The rows of a first copy have no position, but they come before all events that have one.
-			if _, ok := m.ID(source); !ok || m.Position().IsZero() && m.Header.Get(event.HeaderLate) != event.LateInitial {
+			if m.Position().IsZero() && m.Header.Get(event.HeaderLate) != event.LateInitial {
 				continue
 			}
 			if !m.Position().IsZero() && beyond(m.Position()) {

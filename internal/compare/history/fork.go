@@ -52,7 +52,8 @@ func (s *Server) findFork(ctx context.Context, sql *pgx.Conn, slot, publications
 	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, 1000000,
 		'proto_version', '1', 'publication_names', $3::text) WHERE get_byte(data, 0) = 66`, slot, (cp.Position.Commit + 1).String(), publications)
 	var begin []byte
-	shared, covered := s.Confirmed, CoveredBefore(cp).Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()
+	shared := s.Confirmed // both histories have the WAL before it
+	covered := CoveredBefore(cp).Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()
 	_, err := pgx.ForEachRow(rows, []any{&begin}, func() error {
 		switch commit := decoder.LSN(binary.BigEndian.Uint64(begin[1:])); {
 		case s.Fork != 0 || commit > cp.Position.Commit:

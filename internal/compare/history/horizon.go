@@ -15,7 +15,8 @@ import (
 // Horizon ties transaction ids to the WAL: every transaction below XID had ended when the WAL ended at LSN. So once the bridge has
 // finished that LSN, all rows of these transactions are published or parked.
 type Horizon struct {
-	XID      uint64      `json:"xid"` // with its epoch; 0 if the horizon is unknown
+	// XID includes its epoch. It is 0 if the horizon is unknown.
+	XID      uint64      `json:"xid"`
 	LSN      decoder.LSN `json:"lsn"`
 	Timeline uint32      `json:"timeline"`
 }

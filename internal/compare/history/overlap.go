@@ -16,8 +16,9 @@ const overlapLimit = 4_000_000
 // Overlap holds the events that a stream has from the source's former database. If logical replication has filled the present one, its
 // slot may send their rows again, with positions that say nothing about the stored ones. One goroutine at a time may use it.
 type Overlap struct {
-	seed   maphash.Seed
-	events []hashedEvent // sorted by hash
+	seed maphash.Seed
+	// events is sorted by hash.
+	events []hashedEvent
 }
 
 type hashedEvent struct{ hash, seq uint64 }
@@ -43,7 +44,9 @@ func ReadOverlap(ctx context.Context, st *publish.Stream, source string, upTo ui
 			return nil, err
 		}
 		id, ours := m.ID(source)
-		if typ, name, ok := m.Aggregate(); ours && ok && id.Run == "" && !id.Left {
+		typ, name, hasAggregate := m.Aggregate()
+		isSecondMessage := id.Run != "" || id.Left
+		if ours && hasAggregate && !isSecondMessage {
 			o.events = append(o.events, hashedEvent{maphash.Comparable(o.seed, Row{id.Table, id.Key, typ, name}), m.Seq})
 		}
 	}

@@ -27,7 +27,9 @@ type Stream struct {
 
 // SetLostRange adds to the error for a missing stream what the stream held: the messages from the first that was seen up to newest.
 func SetLostRange(lost *publish.LostError, seen publish.Fingerprint, newest uint64) {
-	lost.From, lost.To, lost.After = max(1, seen.First), newest, seen.FirstAt
+	lost.From = max(1, seen.First)
+	lost.To = newest
+	lost.After = seen.FirstAt
 }
 
 // Finding is one disagreement between database, streams and checkpoint, and what is lost by accepting it.
@@ -40,8 +42,9 @@ type Finding struct {
 type Plan struct {
 	Source   string    `json:"source"`
 	Findings []Finding `json:"findings"`
-	Events   []Event   `json:"events"` // that the database does not have
-	From     string    `json:"continues_from"`
+	// Events holds the stored events that the database does not have.
+	Events []Event `json:"events"`
+	From   string  `json:"continues_from"`
 
 	Next *publish.Checkpoint `json:"-"`
 }
@@ -113,7 +116,8 @@ func (p *Plan) reportRemovals(st Stream, s *Server) {
 
 // backToSlot sets the checkpoint's position to that of the slot. Rows before it were confirmed and are not sent again.
 func (p *Plan) backToSlot(s *Server, marks *map[string]publish.Mark) {
-	p.Next.Position, p.Next.Confirmable = lastBefore(s.History.At(s.Confirmed-1), s.Confirmed), s.Confirmed
+	p.Next.Position = lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
+	p.Next.Confirmable = s.Confirmed
 	*marks = nil
 }
 
@@ -124,8 +128,14 @@ func (p *Plan) find(lost, what string, args ...any) {
 // keep copies what remains valid as long as the database is the same.
 func (p *Plan) keep(cp *publish.Checkpoint) {
 	n := p.Next
-	n.Position, n.CommittedAt, n.Subjects, n.Phase, n.Overlaps = cp.Position, cp.CommittedAt, cp.Subjects, cp.Phase, cp.Overlaps
-	n.InitialFrom, n.ForeignUpTo, n.Lost = maps.Clone(cp.InitialFrom), maps.Clone(cp.ForeignUpTo), maps.Clone(cp.Lost)
+	n.Position = cp.Position
+	n.CommittedAt = cp.CommittedAt
+	n.Subjects = cp.Subjects
+	n.Phase = cp.Phase
+	n.Overlaps = cp.Overlaps
+	n.InitialFrom = maps.Clone(cp.InitialFrom)
+	n.ForeignUpTo = maps.Clone(cp.ForeignUpTo)
+	n.Lost = maps.Clone(cp.Lost)
 	n.Confirmable = max(cp.Confirmable, n.Confirmable)
 }
 
@@ -200,7 +210,8 @@ func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, s
 			"the slot starts at %s, after this server's timeline switch at %s", s.Confirmed, end)
 	}
 	if known {
-		p.Next.Position, p.Next.Confirmable = lastBefore(cp.Position.Timeline, end), s.Confirmed
+		p.Next.Position = lastBefore(cp.Position.Timeline, end)
+		p.Next.Confirmable = s.Confirmed
 		return
 	}
 	// The same position may stand for different rows in the two histories, so the checkpoint's position cannot be kept.

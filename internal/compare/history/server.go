@@ -15,12 +15,14 @@ import (
 
 // Server describes the database, as read from a replication connection and the slot.
 type Server struct {
-	Identity  publish.Identity
-	Timeline  uint32
-	WALEnd    decoder.LSN
-	Confirmed decoder.LSN // the slot's confirmed_flush_lsn
+	Identity publish.Identity
+	Timeline uint32
+	WALEnd   decoder.LSN
+	// Confirmed is the slot's confirmed_flush_lsn.
+	Confirmed decoder.LSN
 	History   slot.History
-	NoSlot    bool // the slot does not exist
+	// NoSlot means that the slot does not exist.
+	NoSlot bool
 	// Fork is the LSN from which the server has written WAL a second time on its timeline; 0 unless FindFork has found that.
 	Fork decoder.LSN
 }
@@ -53,8 +55,9 @@ func (s *Server) Lacks(p event.Position) string {
 // DivergedError reports that events were published which the database does not have.
 type DivergedError struct {
 	Source string
-	W      event.Position
-	Why    string
+	// W is the checkpoint's position.
+	W   event.Position
+	Why string
 	// Events are those events, as the streams hold them. nil means that they were not read.
 	Events []Event
 }
