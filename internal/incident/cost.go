@@ -10,8 +10,9 @@ import (
 type Cost struct {
 	Kind  string `json:"kind"`
 	Table string `json:"table,omitempty"`
-	Rows  int64  `json:"rows,omitempty"` // 0 if they cannot be counted
-	What  string `json:"what"`
+	// Rows is 0 if the rows cannot be counted.
+	Rows int64  `json:"rows,omitempty"`
+	What string `json:"what"`
 }
 
 func (p *Plan) lose(kind, table string, rows int64, format string, args ...any) {
@@ -31,7 +32,8 @@ func (p *Plan) count(s *State) {
 		case o.DoneBefore > 0 && !s.stream(o.Stream).Trimmed:
 			p.lose("deleted", o.Table, 0, "if NATS lost its data before the first start, the rows that were deleted from %s are lost, and cannot be counted", o.Table)
 		}
-		p.countRows(s, o)
+		p.countLost(s, o)
+		p.countTwice(s, o)
 	}
 	for _, t := range s.Tables {
 		if incident || t.Problem != "" {
@@ -54,11 +56,12 @@ func (p *Plan) count(s *State) {
 	}
 }
 
-func (p *Plan) countRows(s *State, o *Outbox) {
+// countLost adds what a recovery cannot restore of an outbox, or does not examine.
+func (p *Plan) countLost(s *State, o *Outbox) {
 	st := s.stream(o.Stream)
 	if o.Older > 0 {
 		risk := "No known incident concerns them"
-		if s.diverges(CheckpointLost) || s.diverges(BucketLost) {
+		if s.lostRecords() {
 			risk = "Some may never have been published, because the records of that are lost"
 		}
 		if !st.Trimmed && !st.Consumed && !st.FirstAt.IsZero() {
@@ -87,6 +90,11 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	if o.Unordered && s.toPublish(o) > 1 {
 		p.lose("order", o.Table, 0, "no column defines the order of the rows of %s, so they may be published out of commit order", o.Table)
 	}
+}
+
+// countTwice adds the rows of an outbox that consumers may receive a second time.
+func (p *Plan) countTwice(s *State, o *Outbox) {
+	st := s.stream(o.Stream)
 	twice := func(kind string, rows int64, why string) {
 		if rows > 0 {
 			p.Twice = append(p.Twice, Cost{kind, o.Table, rows, fmt.Sprintf("%s of %s, %s: %s", plural(rows, "row"), o.Table, o.underID(), why)})
@@ -95,9 +103,9 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 	switch {
 	case st.Consumed:
 		twice("consumed", s.toPublish(o), "the stream removes consumed messages, so it cannot show which were published")
-	case st.Emptied || st.Missing:
+	case st.lostMessages():
 		twice("lost", s.toPublish(o), "consumers may have read them before the stream lost them")
-	case s.diverges(CheckpointLost) || s.diverges(BucketLost) || s.diverges(SlotAhead) || len(happened(s)) == 1 && happened(s)[0].Kind == RowsMissing:
+	case s.lostRecords() || s.diverges(SlotAhead) || s.lacksRowsWithoutCause():
 		twice("lost", s.toPublish(o), "NATS may have lost their messages after consumers had read them")
 	case s.All:
 		twice("doubtful", s.toPublish(o), "they may have been published, and their messages removed since")
@@ -107,10 +115,13 @@ func (p *Plan) countRows(s *State, o *Outbox) {
 		twice("doubtful", o.Doubtful, "they may have been published, and their messages removed since. --dismiss leaves them out")
 	}
 	p.sentAgain(s, o.Table, st, o.Kept)
-	if s.Gap != "" && s.Slot != Polled && o.Missing > 0 && st.Trimmed && !st.Consumed && !st.Emptied {
+	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0
+	if fillsGap && st.isOnlyTrimmed() {
 		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "rows of " + o.Table + " that were published although they are in the gap, if the stream no longer has their messages"})
 	}
-	if s.Slot == Polled && (o.Pending > 0 || !o.Kept) && (st.Consumed || st.Trimmed || st.Emptied || st.Missing || s.diverges(BucketLost)) {
+	mayPollAgain := s.Slot == Polled && (o.Pending > 0 || !o.Kept)
+	mayMissRepeats := st.removesMessages() || st.lostMessages() || s.diverges(BucketLost)
+	if mayPollAgain && mayMissRepeats {
 		p.Twice = append(p.Twice, Cost{"sent_again", o.Table, 0, "if PostgreSQL was restored: rows of " + o.Table + " that were published after its backup, and are pending again"})
 	}
 }
@@ -129,8 +140,10 @@ func (o *Outbox) underID() string {
 // sentAgain adds the rows that the slot or a replay sends a second time, and that the stream cannot show to be stored. counted means that those of a
 // lost stream are among the missing rows.
 func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
-	resends := s.Slot == Free && len(s.Divergences) > 0 && (st.Consumed || st.Trimmed || !counted && (st.Emptied || st.Missing || s.diverges(CheckpointLost)))
-	replays := s.needsSlot() && counted && st.Trimmed && !st.Consumed && !st.Emptied // the rows after the checkpoint count as missing
+	resumesAtSlot := s.Slot == Free && len(s.Divergences) > 0
+	uncountedLoss := !counted && (st.lostMessages() || s.diverges(CheckpointLost))
+	resends := resumesAtSlot && (st.removesMessages() || uncountedLoss)
+	replays := s.needsSlot() && counted && st.isOnlyTrimmed() // the rows after the checkpoint count as missing
 	if resends || replays {
 		which := "were published in the last seconds before the bridge ended"
 		if s.diverges(OtherDatabase) {

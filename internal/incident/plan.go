@@ -11,8 +11,10 @@ import (
 type Plan struct {
 	Happened []Incident `json:"happened"`
 	Steps    []Step     `json:"steps"`
-	Lost     []Cost     `json:"lost"`  // what the steps cannot restore
-	Twice    []Cost     `json:"twice"` // what consumers may receive a second time
+	// Lost lists what the steps cannot restore.
+	Lost []Cost `json:"lost"`
+	// Twice lists what consumers may receive a second time.
+	Twice []Cost `json:"twice"`
 }
 
 // Action is what a step does.
@@ -39,7 +41,8 @@ type Step struct {
 	Action Action `json:"kind"`
 	What   string `json:"what"`
 	SQL    string `json:"sql,omitempty"`
-	ByHand bool   `json:"by_hand"` // a person has to do it
+	// ByHand means that a person has to do it.
+	ByHand bool `json:"by_hand"`
 }
 
 // Make returns the plan for a state.
@@ -129,7 +132,8 @@ func (p *Plan) prepare(s *State) {
 	}
 	if len(s.Grants) > 0 {
 		step := p.add(Grant, "let the bridge's role read the outboxes")
-		step.SQL, step.ByHand = strings.Join(s.Grants, "; "), true
+		step.SQL = strings.Join(s.Grants, "; ")
+		step.ByHand = true
 	}
 	for _, st := range s.Streams {
 		if st.Missing && !st.Create {
@@ -138,7 +142,8 @@ func (p *Plan) prepare(s *State) {
 	}
 	if s.Publication.SQL != "" {
 		step := p.add(FixPublication, "make the publication yield every row")
-		step.SQL, step.ByHand = s.Publication.SQL, !s.Publication.Allowed
+		step.SQL = s.Publication.SQL
+		step.ByHand = !s.Publication.Allowed
 		if s.Publication.Overwrites {
 			step.What = "unless another program relies on the publication as it is, " + step.What
 		}
@@ -184,7 +189,8 @@ func (p *Plan) fixTables(s *State) {
 		if t.Problem != "" {
 			p.Happened = append(p.Happened, TableUnpublished.Incident(t.Name+": "+t.Problem))
 			step := p.add(FixTable, "%s; the bridge then copies the present rows of %s", cmp.Or(t.Fix, "run this as the table's owner"), t.Name)
-			step.SQL, step.ByHand = t.SQL, true
+			step.SQL = t.SQL
+			step.ByHand = true
 		}
 	}
 }

@@ -62,9 +62,11 @@ const (
 
 // Statement is SQL that has to be run.
 type Statement struct {
-	SQL, Why   string
-	Allowed    bool // the bridge may run it
-	Overwrites bool // it replaces settings on which another reader may rely
+	SQL, Why string
+	// Allowed means that the bridge may run it.
+	Allowed bool
+	// Overwrites means that it replaces settings on which another reader may rely.
+	Overwrites bool
 }
 
 // Stream is a configured stream that outboxes or tables are published to.
@@ -72,17 +74,28 @@ type Stream struct {
 	Name     string
 	Subjects []string
 	Missing  bool
-	Create   bool // the configuration lets the bridge create it
+	// Create means that the configuration lets the bridge create it.
+	Create bool
 	// Emptied means that the stream has lost messages, which consumers may have read before.
 	Emptied bool
 	// InDoubt means that the open gap lists this stream as one that may have lost messages, even if the time is not known.
 	InDoubt bool
 	// Consumed means that the stream removes consumed messages, so it cannot show what was published.
 	Consumed bool
-	Trimmed  bool // it has removed older messages
+	// Trimmed means that it has removed older messages.
+	Trimmed bool
 	// FirstAt is when its first message was stored; zero if it has none.
 	FirstAt time.Time
 }
+
+// lostMessages reports whether an incident has cost the stream messages.
+func (st Stream) lostMessages() bool { return st.Emptied || st.Missing }
+
+// removesMessages reports whether the stream drops messages in normal operation.
+func (st Stream) removesMessages() bool { return st.Consumed || st.Trimmed }
+
+// isOnlyTrimmed reports whether the stream lacks its oldest messages, and no others.
+func (st Stream) isOnlyTrimmed() bool { return st.Trimmed && !st.Consumed && !st.Emptied }
 
 // Table is a table whose changes are published.
 type Table struct {
@@ -94,30 +107,61 @@ type Table struct {
 // Outbox is an outbox, and the result of its comparison with its stream.
 type Outbox struct {
 	Table, Stream string
-	Kept          bool // published rows stay in the table
-	Unordered     bool // no column defines the order of its rows
-	ReusesIDs     bool // after a restore, a new row can get the message id of an undone one
-	OtherIDs      bool // rows may have been published under other message ids than they have now
-	UnknownIDs    bool // created_at can change its message ids, and no record shows whether it has
+	// Kept means that published rows stay in the table.
+	Kept bool
+	// Unordered means that no column defines the order of its rows.
+	Unordered bool
+	// ReusesIDs means that after a restore, a new row can get the message id of an undone one.
+	ReusesIDs bool
+	// OtherIDs means that rows may have been published under other message ids than they have now.
+	OtherIDs bool
+	// UnknownIDs means that created_at can change its message ids, and that no record shows whether it has.
+	UnknownIDs bool
 
-	Missing  int64 // rows that the stream lacks and should have
-	Doubtful int64 // rows that it lacks, and that may have been published before
-	Older    int64 // rows that were not examined, because the stream cannot show whether they were published
-	Pending  int64 // rows that polling has not marked
-	Unsent   int64 // rows without a message that the slot has not sent; they are among the missing and the doubtful ones
-	Unproven int64 // rows without a message that are older than the record of what was published
-	Extra    int64 // messages without a row
+	// Missing counts the rows that the stream lacks and should have.
+	Missing int64
+	// Doubtful counts the rows that it lacks, and that may have been published before.
+	Doubtful int64
+	// Older counts the rows that were not examined, because the stream cannot show whether they were published.
+	Older int64
+	// Pending counts the rows that polling has not marked.
+	Pending int64
+	// Unsent counts the rows without a message that the slot has not sent. They are among the missing and the doubtful ones.
+	Unsent int64
+	// Unproven counts the rows without a message that are older than the record of what was published.
+	Unproven int64
+	// Extra counts the messages without a row.
+	Extra int64
 	// DoneBefore counts the rows that were marked as done before the first start, which was at TakenOver.
 	DoneBefore int64
 	TakenOver  time.Time
-	Settles    bool // rows that count as unsent or unproven have been found in the stream, which a repair records
+	// Settles means that rows which count as unsent or unproven were found in the stream. A repair records that.
+	Settles bool
 }
 
 // CanCount reports whether a comparison of the outboxes is possible and tells something. While no bridge runs, the rows that a healthy
 // slot still holds would seem to be missing.
 func (s *State) CanCount() bool {
-	return !s.Unused && s.Rival == "" && len(s.Grants) == 0 && s.Phase != FirstStart && (s.Slot != Free || len(happened(s)) > 0) &&
-		(s.Slot != Held || !s.needsAccept())
+	notBegun := s.Unused || s.Phase == FirstStart
+	waitsForPerson := s.Rival != "" || len(s.Grants) > 0
+	switch {
+	case notBegun || waitsForPerson:
+		return false
+	case s.Slot == Free:
+		return len(happened(s)) > 0
+	case s.Slot == Held:
+		return !s.needsAccept()
+	}
+	return true
+}
+
+// lostRecords reports whether NATS has lost records of what was published or parked.
+func (s *State) lostRecords() bool { return s.diverges(CheckpointLost) || s.diverges(BucketLost) }
+
+// lacksRowsWithoutCause reports whether rows are missing although no incident is known.
+func (s *State) lacksRowsWithoutCause() bool {
+	all := happened(s)
+	return len(all) == 1 && all[0].Kind == RowsMissing
 }
 
 func (s *State) diverges(k Kind) bool {
@@ -137,7 +181,9 @@ func (s *State) needsAccept() bool {
 
 // needsSlot reports whether the slot has to be created again.
 func (s *State) needsSlot() bool {
-	return s.Slot == Missing || s.Slot == Lost || s.Slot == Stuck || s.Slot == Free && s.Phase == Replaying
+	unusable := s.Slot == Missing || s.Slot == Lost || s.Slot == Stuck
+	replayWasInterrupted := s.Slot == Free && s.Phase == Replaying
+	return unusable || replayWasInterrupted
 }
 
 // toPublish returns the number of an outbox's rows that a recovery publishes.
