@@ -34,8 +34,10 @@ func (s Spec) Rights(role string) []string {
 type Access struct {
 	Role                                string
 	Reads, Writes, RowSecurity, Indexed bool
-	Cached                              string   // the sequence of the column Sequenced, if sessions cache its values; else ""
-	CreateIndex                         []string // the statements that create the index
+	// Cached names the sequence of the column Sequenced if sessions cache its values. Otherwise it is empty.
+	Cached string
+	// CreateIndex holds the statements that create the index.
+	CreateIndex []string
 }
 
 // Sequenced returns the first of the order columns that a sequence may fill.

@@ -41,7 +41,8 @@ type Skipped struct {
 type Identity struct {
 	Database uint32 `json:"database"`
 	Table    uint32 `json:"table"`
-	ID       string `json:"id"` // the id's column
+	// ID is the name of the id's column.
+	ID string `json:"id"`
 }
 
 // Selection holds the settings that decide which rows are to be published.

@@ -88,9 +88,11 @@ func (s Spec) IndexBlock() string {
 	if types != nil {
 		null = "coalesce(" + among("''::text", types...) + first + ", " + null + ")"
 	}
-	order, keys := among("c", Seq, cmp.Or(s.Fields["id"].Column, s.Columns.ID, "id"))+" AND y.typcategory = 'N'"+first, "quote_ident(ord)"
+	order := among("c", Seq, cmp.Or(s.Fields["id"].Column, s.Columns.ID, "id")) + " AND y.typcategory = 'N'" + first
+	keys := "quote_ident(ord)"
 	if s.Due != "" && len(s.OrderBy) == 0 {
-		order, keys = "CASE WHEN "+order+" IS NOT NULL THEN "+among("c", s.Due)+") END", "quote_ident(ord) || ', ' || quote_ident("+order+")"
+		keys = "quote_ident(ord) || ', ' || quote_ident(" + order + ")"
+		order = "CASE WHEN " + order + " IS NOT NULL THEN " + among("c", s.Due) + ") END"
 	}
 	if len(s.OrderBy) > 0 {
 		order = among("c", s.OrderBy[0]) + ")"

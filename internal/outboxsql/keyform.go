@@ -13,18 +13,22 @@ import (
 
 // KeyForm describes the columns from which the keys of a table's rows (event.AppendKey) are made. It is stored as JSON.
 type KeyForm struct {
-	Database uint32    `json:"database"` // an OID, like Relation
+	// Database and Relation are OIDs.
+	Database uint32    `json:"database"`
 	Relation uint32    `json:"relation"`
 	ID       KeyColumn `json:"id"`
-	Time     KeyColumn `json:"time,omitzero"` // zero if keys have no time
+	// Time is zero if keys have no time.
+	Time KeyColumn `json:"time,omitzero"`
 }
 
 // KeyColumn is a column of a KeyForm.
 type KeyColumn struct {
-	Name     string `json:"name"`
-	Number   int16  `json:"number"` // stays when the column is renamed
-	Type     uint32 `json:"type"`
-	Modifier int32  `json:"modifier"` // such as the precision of a timestamp
+	Name string `json:"name"`
+	// Number stays the same when the column is renamed.
+	Number int16  `json:"number"`
+	Type   uint32 `json:"type"`
+	// Modifier is that of the type, such as the precision of a timestamp.
+	Modifier int32 `json:"modifier"`
 }
 
 // KeyForm reads the form that keys have now. It needs no privilege on the table.
@@ -63,7 +67,9 @@ func (f KeyForm) MovesID(was KeyForm) bool {
 
 // RetypesID reports whether the id's type cannot hold any of the former ids.
 func (f KeyForm) RetypesID(was KeyForm) bool {
-	return f.SameTable(was) && (f.IsUUID() && isInteger(was.ID.Type) || was.IsUUID() && isInteger(f.ID.Type))
+	becameUUID := f.IsUUID() && isInteger(was.ID.Type)
+	becameInteger := was.IsUUID() && isInteger(f.ID.Type)
+	return f.SameTable(was) && (becameUUID || becameInteger)
 }
 
 // SameTime reports whether the time in a row's key is known to be as before.

@@ -20,8 +20,10 @@ const PublishedAt = "published_at"
 // PublishedColumn is how a row shows that it is published. With both Pending and Done, a row may be in a third state, such as FAILED.
 type PublishedColumn struct {
 	Column, Done string
-	At           string   // a timestamp column that is set too
-	Pending      []string // event.Null stands for NULL
+	// At names a timestamp column that is set too.
+	At string
+	// Pending holds the values of rows that are to be published. event.Null stands for NULL.
+	Pending []string
 }
 
 func (m PublishedColumn) hasValues() bool { return m.Done != "" || len(m.Pending) > 0 }
@@ -42,8 +44,9 @@ func (t *Table) checkMark() error {
 	wrong := func(column, reason string) error {
 		return &event.SchemaError{Table: t.Name, Column: column, Reason: reason}
 	}
+	typeShowsState := isTime(t.TypeOf(m.Column)) || t.flagged() || t.inMillis()
 	switch {
-	case !m.hasValues() && !isTime(t.TypeOf(m.Column)) && !t.flagged() && !t.inMillis():
+	case !m.hasValues() && !typeShowsState:
 		return wrong(m.Column, "neither a timestamp nor a boolean: set published.pending and published.done")
 	case t.Marks && m.hasValues() && m.Done == "":
 		return wrong(m.Column, "no value to mark rows with: set published.done, or poll.published: delete")
@@ -133,7 +136,9 @@ const firstUserOID = 16384
 func (t *Table) Ours() string {
 	var terms []string
 	for _, name := range slices.Sorted(maps.Keys(t.Only)) {
-		switch values, null := t.selected(name), Column(name)+" IS NULL"; len(values) {
+		values := t.selected(name)
+		null := Column(name) + " IS NULL"
+		switch len(values) {
 		case len(t.Only[name]):
 			terms = append(terms, t.isOneOf(name, values))
 		case 0:
@@ -161,6 +166,7 @@ func (t *Table) isOneOf(column string, values []string) string {
 	return Column(column) + in
 }
 
+// flagged reports whether the mark is a boolean.
 func (t *Table) flagged() bool { return t.TypeOf(t.MarkColumn()) == pgtype.BoolOID }
 
 // isPending returns the condition for pending rows. column is the mark's column as SQL.

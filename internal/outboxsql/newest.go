@@ -27,10 +27,13 @@ func (t *Table) IndexedColumn(ctx context.Context, q Querier, from string) (colu
 
 // Activity is what the server's statistics and catalog say about a table with its partitions.
 type Activity struct {
-	Bytes       int64
-	Updates     int64 // rows, since the statistics were reset
-	Dead        int64 // rows that wait for vacuum
-	MarkIndexed bool  // an index begins with the mark, or has a condition on it
+	Bytes int64
+	// Updates counts the rows that were updated since the statistics were reset.
+	Updates int64
+	// Dead counts the rows that wait for vacuum.
+	Dead int64
+	// MarkIndexed means that an index begins with the mark, or has a condition on it.
+	MarkIndexed bool
 }
 
 // SmallTable is the size in bytes up to which monitoring may read a table whole.

@@ -21,18 +21,27 @@ const bytewise = ` COLLATE "C"`
 
 // Order is the order of a table's rows.
 type Order struct {
-	Columns  []string
-	Nullable bool // the first column allows NULL
-	Integer  bool // there is one column, of an integer type, and it is no time
-	ByTime   bool // the first column is a time, so the order is approximate
+	Columns []string
+	// Nullable means that the first column allows NULL.
+	Nullable bool
+	// Integer means that there is one column, which has an integer type and is no time.
+	Integer bool
+	// ByTime means that the first column is a time, so the order is approximate.
+	ByTime bool
 	// ByVersion means that the first column numbers the events of each aggregate, so it does not grow from one aggregate to the next.
 	ByVersion bool
 
-	table           *Table
-	guessed         bool
-	nullable        []string
-	exact           bool // no two events of an aggregate have the same values
-	unique, counted bool // a unique index has no other columns; a sequence fills one
+	table *Table
+	// guessed means that no column defines the order.
+	guessed bool
+	// nullable holds those of Columns that allow NULL.
+	nullable []string
+	// exact means that no two events of an aggregate have the same values.
+	exact bool
+	// unique means that some unique index has no other columns than these.
+	unique bool
+	// counted means that a sequence fills one of the columns.
+	counted bool
 }
 
 // Order returns the order of the rows. If no column defines it, the error is an *OrderError, and the order is the best guess: by
@@ -53,14 +62,16 @@ func (t *Table) chooseOrder() Order {
 	case isInteger(t.TypeOf(t.IDName())):
 		o.Columns = []string{t.IDName()}
 	default:
-		o.Columns, o.guessed = []string{cmp.Or(t.CreatedName(), t.IDName())}, true
+		o.Columns = []string{cmp.Or(t.CreatedName(), t.IDName())}
+		o.guessed = true
 	}
 	if t.Due != "" && len(t.OrderBy) == 0 {
 		o.Columns = slices.Insert(t.lasting(o.Columns), 0, t.Due)
 	}
 	first := o.Columns[0]
 	o.ByTime = isTime(t.TypeOf(first)) || first == t.CreatedName()
-	o.ByVersion = t.Binding != nil && first == t.Binding.Field("version").Column && !slices.Contains(t.Counters(), first) && t.CreatedName() != ""
+	isVersion := t.Binding != nil && first == t.Binding.Field("version").Column
+	o.ByVersion = isVersion && !slices.Contains(t.Counters(), first) && t.CreatedName() != ""
 	o.Integer = len(o.Columns) == 1 && isInteger(t.TypeOf(first)) && !o.ByTime
 	return o
 }
@@ -104,7 +115,10 @@ func (o *Order) readConstraints(ctx context.Context, q Querier) error {
 		return fmt.Errorf("read constraints of column %s of %s: %w", o, o.table.Name, err)
 	}
 	o.Nullable = slices.Contains(o.nullable, o.Columns[0])
-	if o.ByVersion = o.ByVersion && !o.counted; !o.ByVersion {
+	if o.counted { // a version from a sequence grows across aggregates
+		o.ByVersion = false
+	}
+	if !o.ByVersion {
 		return nil
 	}
 	var err error
@@ -213,8 +227,9 @@ func written(created string) string {
 
 // OrderError means that no column defines the order in which a table's rows were written.
 type OrderError struct {
-	Table   string
-	Created string // the column of created_at; "": none
+	Table string
+	// Created names the column of created_at. It is empty if there is none.
+	Created string
 }
 
 func (e *OrderError) Error() string {

@@ -72,14 +72,22 @@ type Polling struct {
 func (t *Table) Polling(indexed bool) *Polling {
 	_, known := t.AggregateHash("")
 	p := &Polling{
-		ByID: !t.order.Integer || !known, Paged: !known, Whole: !indexed || !known || !t.Partitioned(),
-		indexed: indexed, t: t, by: t.order.Keys()[0], part: t.Partition(), orderValue: t.orderValueOf(t.order.Columns[0]), secondOrderValue: "0",
+		ByID:             !t.order.Integer || !known,
+		Paged:            !known,
+		Whole:            !indexed || !known || !t.Partitioned(),
+		indexed:          indexed,
+		t:                t,
+		by:               t.order.Keys()[0],
+		part:             t.Partition(),
+		orderValue:       t.orderValueOf(t.order.Columns[0]),
+		secondOrderValue: "0",
 	}
 	if t.Due != "" && len(t.order.Columns) > 1 {
 		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
 	}
 	own := p.orderValue
-	if p.rowIdentity = p.orderValue; p.ByID {
+	p.rowIdentity = p.orderValue
+	if p.ByID {
 		columns := t.lasting(t.order.Columns)
 		if len(columns) == 0 {
 			columns = append(t.Counters(), t.IDName())
@@ -87,8 +95,10 @@ func (t *Table) Polling(indexed bool) *Polling {
 		p.rowIdentity = hashOf(List(columns, Column))
 		own = hashOf(t.ID() + ", " + List(columns, Column))
 	}
-	if p.aggregate, _ = t.AggregateHash(own); p.Paged {
-		p.aggregate, p.part = own, "0"
+	p.aggregate, _ = t.AggregateHash(own)
+	if p.Paged {
+		p.aggregate = own
+		p.part = "0"
 	}
 	return p
 }
@@ -206,10 +216,12 @@ func ClaimAll() string {
 // order columns, as they did when they were parked. Without that, the UPDATE that corrected such a row could move it back, because
 // equal rows are ordered by system columns (see written).
 func (p *Polling) Read(retried bool) string {
-	o, part, version := p.t.order, "p.part", "NULL::int"
+	o := p.t.order
+	part := "p.part"
 	if p.Whole {
 		part = "ANY ($3::int[])"
 	}
+	version := "NULL::int"
 	if p.Paged {
 		version = "hashtext(concat(t.tableoid, t.ctid, t.xmin))"
 	}
@@ -311,8 +323,11 @@ func (p *Polling) FinishListed() string {
 
 // CountsCheaply reports whether Count can avoid the published rows of a large table.
 func (p *Polling) CountsCheaply(a Activity) bool {
+	if p.indexed || a.Bytes <= SmallTable {
+		return true
+	}
 	findsPending := a.MarkIndexed || !p.t.Withholds()
-	return p.indexed || a.Bytes <= SmallTable || findsPending && p.t.Due == ""
+	return findsPending && p.t.Due == ""
 }
 
 // Count returns the statement that counts the unpublished rows whose due time has come, up to $1. Its second column is the number of
@@ -340,9 +355,10 @@ func (p *Polling) Count() string {
 // MarkOf returns the mark that a result of Mapping names. It has no Column if there is none.
 func MarkOf(mapping string) PublishedColumn {
 	var m struct {
-		Column  string          `json:"published"`
-		Done    string          `json:"published.done"`
-		Pending json.RawMessage `json:"published.pending"` // one value, or a list
+		Column string `json:"published"`
+		Done   string `json:"published.done"`
+		// Pending is one value, or a list.
+		Pending json.RawMessage `json:"published.pending"`
 	}
 	_ = json.Unmarshal([]byte(mapping), &m) // "" names nothing
 	mark := PublishedColumn{Column: m.Column, Done: m.Done}

@@ -48,10 +48,13 @@ func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(*event.Binding, deco
 
 // Row is a copy of a row.
 type Row struct {
-	Binding                 *event.Binding
-	Values                  decoder.Tuple // nil: there is no such row
-	Ours, Unpublished, Done bool          // the conditions of these names
-	NotBefore               string        // the time for which it waits (see Spec.Due), as in RFC 3339 or "infinity"; "": it is due
+	Binding *event.Binding
+	// Values is nil if there is no such row.
+	Values decoder.Tuple
+	// Ours, Unpublished and Done say whether the row meets the Table's conditions of these names.
+	Ours, Unpublished, Done bool
+	// NotBefore is the time for which the row waits (see Spec.Due), as in RFC 3339 or "infinity". It is empty if the row is due.
+	NotBefore string
 }
 
 // One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which

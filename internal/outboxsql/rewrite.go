@@ -14,7 +14,8 @@ import (
 // new xmin, as an UPDATE would.
 type files struct {
 	digest string
-	before uint64 // every rewrite had a lower transaction id
+	// before is a transaction id above that of every rewrite.
+	before uint64
 }
 
 func (t *Table) readFiles(ctx context.Context, q Querier) (f files, err error) {

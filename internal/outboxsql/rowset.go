@@ -146,7 +146,8 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if t.sequenced() {
 		column, ordinary = t.order.Columns[0], "true"
 	}
-	if s.Until = (time.Time{}); column != "" {
+	s.Until = time.Time{} // the rows can be read, so a column bounds them
+	if column != "" {
 		sql := "SELECT " + Column(column) + t.From() + " WHERE " + And(where, ordinary, Column(column)+" IS NOT NULL") + " ORDER BY 1 DESC LIMIT 1"
 		err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			s.Column, s.UpTo = column, string(row[0].Data)

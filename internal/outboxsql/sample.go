@@ -13,9 +13,11 @@ import (
 
 // Sample selects some of our rows.
 type Sample struct {
-	Rows   int
-	Newest bool  // else any rows, which needs neither an index nor a sort
-	MaxRow int64 // in bytes. Of a larger row only the id is read.
+	Rows int
+	// Newest selects the newest rows. Otherwise any will do, which needs neither an index nor a sort.
+	Newest bool
+	// MaxRow is a size in bytes. Of a larger row only the id is read.
+	MaxRow int64
 }
 
 // Sample calls each with the mapped columns of the selected rows. A row is valid only during the call.

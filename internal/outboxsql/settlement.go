@@ -13,13 +13,19 @@ import (
 // Settlement says which rows of a boundary are accounted for, because they are stored or dismissed.
 type Settlement struct {
 	Examined Boundary
-	Unsent   bool // those that the slot has not sent
-	Unknown  bool // those of Table.Unproven
-	Skipped  bool
+	// Unsent accounts for the rows that the slot has not sent. Without it, nothing is settled.
+	Unsent bool
+	// Unknown accounts for the rows of Table.Unproven.
+	Unknown bool
+	// Skipped accounts for the rows that a first start has left out.
+	Skipped bool
 
-	unknown  RowSet // the rows that stay unproven, unless Unknown is set
-	withheld RowSet // the rows from before the boundary that were not pending when they were examined
-	horizon  uint64 // every transaction below this id had ended then
+	// unknown holds the rows that stay unproven, unless Unknown is set.
+	unknown RowSet
+	// withheld holds the rows from before the boundary that were not pending when they were examined.
+	withheld RowSet
+	// horizon is a transaction id below which every transaction had ended then.
+	horizon uint64
 	// began is when the transaction of the examination began.
 	began time.Time
 }
@@ -37,7 +43,8 @@ func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int)
 		return err
 	}
 	now, err := OldRows(ctx, tx)
-	if s.horizon = now.XID; err == nil && t.Withholds() && Or(old...) != "false" {
+	s.horizon = now.XID
+	if err == nil && t.Withholds() && Or(old...) != "false" {
 		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
 	}
 	s.unknown = b.Unknown
@@ -95,7 +102,8 @@ func (s Settlement) Apply(b Boundary) Boundary {
 	if s.Skipped {
 		b.Skipped = Skipped{}
 	}
-	if b.Withheld = s.withheld; s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
+	b.Withheld = s.withheld
+	if s.horizon >= b.Joined.XID { // otherwise more of its rows may yet be committed
 		b.Joined = RowSet{}
 	}
 	parts := map[uint32]Attached{}

@@ -20,12 +20,18 @@ import (
 // Spec is an outbox table as it is configured.
 type Spec struct {
 	*event.Table
-	OrderBy   []string        // empty: Due, and then seq or an integer id
-	Due       string          // the column with the time before which polling leaves a row alone, or ""
-	TimeZone  string          // of the times that have none; "": the default of the session
-	Published PublishedColumn // outboxes[].published; see MarkColumn
-	Marks     bool            // polling marks published rows
-	Deletes   bool            // polling deletes them. With a slot, neither is set.
+	// OrderBy names the order columns. If it is empty, they are Due, and then seq or an integer id.
+	OrderBy []string
+	// Due names the column with the time before which polling leaves a row alone. It may be empty.
+	Due string
+	// TimeZone is the zone of the times that have none. If it is empty, the session's default applies.
+	TimeZone string
+	// Published is outboxes[].published. MarkColumn adds its default.
+	Published PublishedColumn
+	// Marks means that polling marks published rows.
+	Marks bool
+	// Deletes means that polling deletes them. With a slot, neither is set.
+	Deletes bool
 }
 
 // Quoted returns the table's name, quoted for SQL.

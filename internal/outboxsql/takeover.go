@@ -18,7 +18,8 @@ import (
 // Takeover describes the rows that were no longer pending when tidegate first published a table: another relay has dealt with them. It
 // holds values of these rows and not the time, because created_at may come from another clock or time zone. It is stored as JSON.
 type Takeover struct {
-	Rows bool `json:"rows"` // there were such rows
+	// Rows is set if there were such rows.
+	Rows bool `json:"rows"`
 	// UpTo holds their highest created_at, and their highest value in the due column and the first other order column, by column.
 	UpTo map[string]string `json:"up_to,omitempty"`
 	// Pending holds the ids of up to maxPending pending rows between them.
@@ -26,8 +27,9 @@ type Takeover struct {
 	// Others holds the ids of up to maxOthers of the rows in a third state, such as failed. An operator may make them pending again.
 	Others []string `json:"others,omitempty"`
 	// Recorded is false if NATS has no such record.
-	Recorded bool      `json:"-"`
-	At       time.Time `json:"-"` // when it was recorded
+	Recorded bool `json:"-"`
+	// At is when it was recorded.
+	At time.Time `json:"-"`
 }
 
 const maxPending, maxOthers = 500, 2000
