@@ -12,21 +12,27 @@ import (
 
 // Attachment is a partition that ATTACH PARTITION has made a part of an outbox. A slot does not send the rows that it had then.
 type Attachment struct {
-	OID  uint32
-	Name string // quoted for SQL
-	// Mark is the comment by which an operator releases the partition. It names the attaching transactions, so it does not cover a later
-	// ATTACH PARTITION. Released means that the partition has that comment.
-	Mark      string
-	Released  bool
-	Fresh     bool   // it was created by the transaction that attached it
-	Updated   bool   // the server has counted updates of its rows
-	Rewritten bool   // it may have been rewritten since it was attached
-	Older     string // the condition for rows that were last written before it was attached
+	OID uint32
+	// Name is quoted for SQL.
+	Name string
+	// Token identifies this attachment: it names the attaching transactions, so a later ATTACH PARTITION has another one.
+	Token string
+	// Released means that an operator has given up the partition's rows, by putting Token into its comment.
+	Released bool
+	// Fresh means that it was created by the transaction that attached it.
+	Fresh bool
+	// Updated means that the server has counted updates of its rows.
+	Updated bool
+	// Rewritten means that it may have been rewritten since it was attached.
+	Rewritten bool
+	// Older is the condition for the rows that were last written before it was attached.
+	Older string
 }
 
 // Attached is what the bridge has found in an Attachment.
 type Attached struct {
-	Mark string `json:"mark"`
+	// Token is that of the Attachment that was examined.
+	Token string `json:"mark"`
 	// Unsent means that it has rows that the slot may not have sent.
 	Unsent bool `json:"unsent,omitempty"`
 	// PassedOver means that rows which were inserted later are among them. Before PostgreSQL 15, a walsender that has read a change of a table

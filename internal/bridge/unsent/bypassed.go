@@ -39,6 +39,7 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	}
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
 	unproven := t.Unproven(b)
+	// The stream is searched only once for the same unproven rows.
 	proves := c.Records && unproven != "false" && unproven != last.searched
 	if len(notSent(t, b)) == 0 && !proves {
 		last.found = nil
@@ -65,13 +66,16 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		return nil
 	}
 	defer last.timed()()
-	last.boundary, last.updates = b, -1
+	last.boundary = b
+	last.updates = -1
 	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b}
 	read, lacking, err := x.compare(ctx, nil)
 	if lacking != nil {
-		last.found, last.updates = bypassed(t, b, lacking), activity.Updates
+		last.found = bypassed(t, b, lacking)
+		last.updates = activity.Updates
 	}
-	outdated := read > 0 || !b.Joined.IsZero() || b.RewrittenBefore > 0 || hasUnsentPart(b)
+	listsUnsent := read > 0 || !b.Joined.IsZero() || hasUnsentPart(b)
+	outdated := listsUnsent || b.RewrittenBefore > 0
 	switch {
 	case err != nil || !c.Records:
 		return err
@@ -95,7 +99,8 @@ func hasUnsentPart(b outboxsql.Boundary) bool {
 
 // holds reports whether a count is not to be repeated yet. Only an update can requeue a row, so a large table is not read without one.
 func (c *counted) holds(b outboxsql.Boundary, now outboxsql.Activity) bool {
-	quiet := len(c.found) == 0 && now.Bytes > outboxsql.SmallTable && now.Updates == c.updates && time.Since(c.at) < recountAfter
+	largeAndUnchanged := now.Bytes > outboxsql.SmallTable && now.Updates == c.updates
+	quiet := len(c.found) == 0 && largeAndUnchanged && time.Since(c.at) < recountAfter
 	return reflect.DeepEqual(b, c.boundary) && (quiet || c.rests())
 }
 

@@ -32,19 +32,24 @@ type Counter struct {
 	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
 	Verified []slotmonitor.Verification
 
-	last map[string]*counted // by table
+	// last holds the last count of each table.
+	last map[string]*counted
 }
 
 // counted is the last count of an outbox, and what it depends on.
 type counted struct {
-	found    []slotmonitor.Unsent
-	at       time.Time
-	took     time.Duration
-	scanned  int64 // bytes of a large table
+	found []slotmonitor.Unsent
+	at    time.Time
+	took  time.Duration
+	// scanned is the size in bytes of a large table that the count has to scan, or 0.
+	scanned  int64
 	boundary outboxsql.Boundary
-	updates  int64
-	seen     []string // the ctids of the rows that polling passes over
-	searched string   // the condition for the unproven rows that were last looked for in the stream
+	// updates is Activity.Updates at the count, or -1 if the rows could not be read.
+	updates int64
+	// seen holds the ctids of the rows that polling passes over.
+	seen []string
+	// searched is the condition for the unproven rows that were last looked for in the stream.
+	searched string
 }
 
 const (
@@ -76,7 +81,8 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	if c.last == nil {
 		c.last = map[string]*counted{}
 	}
-	c.StaleUntil, c.Skipped = 0, nil
+	c.StaleUntil = 0
+	c.Skipped = nil
 	c.Verified = nil
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
@@ -96,7 +102,8 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		if !c.Source.Polls() {
 			c.Verified = append(c.Verified, c.verification(ctx, conn, o))
 		}
-		if all = append(all, last.found...); failed != nil {
+		all = append(all, last.found...)
+		if failed != nil {
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
 		}
 	}

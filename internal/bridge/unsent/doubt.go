@@ -38,8 +38,11 @@ func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
 	}
 	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
-			b.Unknown, b.Skipped = sets[0], outboxsql.Skipped{}
-			b.Withheld.XID, b.Joined.XID = min(b.Withheld.XID, now.XID), min(b.Joined.XID, now.XID) // after a restore, transaction ids are used again
+			b.Unknown = sets[0]
+			b.Skipped = outboxsql.Skipped{}
+			// After a restore, transaction ids are used again.
+			b.Withheld.XID = min(b.Withheld.XID, now.XID)
+			b.Joined.XID = min(b.Joined.XID, now.XID)
 			if s.Replaced {
 				b.Parts = reattached(b.Parts, attached)
 			}
@@ -48,11 +51,11 @@ func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
 	})
 }
 
-// reattached returns what was known of each partition, under the mark that it has now.
+// reattached returns what was known of each partition, under the token that it has now.
 func reattached(known map[uint32]outboxsql.Attached, attached []outboxsql.Attachment) map[uint32]outboxsql.Attached {
 	parts := map[uint32]outboxsql.Attached{}
 	for _, a := range attached {
-		parts[a.OID] = outboxsql.Attached{Mark: a.Mark, Unsent: known[a.OID].Unsent}
+		parts[a.OID] = outboxsql.Attached{Token: a.Token, Unsent: known[a.OID].Unsent}
 	}
 	return parts
 }

@@ -100,7 +100,9 @@ func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 // settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With proves, it also removes each
 // unproven row that the stream has.
 func (x *examination) settle(ctx context.Context, proves bool) error {
-	s, t, most := outboxsql.Settlement{Unsent: true}, x.table, source.MostIDs(x.conn)
+	s := outboxsql.Settlement{Unsent: true}
+	t := x.table
+	most := source.MostIDs(x.conn)
 	_, lacking, err := x.compare(ctx, func(tx pgx.Tx, keys *missing.Keys) error {
 		s.Examined = x.boundary
 		if proves {

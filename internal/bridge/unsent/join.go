@@ -77,7 +77,8 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 		unsent = "false"
 	}
 	b, joined, err := s.read(ctx, t, unsent, false)
-	if b.Joined = joined; err == nil && unsent != "false" {
+	b.Joined = joined
+	if err == nil && unsent != "false" {
 		err = s.addOpenTransactions(ctx, &b)
 	}
 	if err == nil && s.Checkpoint != nil {
@@ -157,7 +158,8 @@ func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 
 // Derive returns a boundary for an outbox that the slot has published before, and whose stored one is zero or does not apply.
 func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (b outboxsql.Boundary, err error) {
-	unproven, takeover := t.Unpublished(), outboxsql.Takeover{}
+	unproven := t.Unpublished()
+	var takeover outboxsql.Takeover
 	if stored.Of == (outboxsql.Identity{}) && !s.Replay {
 		if unproven, takeover, err = s.unprovenByOldRecords(ctx, o, t); err != nil {
 			return b, err
@@ -185,12 +187,23 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 // unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
 func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
-	if k, err = s.Source.Records(s.NATS).Takeover(ctx, o); err != nil || !s.Checkpoint.AcceptedAt.IsZero() || len(t.Only) > 0 || t.Withholds() && !k.Recorded {
+	k, err = s.Source.Records(s.NATS).Takeover(ctx, o)
+	if err != nil {
 		return all, k, err
 	}
+	lossWasAccepted := !s.Checkpoint.AcceptedAt.IsZero()
+	filterMayHaveChanged := len(t.Only) > 0
+	withheldAreUnknown := t.Withholds() && !k.Recorded
+	if lossWasAccepted || filterMayHaveChanged || withheldAreUnknown {
+		return all, k, nil
+	}
 	attached, err := t.Attachments(ctx, s.SQL)
-	if err != nil || outboxsql.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, func(a outboxsql.Attachment) bool { return !a.Fresh }) {
+	if err != nil {
 		return all, k, err
+	}
+	existedBefore := func(a outboxsql.Attachment) bool { return !a.Fresh }
+	if outboxsql.IgnoresAttach(s.SQL) && slices.ContainsFunc(attached, existedBefore) {
+		return all, k, nil
 	}
 	b, err := t.NewBoundary(ctx, s.SQL)
 	if err != nil {
@@ -200,8 +213,11 @@ func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	query := `SELECT EXISTS (SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.xmin = p.xmin WHERE pubname = $1 AND prrelid = $2
 		AND NOT EXISTS (SELECT FROM (` + pgcatalog.Streamed("p") + `) AS sent WHERE id <> $2))`
 	var alone bool
-	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&alone); err != nil || !alone && s.Source.Config.Slot.Snapshot != "skip" {
+	if err := s.SQL.QueryRow(ctx, query, s.Source.Slot.Publication, b.Of.Table).Scan(&alone); err != nil {
 		return all, k, err
+	}
+	if !alone && s.Source.Config.Slot.Snapshot != "skip" {
+		return all, k, nil
 	}
 	return t.PendingSince(k), k, nil
 }
@@ -217,7 +233,7 @@ func (s *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 	}
 	b.Parts = map[uint32]outboxsql.Attached{}
 	for _, a := range attached {
-		b.Parts[a.OID] = outboxsql.Attached{Mark: a.Mark, Early: early}
+		b.Parts[a.OID] = outboxsql.Attached{Token: a.Token, Early: early}
 	}
 	withheld := "false"
 	if t.Withholds() {
@@ -270,7 +286,9 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			sets[i], err = t.ReadRowSet(ctx, tx, where, source.MostIDs(s.NATS))
 		}
 		if !may || outboxsql.TimedOut(err) {
-			sets[i], may, err = all, false, nil
+			sets[i] = all
+			may = false // a timeout has aborted the transaction, so no further set can be read
+			err = nil
 		}
 	}
 	if may && err == nil {

@@ -15,8 +15,9 @@ import (
 // Judge returns what is known of an attached partition. If the boundary does not list it, Judge reads its rows.
 func Judge(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Table, b outboxsql.Boundary, a outboxsql.Attachment, ignoresAttach bool) (part outboxsql.Attached, err error) {
 	part, listed := b.Parts[a.OID]
-	if listed = listed && part.Mark == a.Mark; !listed {
-		part = outboxsql.Attached{Mark: a.Mark}
+	listed = listed && part.Token == a.Token
+	if !listed {
+		part = outboxsql.Attached{Token: a.Token}
 	}
 	switch {
 	case a.Released && (listed || !ignoresAttach):
@@ -38,26 +39,31 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	if err != nil {
 		return nil, err
 	}
-	parts, ignores := map[uint32]outboxsql.Attached{}, outboxsql.IgnoresAttach(tx.Conn())
+	parts := map[uint32]outboxsql.Attached{}
+	ignores := outboxsql.IgnoresAttach(tx.Conn())
 	for _, a := range attached {
 		part := b.Parts[a.OID]
-		isNew := part.Mark != a.Mark
+		isNew := part.Token != a.Token
 		switch {
 		case isNew && !may:
 			var empty bool
-			if empty, err = a.IsEmpty(ctx, tx); err == nil && !empty && (!ignores || a.Fresh) { // tidegate maintain examines it
+			empty, err = a.IsEmpty(ctx, tx)
+			sendsNewRows := !ignores || a.Fresh
+			if err == nil && !empty && sendsNewRows { // tidegate maintain examines it
 				continue
 			}
-			part = outboxsql.Attached{Mark: a.Mark, Unsent: !empty, PassedOver: !empty}
-		case part.StaleUntil != 0 && part.StaleUntil <= began:
-			if part.StaleUntil = 0; may {
+			part = outboxsql.Attached{Token: a.Token, Unsent: !empty, PassedOver: !empty}
+		case part.StaleUntil != 0 && part.StaleUntil <= began: // the present walsender knows of the ATTACH
+			part.StaleUntil = 0
+			if may {
 				part.Unsent, err = t.Examine(ctx, tx, a, true)
 				part.PassedOver = part.Unsent
 			}
 		default:
 			part, err = Judge(ctx, tx, t, b, a, ignores)
 		}
-		if err == nil && isNew && ignores && (!a.Fresh || part.Unsent) {
+		needsNewWalsender := ignores && (!a.Fresh || part.Unsent)
+		if err == nil && isNew && needsNewWalsender {
 			part.StaleUntil, err = outboxsql.InsertLSN(ctx, tx.Conn())
 		}
 		if err != nil {

@@ -61,7 +61,9 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 		if err != nil {
 			return err
 		}
-		if last.seen, last.found = seen[:min(len(seen), mostPolled)], nil; len(seen) > 0 {
+		last.seen = seen[:min(len(seen), mostPolled)]
+		last.found = nil
+		if len(seen) > 0 {
 			more := len(seen) > mostPolled || activity.Bytes > outboxsql.SmallTable
 			last.found = append(last.found, unknownStatus(t, len(last.seen), more, slices.Sorted(maps.Keys(values))))
 		}

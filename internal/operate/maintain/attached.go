@@ -21,7 +21,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	a, publish := t.attached[i], rowstate.Publish
 	part, listed := t.boundary.Parts[a.OID]
 	var err error
-	if early := part.Early && part.Mark == a.Mark || !listed && t.boundary.Unknown.All; early && !a.Released {
+	if early := part.Early && part.Token == a.Token || !listed && t.boundary.Unknown.All; early && !a.Released {
 		a.Updated, publish = false, "tidegate verify --repair --all" // another relay may have updated its rows, before the first start
 		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
 	} else {
@@ -30,7 +30,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	if err != nil || !part.Unsent && part.StaleUntil == 0 {
 		return err
 	}
-	comment := fmt.Sprintf("COMMENT ON TABLE %s IS %s", name, pgquote.Literal(a.Mark))
+	comment := fmt.Sprintf("COMMENT ON TABLE %s IS %s", name, pgquote.Literal(a.Token))
 	hint := publish + " publishes them. If they are not wanted, run: " + comment
 	if publish != rowstate.Publish {
 		hint = "publish them with " + publish + ", if they are wanted; then run: " + comment
