@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -19,15 +20,25 @@ type verdict struct {
 	lapse string
 }
 
-// judge calls a row missing only with proof: it was written after a cut since which the stream has kept every message, and since which
-// nothing excuses a row. The cuts are in their order.
-func judge(r *rows, cuts ...source.Cut) (v verdict) {
-	provenFrom := uint64(math.MaxUint64)
+// NoProof is the result of ProvenFrom if the lack of a message proves nothing about any row.
+const NoProof uint64 = math.MaxUint64
+
+// ProvenFrom returns the transaction id from which a row without a message never had one. Such a row was written after a cut since which
+// the stream has kept every message, and since which nothing excuses a row. removed is the highest stream sequence that may have lost
+// its message, and excusedUpTo the time up to which rows may lack one for a known reason.
+func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...source.Cut) uint64 {
+	xid := NoProof
 	for _, cut := range cuts {
-		if r.removed <= cut.Seq && r.excusedUpTo.Before(cut.At) {
-			provenFrom = min(provenFrom, cut.XID)
+		if removed <= cut.Seq && excusedUpTo.Before(cut.At) {
+			xid = min(xid, cut.XID)
 		}
 	}
+	return xid
+}
+
+// judge calls a row missing only with proof. The cuts are in their order.
+func judge(r *rows, cuts ...source.Cut) (v verdict) {
+	provenFrom := ProvenFrom(r.removed, r.excusedUpTo, cuts...)
 	if r.tooMany {
 		v.lapse = slotmonitor.VerifyInDoubt
 	}

@@ -3,9 +3,12 @@ package maintain
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
@@ -21,12 +24,12 @@ func (m *Maintainer) missingUncompared(ctx context.Context, conn *publish.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	proves, err := m.absenceProves(ctx, conn, cp, t, record)
-	if err != nil || !proves {
+	provenFrom, err := m.provenFrom(ctx, conn, cp, t, record)
+	if err != nil || provenFrom == selfcheck.NoProof {
 		return nil, err
 	}
 	terms := []string{
-		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", record.Earlier.XID),
+		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
 		t.sql.Created("<", m.cutoff()), t.sql.Ours(), judged + " IS NOT TRUE",
 	}
 	for _, a := range t.attached {
@@ -44,23 +47,29 @@ func (m *Maintainer) missingUncompared(ctx context.Context, conn *publish.Conn, 
 	return keys.IDs(rowstate.Missing), err
 }
 
-// absenceProves reports whether each row after the record's cuts must have a message in the stream.
-func (m *Maintainer) absenceProves(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, record source.Verified) (bool, error) {
+// provenFrom reads what selfcheck.ProvenFrom needs, and returns its result for the record's cuts.
+func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, record source.Verified) (uint64, error) {
 	verifies := m.Source.Config.Slot.VerifyInterval > 0 && record.Obstacle == ""
 	fits := record.Scope.Stream == t.source.StreamName && t.sql.TypeOf(record.Scope.Column) == record.Scope.Type
 	if !verifies || !fits {
-		return false, nil
+		return selfcheck.NoProof, nil
 	}
 	dismissed, err := m.Source.Records(conn).DismissedAt(ctx)
-	since := record.Earlier.At
-	excused := dismissed.After(since) || record.Forgotten.After(since) || cp.AcceptedAt.After(since)
-	if err != nil || excused {
-		return false, err
+	if err != nil {
+		return selfcheck.NoProof, err
 	}
 	stream, err := conn.OpenStream(ctx, t.source.StreamName, nil)
 	if err != nil {
-		return false, err
+		return selfcheck.NoProof, err
 	}
 	state, err := stream.Info(ctx)
-	return state.Deleted == 0 && state.First <= record.Earlier.Seq+1, err
+	if err != nil {
+		return selfcheck.NoProof, err
+	}
+	removed := max(state.First, 1) - 1
+	if state.Deleted > 0 { // the state does not say which messages these were
+		removed = state.Last
+	}
+	excusedUpTo := slices.MaxFunc([]time.Time{dismissed, record.Forgotten, cp.AcceptedAt}, time.Time.Compare)
+	return selfcheck.ProvenFrom(removed, excusedUpTo, record.Earlier, record.Last), nil
 }
