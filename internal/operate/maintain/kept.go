@@ -65,11 +65,11 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	}
 	records := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
 	records.Boundary.Parts = nil // see requireSent
-	uncompared, err := m.missingUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, records).Only(rowstate.NotSent, rowstate.Unknown).Any())
+	newest, err := m.readUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, records).Only(rowstate.NotSent, rowstate.Unknown).Any())
 	if err != nil {
 		return err
 	}
-	records.Boundary.Missing.IDs = slices.Concat(records.Boundary.Missing.IDs, uncompared)
+	records.Boundary.Missing.IDs = slices.Concat(records.Boundary.Missing.IDs, newest.missing)
 	rules := rowstate.Of(t.sql, records)
 	bypassed := rules.Only(rowstate.NotSent, rowstate.Unknown)
 	notStored, err := m.notStored(ctx, conn, t, bypassed.Any())
@@ -79,7 +79,7 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	for i := range bypassed {
 		bypassed[i].Where = outboxsql.And(bypassed[i].Where, notStored)
 	}
-	t.reasons = append(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), bypassed...)
+	t.reasons = slices.Concat(rules.Only(rowstate.LeftOut, rowstate.Waiting, rowstate.NeedsDecision), bypassed, newest.waiting)
 	return nil
 }
 

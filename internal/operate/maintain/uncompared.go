@@ -17,16 +17,24 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// missingUncompared returns the ids of the old rows that the bridge has not verified yet, and that it will find missing. There are such rows
-// if retention.keep is short, or if a long transaction delays verification. judged is the condition for the rows that stay for other reasons.
-func (m *Maintainer) missingUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, judged string) ([]string, error) {
+// uncompared says which of the old rows that the bridge has not verified yet have to stay. There are such rows if retention.keep is short,
+// or if a long transaction delays verification.
+type uncompared struct {
+	// missing holds the ids of those that the bridge will find missing.
+	missing []string
+	// waiting keeps all of them if they are too many to be looked for in the stream. Otherwise it is empty.
+	waiting rowstate.Rules
+}
+
+// readUncompared looks for these rows in the stream. judged is the condition for the rows that stay for other reasons.
+func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, judged string) (uncompared, error) {
 	record, err := m.Source.Records(conn).ReadVerified(ctx, t.Table)
 	if err != nil {
-		return nil, err
+		return uncompared{}, err
 	}
 	provenFrom, err := m.provenFrom(ctx, conn, cp, t, record)
 	if err != nil || provenFrom == selfcheck.NoProof {
-		return nil, err
+		return uncompared{}, err
 	}
 	terms := []string{
 		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
@@ -37,14 +45,23 @@ func (m *Maintainer) missingUncompared(ctx context.Context, conn *publish.Conn, 
 			terms = append(terms, fmt.Sprint("t.tableoid <> ", a.OID))
 		}
 	}
+	where := outboxsql.And(terms...)
 	var keys missing.Keys
 	err = outboxsql.Reading(ctx, m.read, func(tx pgx.Tx) error {
-		return keys.Read(ctx, tx, t.sql, outboxsql.And(terms...), rowstate.Missing)
+		return keys.Read(ctx, tx, t.sql, where, rowstate.Missing)
 	})
-	if err == nil {
-		err = unsent.DropStored(ctx, m.Source, conn, t.source, &keys)
+	if err != nil {
+		return uncompared{}, err
 	}
-	return keys.IDs(rowstate.Missing), err
+	if len(keys.Incomplete) > 0 {
+		return uncompared{waiting: rowstate.Rules{{
+			Class: rowstate.Waiting, Reason: rowstate.Unproven, Where: where,
+			Why:  "the bridge has not compared them with the stream yet",
+			Next: "a later run deletes them; tidegate status shows how far the bridge has verified",
+		}}}, nil
+	}
+	err = unsent.DropStored(ctx, m.Source, conn, t.source, &keys)
+	return uncompared{missing: keys.IDs(rowstate.Missing)}, err
 }
 
 // provenFrom reads what selfcheck.ProvenFrom needs, and returns its result for the record's cuts.
