@@ -12,25 +12,34 @@ import (
 // Link is the state of the NATS connection. Callbacks of the client update it, and the loop reads it. Disconnections are counted,
 // so that the loop notices one even if the connection is back already.
 type Link struct {
-	mu      sync.Mutex
-	up      bool
-	drops   uint64
-	why     string
-	fatal   error
-	asking  context.CancelCauseFunc // see Ask
-	Changed chan struct{}           // holds a value after a change
+	mu    sync.Mutex
+	up    bool
+	drops uint64
+	why   string
+	fatal error
+	// asking ends the request that Ask is making. It is nil if there is none.
+	asking context.CancelCauseFunc
+	// Changed holds a value after a change.
+	Changed chan struct{}
 }
 
+// NewLink returns a link that is not up yet.
 func NewLink() *Link { return &Link{Changed: make(chan struct{}, 1)} }
 
+// Lost records a disconnection. err may be nil.
 func (l *Link) Lost(err error) {
 	why := "disconnected"
 	if err != nil {
 		why = err.Error()
 	}
-	l.change(func() { l.up, l.why, l.drops = false, why, l.drops+1 })
+	l.change(func() {
+		l.up = false
+		l.why = why
+		l.drops++
+	})
 }
 
+// Back records that the connection is up.
 func (l *Link) Back() { l.change(func() { l.up = true }) }
 
 // Unreached records why the first connection could not be made.
@@ -55,7 +64,12 @@ func (l *Link) Refused(err error) {
 
 // Closed records that a refused connection was closed, so that another can take its place.
 func (l *Link) Closed(why error) {
-	l.change(func() { l.up, l.why, l.drops, l.fatal = false, why.Error(), l.drops+1, nil })
+	l.change(func() {
+		l.up = false
+		l.why = why.Error()
+		l.drops++
+		l.fatal = nil
+	})
 }
 
 // Ask makes a request that the user need not be allowed to make. The server does not answer a denied one, so a denial ends it, and is its
@@ -83,9 +97,12 @@ func (l *Link) change(do func()) {
 
 // LinkState is the state of a Link at one moment.
 type LinkState struct {
-	Up    bool
+	Up bool
+	// Drops counts the disconnections so far.
 	Drops uint64
-	Why   string
+	// Why is the reason why the connection was last down.
+	Why string
+	// Fatal is set if the connection cannot be used any more.
 	Fatal error
 }
 

@@ -21,14 +21,20 @@ const (
 // the session is over and the messages in the client's buffer are dropped.
 type StallDetector struct {
 	started time.Time
-	beats   atomic.Bool  // set by Watch; without it nothing counts as a stall
-	last    atomic.Int64 // time of the last beat, since started
-	date    atomic.Int64 // wall clock at the last beat, in Unix nanoseconds
-	frozen  atomic.Bool
+	// beats is set by Watch. Without it nothing counts as a stall.
+	beats atomic.Bool
+	// last is the time from started to the last beat.
+	last atomic.Int64
+	// date is the wall clock at the last beat, in Unix nanoseconds.
+	date atomic.Int64
+	// frozen is true from the beat that finds a stall until the session is over.
+	frozen atomic.Bool
 
-	mu    sync.Mutex
-	leave func(error) // ends the current session; nil if there is none
-	drop  func()      // drops the messages in the client's buffer
+	mu sync.Mutex
+	// leave ends the current session. It is nil if there is none.
+	leave func(error)
+	// drop drops the messages in the client's buffer.
+	drop func()
 }
 
 func NewStallDetector() *StallDetector {
@@ -39,7 +45,11 @@ func NewStallDetector() *StallDetector {
 
 // WriteFence returns an error if the process has stalled. The NATS client calls it before each write.
 func (p *StallDetector) WriteFence() error {
-	if p.frozen.Load() || p.beats.Load() && p.since() > StalledAfter {
+	if p.frozen.Load() {
+		return errorpolicy.ErrStalled
+	}
+	// After a stall, a write may come before the beat that would find it.
+	if p.beats.Load() && p.since() > StalledAfter {
 		return errorpolicy.ErrStalled
 	}
 	return nil
@@ -49,7 +59,9 @@ func (p *StallDetector) WriteFence() error {
 // suspended, and the wall clock may be set back. If the wall clock is set forward, that counts as a stall and costs a session.
 func (p *StallDetector) since() time.Duration {
 	now := time.Now()
-	return max(now.Sub(p.started)-time.Duration(p.last.Load()), time.Duration(now.UnixNano()-p.date.Load()))
+	monotonic := now.Sub(p.started) - time.Duration(p.last.Load())
+	wall := time.Duration(now.UnixNano() - p.date.Load())
+	return max(monotonic, wall)
 }
 
 // Watch records a beat every pulseEvery until ctx ends.
