@@ -19,23 +19,24 @@ const maxEventTypes = 200
 type Metrics struct {
 	Registry *prometheus.Registry
 
-	relayed          *prometheus.CounterVec
-	eventTypes       map[string]prometheus.Counter
-	lastType         string
-	lastCounter      prometheus.Counter
-	retryCounts      map[string]*Follower
-	Confirmed        prometheus.Gauge
-	Received         prometheus.Gauge
-	Active           prometheus.Gauge
-	RowsInFlight     prometheus.Gauge
-	BytesInFlight    prometheus.Gauge
-	Publish          prometheus.Histogram
-	CommitToAck      prometheus.Histogram
-	retries          *prometheus.CounterVec
-	Duplicates       prometheus.Counter
-	Filtered         prometheus.Counter
-	Skipped          prometheus.Counter
-	Checkpoint       atomic.Int64 // when the checkpoint was last written, in Unix nanoseconds
+	relayed       *prometheus.CounterVec
+	eventTypes    map[string]prometheus.Counter
+	lastType      string
+	lastCounter   prometheus.Counter
+	retryCounts   map[string]*Follower
+	Confirmed     prometheus.Gauge
+	Received      prometheus.Gauge
+	Active        prometheus.Gauge
+	RowsInFlight  prometheus.Gauge
+	BytesInFlight prometheus.Gauge
+	Publish       prometheus.Histogram
+	CommitToAck   prometheus.Histogram
+	retries       *prometheus.CounterVec
+	Duplicates    prometheus.Counter
+	Filtered      prometheus.Counter
+	Skipped       prometheus.Counter
+	// Checkpoint is when the checkpoint was last written, in Unix nanoseconds.
+	Checkpoint       atomic.Int64
 	Lookup           prometheus.Histogram
 	LookupRows       *prometheus.CounterVec
 	LookupFallbacks  prometheus.Counter
@@ -44,8 +45,9 @@ type Metrics struct {
 	Reconnects       *prometheus.CounterVec
 	Statuses         *Follower
 
-	parkedRows   prometheus.Gauge
-	parkedOldest atomic.Int64 // when the oldest row was parked, in Unix nanoseconds; 0 if none is
+	parkedRows prometheus.Gauge
+	// parkedOldest is when the oldest row was parked, in Unix nanoseconds. It is 0 if none is.
+	parkedOldest atomic.Int64
 
 	Tables    Tables
 	Unsent    Unsent

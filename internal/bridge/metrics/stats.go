@@ -10,23 +10,32 @@ import (
 
 // Stats summarises the pipeline's recent samples for status reports. It is safe for concurrent use.
 type Stats struct {
-	mu        sync.Mutex
-	latest    slotmonitor.Bridge // from the last sample
-	hottestAt time.Time          // when HotRows was last sampled
+	mu sync.Mutex
+	// latest holds the values of the last sample.
+	latest slotmonitor.Bridge
+	// hottestAt is when HotRows was last sampled.
+	hottestAt time.Time
 	current   window
-	complete  window // the one before current
-	rate      slotmonitor.Number
+	// complete is the window before current.
+	complete window
+	rate     slotmonitor.Number
 }
 
 // Sample is the state of the pipeline at one moment.
 type Sample struct {
 	Confirmed, Received decoder.LSN
-	Rows                int        // in memory
-	Bytes               int64      // of them
-	Full                bool       // reading is paused because of them
-	Stored              uint64     // messages since the session began
-	Stage               string     // where the rows are; see slotmonitor.Bridge
-	Hottest             func() int // counts the rows of the aggregate that has most; expensive
+	// Rows counts the rows in memory.
+	Rows int
+	// Bytes is the memory that they hold.
+	Bytes int64
+	// Full means that reading is paused because of them.
+	Full bool
+	// Stored counts the messages that were stored since the session began.
+	Stored uint64
+	// Stage says where the rows are: see slotmonitor.Bridge.
+	Stage string
+	// Hottest counts the rows of the aggregate that has most. It is expensive.
+	Hottest func() int
 }
 
 // window counts samples.
@@ -52,7 +61,9 @@ func (s *Stats) Add(p Sample, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := &s.latest
-	b.At, b.Rows, b.Bytes = now, p.Rows, p.Bytes
+	b.At = now
+	b.Rows = p.Rows
+	b.Bytes = p.Bytes
 	b.Confirmed, b.Received = p.Confirmed.String(), p.Received.String()
 	if now.Sub(s.hottestAt) >= hottestEvery {
 		s.hottestAt = now
@@ -60,10 +71,12 @@ func (s *Stats) Add(p Sample, now time.Time) {
 	}
 	s.current.count(p)
 	if age := now.Sub(s.current.began); age >= windowLength {
-		if s.rate = slotmonitor.Unknown(); !s.current.began.IsZero() && p.Stored >= s.current.stored {
+		s.rate = slotmonitor.Unknown()
+		if !s.current.began.IsZero() && p.Stored >= s.current.stored {
 			s.rate = slotmonitor.Number(float64(p.Stored-s.current.stored) / age.Seconds())
 		}
-		s.complete, s.current = s.current, window{began: now, stored: p.Stored}
+		s.complete = s.current
+		s.current = window{began: now, stored: p.Stored}
 	}
 }
 
@@ -82,7 +95,11 @@ func (w *window) count(p Sample) {
 func (s *Stats) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.latest, s.current, s.complete, s.rate, s.hottestAt = slotmonitor.Bridge{}, window{}, window{}, slotmonitor.Unknown(), time.Time{}
+	s.latest = slotmonitor.Bridge{}
+	s.current = window{}
+	s.complete = window{}
+	s.rate = slotmonitor.Unknown()
+	s.hottestAt = time.Time{}
 }
 
 // Bridge returns the latest sample, with the rate and the stage of the last full second.
@@ -93,7 +110,9 @@ func (s *Stats) Bridge() slotmonitor.Bridge {
 	if w.all == 0 {
 		w = s.current
 	}
-	b.Rate, b.Stage, b.Paused = s.rate, w.stage(), 2*w.full > w.all
+	b.Rate = s.rate
+	b.Stage = w.stage()
+	b.Paused = 2*w.full > w.all
 	return b
 }
 
