@@ -22,7 +22,8 @@ import (
 type Catalog struct {
 	catalog *slot.Catalog
 	JSON    json.RawMessage
-	Horizon history.Horizon // read before the catalog, so the check vouches for the transactions below it
+	// Horizon was read before the catalog, so the check vouches for the transactions below it.
+	Horizon history.Horizon
 }
 
 // Changed reports whether a catalog differs from the saved one. Then it is saved soon: several harmless changes may look harmful
@@ -45,7 +46,8 @@ func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon) error {
 	if err != nil {
 		return err
 	}
-	c.Horizon, m.lastGood = horizon, Point{now.At, now.LSN}
+	c.Horizon = horizon
+	m.lastGood = Point{now.At, now.LSN}
 	m.verified.Store(c)
 	return nil
 }
@@ -71,7 +73,8 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 		return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
 	}
 	if baseline := saved.Only(m.source.Slot.Tables); baseline != nil && baseline.At.After(m.lastGood.At) {
-		m.baseline, m.lastGood = baseline, Point{baseline.At, baseline.LSN}
+		m.baseline = baseline
+		m.lastGood = Point{baseline.At, baseline.LSN}
 	}
 	return nil
 }

@@ -32,16 +32,26 @@ import (
 type Monitor struct {
 	source *source.Source
 
-	lock             chan struct{}     // held during a check; guards the fields below
-	sql              source.LazySQL    // connection of Check, open while a session streams
-	server           string            // the database to which the fields below belong
-	baseline         *slot.Catalog     // the last catalog that yielded every row
-	last             *slot.Catalog     // the last catalog that was read
-	lastGood         Point             // the start of the last check that found no change
-	confirmedAtStart decoder.LSN       // the slot's confirmed_flush_lsn when the session began
-	createdAt        map[string]string // by table: the column with the creation time of its rows
-	held             *heldCheck        // see verifyReplicated
-	warned           [][2]string       // the tables and columns that warnUnsent has logged
+	// lock is held during a check. It guards the fields below, except verified.
+	lock chan struct{}
+	// sql is the connection of Check. It is open while a session streams.
+	sql source.LazySQL
+	// server identifies the database to which the fields below belong.
+	server string
+	// baseline is the last catalog that yielded every row.
+	baseline *slot.Catalog
+	// last is the last catalog that was read.
+	last *slot.Catalog
+	// lastGood is the start of the last check that found no change.
+	lastGood Point
+	// confirmedAtStart is the slot's confirmed_flush_lsn when the session began.
+	confirmedAtStart decoder.LSN
+	// createdAt names for each table the column with the creation time of its rows.
+	createdAt map[string]string
+	// held is a check that counts only once earlier commits have reached a standby: see verifyReplicated.
+	held *heldCheck
+	// warned holds the tables and columns that warnUnsent has logged.
+	warned [][2]string
 
 	verified atomic.Pointer[Catalog]
 }
@@ -99,7 +109,10 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	m.verified.Store(nil)
 	m.held = nil
 	if server := fmt.Sprintf("%s/%d", srv.SystemID, srv.DatabaseOID); m.server != server {
-		m.server, m.baseline, m.last, m.lastGood = server, nil, nil, Point{}
+		m.server = server
+		m.baseline = nil
+		m.last = nil
+		m.lastGood = Point{}
 	}
 	if err := m.loadBaseline(cp); err != nil {
 		return err
@@ -108,11 +121,11 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	if srv.Slot != nil {
 		m.confirmedAtStart = srv.Slot.Confirmed
 	}
-	columns := m.readCreatedAt(ctx, sql)
+	columnsErr := m.readCreatedAt(ctx, sql) // drift is reported first, because it may be the cause
 	if err := m.check(ctx, sql); err != nil && !errors.Is(err, errAltering) {
 		return err
 	}
-	return columns
+	return columnsErr
 }
 
 // readCreatedAt finds the columns by which rows can be selected by creation time.
@@ -172,7 +185,8 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 // that is new in the configuration cannot be missing.
 func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
 	err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false)
-	switch missing := (*slot.DriftError)(nil); {
+	var missing *slot.DriftError
+	switch {
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
 		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, strings.Split(missing.Fix, ";")[0])
 	case m.baseline == nil, len(m.source.Slot.Tables) == 0:
@@ -181,7 +195,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 		err = m.baseline.Compare(now)
 	case m.baseline.Publication() != now.Publication():
 		return err
-	default:
+	default: // the publication is unfit, which is drift only if it concerns the tables of the baseline
 		known := m.source.EnsurePublication(ctx, sql, m.baseline.Names(), false)
 		if known == nil {
 			known = m.baseline.Compare(now)
@@ -232,11 +246,12 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 			return nil
 		case <-ticker.C:
 		}
-		now, err := due()
+		isDue, err := due()
 		if err != nil {
 			return err
 		}
-		if !last.IsZero() && (time.Since(last) < watchEvery || !now) {
+		isFirst := last.IsZero()
+		if !isFirst && (time.Since(last) < watchEvery || !isDue) {
 			continue
 		}
 		last = time.Now()

@@ -96,7 +96,8 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 	fix := slot.CreatePublicationSQL(c.Publication, c.Tables) +
 		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and has to be replaced"
 	if received == 0 || received < m.lastGood.LSN {
-		from, fix = left, "the slot cannot advance past an LSN where the publication did not exist, and has to be replaced"
+		from = left
+		fix = "the slot cannot advance past an LSN where the publication did not exist, and has to be replaced"
 	}
 	return m.driftError(&slot.DriftError{Object: shown.Object, Seen: shown.Seen, Fix: fix, Err: shown.Err}, from, Point{At: time.Now()})
 }

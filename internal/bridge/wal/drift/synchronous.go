@@ -19,7 +19,8 @@ import (
 type heldCheck struct {
 	catalog *slot.Catalog
 	horizon history.Horizon
-	waiting []string // the commits that waited for a standby, by process and time, because COMMIT PREPARED shows no id
+	// waiting holds the commits that waited for a standby. They are named by process and time, because COMMIT PREPARED shows no id.
+	waiting []string
 }
 
 // readWaiting returns the transactions whose commits wait for a synchronous standby, as far as the role may see them. If the bridge would
@@ -39,7 +40,8 @@ func (m *Monitor) verifyReplicated(now *heldCheck) error {
 	passed := m.held
 	switch {
 	case len(now.waiting) == 0:
-		passed, m.held = now, nil
+		passed = now
+		m.held = nil
 	case passed == nil:
 		m.held = now
 		return nil

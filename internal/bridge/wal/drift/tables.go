@@ -21,23 +21,29 @@ import (
 
 // TableWatcher reads the catalog for the published tables of a source, and adds them to their publication. One goroutine may use it at a time.
 type TableWatcher struct {
-	Extended bool // it has created or extended the publication
+	// Extended means that the watcher has created or extended the publication.
+	Extended bool
 
-	source  *source.Source
-	sql     source.LazySQL
-	members map[string]*member // by table
+	source *source.Source
+	sql    source.LazySQL
+	// members holds what is remembered of each table, by its name.
+	members map[string]*member
 }
 
 // member is what a TableWatcher remembers of a table.
 type member struct {
 	// added is the table's OID once it was published, or the role was not allowed to publish it. Until the next start it is not added again:
 	// an operator may have dropped it from the publication to unblock the application.
-	added   uint32
-	version string         // Signature.Member
-	open    []slot.Blocker // transactions that were open when version was first seen, and still are
+	added uint32
+	// version is the table's last Signature.Member.
+	version string
+	// open holds the transactions that were open when version was first seen, and still are.
+	open []slot.Blocker
+	// settled is an LSN by which all of them had ended. It is 0 until then.
 	settled decoder.LSN
 	last    *lastRead
-	warned  bool // of a partition that is not fit yet
+	// warned means that a partition that is not fit yet was logged.
+	warned bool
 }
 
 // NewTableWatcher returns a watcher that is not connected yet.
@@ -83,14 +89,16 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		w.members[name] = m
 		if cached := m.unchanged(versions.Tables[i], known.Tables[name]); cached != nil && known.Tables != nil {
 			if cached.seen.Parts != nil {
-				cached.seen.Checked, room = versions.Checked, room-cached.parts
+				cached.seen.Checked = versions.Checked
+				room -= cached.parts
 			}
 			s.Tables[name] = cached.seen
 			continue
 		}
 		var seen changes.Seen
 		shape, err := shapeOf(o)
-		if m.last = nil; err == nil {
+		m.last = nil
+		if err == nil {
 			seen, err = w.see(ctx, sql, m, shape)
 		}
 		if err == nil {
@@ -107,8 +115,10 @@ func (w *TableWatcher) read(ctx context.Context, sql *pgx.Conn, strict bool, kno
 		if err == nil && known.Tables != nil { // the shapes of a start are older than the versions
 			m.remember(versions.Tables[i], shape, seen)
 		}
-		if refused := (*slot.RefusedError)(nil); errors.As(err, &refused) && !strict {
-			seen.OID, seen.Problem = versions.OIDs[i], refused.Seen+"; to fix it: "+sqlcaution.Append(refused.Fix)
+		var refused *slot.RefusedError
+		if errors.As(err, &refused) && !strict {
+			seen.OID = versions.OIDs[i]
+			seen.Problem = refused.Seen + "; to fix it: " + sqlcaution.Append(refused.Fix)
 		} else if err != nil {
 			return s, err
 		}
@@ -166,7 +176,9 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	}
 	in, err := read()
 	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // a restore drops the publication, and then creates it itself
-	if err == nil && in.Absent && c.Create && m.added != shape.OID && !dropped && !isRestoring(ctx, sql) {
+	isAbsent := err == nil && in.Absent
+	mayAdd := c.Create && m.added != shape.OID && !dropped
+	if isAbsent && mayAdd && !isRestoring(ctx, sql) {
 		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
 			return err
@@ -174,7 +186,8 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 		if pg := (*pgconn.PgError)(nil); errors.As(failed, &pg) && pg.Code == "42501" { // insufficient_privilege
 			m.added = shape.OID
 		}
-		if in, err = read(); failed == nil {
+		in, err = read()
+		if failed == nil {
 			w.Extended = true
 			w.source.Log.Info("added a table to the publication", "table", shape.Name, "publication", c.TablesPublication)
 		} else if in.Seen != "" {
@@ -190,15 +203,16 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	if in.Seen != "" {
 		return seen, &slot.RefusedError{Check: "table " + shape.Name, Seen: in.Seen, Fix: in.Fix}
 	}
-	if unfit := shape.NeedsOldRow() && !shape.Full && len(shape.Parts) > 1; unfit != m.warned {
-		if m.warned = unfit; unfit {
-			w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
-				"hint", "run the SQL of tidegate init --sql")
-		}
+	unfit := shape.NeedsOldRow() && !shape.Full && len(shape.Parts) > 1
+	if unfit && !m.warned {
+		w.source.Log.Warn("an empty partition lacks REPLICA IDENTITY FULL; its first row will suspend the table", "table", shape.Name,
+			"hint", "run the SQL of tidegate init --sql")
 	}
+	m.warned = unfit
 	m.added = shape.OID
 	err = m.settle(ctx, sql, in.Signature.Member)
-	if seen = (changes.Seen{OID: shape.OID, Signature: in.Signature, Settled: m.settled}); len(m.open) > 0 {
+	seen = changes.Seen{OID: shape.OID, Signature: in.Signature, Settled: m.settled}
+	if len(m.open) > 0 {
 		seen.Blocker = m.open[0].String()
 	}
 	return seen, err
@@ -214,7 +228,9 @@ func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) erro
 		return err
 	}
 	if m.version != version {
-		m.version, m.open, m.settled = version, slices.Clone(now), 0
+		m.version = version
+		m.open = slices.Clone(now)
+		m.settled = 0
 	}
 	m.open = slices.DeleteFunc(m.open, func(was slot.Blocker) bool {
 		return !slices.ContainsFunc(now, func(b slot.Blocker) bool { return b.XID == was.XID })

@@ -18,14 +18,16 @@ type lastRead struct {
 // readEvery is about how often a table is examined although its version is the same, for the changes that a version does not show.
 const readEvery = 2 * time.Minute
 
-// remember records a look, unless the table can become unfit by rows alone, or waits for something.
+// remember keeps what was read of a table, unless rows alone can make the table unfit, or it waits for open transactions.
 func (m *member) remember(version string, shape *changes.Shape, seen changes.Seen) {
-	if m.last = nil; seen.Settled != 0 && !shape.Unfit {
-		m.last = &lastRead{version, seen, len(shape.Parts) - 1, time.Now().Add(readEvery/2 + rand.N(readEvery))}
+	m.last = nil
+	if seen.Settled != 0 && !shape.Unfit {
+		until := time.Now().Add(readEvery/2 + rand.N(readEvery))
+		m.last = &lastRead{version: version, seen: seen, parts: len(shape.Parts) - 1, until: until}
 	}
 }
 
-// unchanged returns the last look if it still holds, and the ledger has taken all of it in.
+// unchanged returns what was last read if it still holds and the ledger has all of its partitions, and otherwise nil.
 func (m *member) unchanged(version string, known changes.State) *lastRead {
 	if m.last == nil || m.last.version != version || time.Now().After(m.last.until) {
 		return nil
