@@ -27,7 +27,8 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
 			err := readAndUnlock(ctx, tx, o, func(b *event.Binding, row decoder.Tuple) error {
-				if count++; count%100_000 == 0 {
+				count++
+				if count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
 				return c.publish(ctx, o, b, row)
@@ -73,8 +74,10 @@ func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, 
 // copier passes rows that were read from their tables to the pipeline.
 type copier struct {
 	session *pipeline.Session
-	late    string                    // the value of the header Tidegate-Late
-	unnamed map[[sha256.Size]byte]int // rows without an id, counted by their values
+	// late is the value of the header Tidegate-Late.
+	late string
+	// unnamed counts the rows without an id, by the hash of their values.
+	unnamed map[[sha256.Size]byte]int
 }
 
 func (c *copier) publish(ctx context.Context, o *source.Outbox, b *event.Binding, values decoder.Tuple) error {

@@ -23,11 +23,14 @@ import (
 
 // ReplayOptions selects the rows that a replay publishes, and limits how fast.
 type ReplayOptions struct {
-	Window    missing.Window
-	Unordered bool    // publish rows by created_at if the table has no order column
-	Rate      float64 // rows a second at most; 0: unlimited
-	Follow    bool    // continue as the bridge
-	Progress  func(missing.Progress)
+	Window missing.Window
+	// Unordered publishes rows by created_at if the table has no order column.
+	Unordered bool
+	// Rate is the most rows a second. With 0 there is no limit.
+	Rate float64
+	// Follow makes the process continue as the bridge after the replay.
+	Follow   bool
+	Progress func(missing.Progress)
 	// Memory is that of the comparison for a recovery's plan, or nil.
 	Memory *missing.Memory
 
@@ -36,7 +39,8 @@ type ReplayOptions struct {
 	// Parked is set when the replay has ended: how many of the missing rows were parked instead of stored.
 	Parked int64
 
-	bucketEnd uint64 // the last revision in the bucket of parked rows before the first row was published
+	// bucketEnd is the last revision in the bucket of parked rows before the first row was published.
+	bucketEnd uint64
 }
 
 // CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
@@ -66,7 +70,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if r.LeftOut > 0 {
 			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
-		if open || r.Window.Recovery || r.LeftOut > 0 && !r.Window.Bounded() { // a recovery closes the gap when it has verified it
+		leavesWantedRows := r.LeftOut > 0 && !r.Window.Bounded()
+		if open || r.Window.Recovery || leavesWantedRows { // a recovery closes the gap when it has verified it
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}
@@ -85,7 +90,9 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 func (r *ReplayOptions) CountParked(ctx context.Context, res *instance.Resources) error {
 	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
 	for _, row := range rows {
-		if row.State.Unresolved() && row.Position.IsZero() && row.Run == "" && row.Revision > r.bucketEnd {
+		readFromOutbox := row.Position.IsZero() && row.Run == ""
+		parkedByReplay := readFromOutbox && row.Revision > r.bucketEnd
+		if row.State.Unresolved() && parkedByReplay {
 			r.Parked++
 		}
 	}
@@ -124,7 +131,8 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		if err != nil {
 			return nil, err
 		}
-		if side.Replay = true; side.RemovesConsumed() {
+		side.Replay = true
+		if side.RemovesConsumed() {
 			s.Log.Warn("the stream removes consumed messages; selected rows that were consumed arrive again, under the same id", "table", out.Table.Name)
 		}
 		sides = append(sides, side)
@@ -134,9 +142,21 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		return nil, err
 	}
 	found, err := missing.Compare(ctx, missing.Comparison{
-		Source: b.Config.Source.Name, Tx: tx, Now: now, Upto: from.ConsistentPoint, Sides: sides,
-		Memory: r.Memory, Recent: true, OnlyMissing: true, Dismissed: dismissed,
-		Window: r.Window, Begun: !r.Window.Recovery || b.Config.Slot.Snapshot == "skip", Parked: parked, Progress: r.report(s), NotBefore: source.GapStart(left), Gap: gap,
+		Source:      b.Config.Source.Name,
+		Tx:          tx,
+		Now:         now,
+		Upto:        from.ConsistentPoint,
+		Sides:       sides,
+		Memory:      r.Memory,
+		Recent:      true,
+		OnlyMissing: true,
+		Dismissed:   dismissed,
+		Window:      r.Window,
+		Begun:       !r.Window.Recovery || b.Config.Slot.Snapshot == "skip",
+		Parked:      parked,
+		Progress:    r.report(s),
+		NotBefore:   source.GapStart(left),
+		Gap:         gap,
 	})
 	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again
 		return nil, err
@@ -147,7 +167,9 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 // publish publishes the rows that were found missing, at the configured rate.
 func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *missing.Found) error {
 	var count int64
-	began, report, c := time.Now(), r.report(s), copier{session: s, late: event.LateReplay}
+	began := time.Now()
+	report := r.report(s)
+	c := copier{session: s, late: event.LateReplay}
 	for _, out := range s.Resources.Source.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, func(b *event.Binding, row decoder.Tuple) error {
 			count++
