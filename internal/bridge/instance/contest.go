@@ -37,7 +37,9 @@ func (r *Resources) Contested(by string, at time.Time) {
 
 // showContest reports the note of a refused bridge, and ends the restriction after its time.
 func (r *Resources) showContest(ctx context.Context) {
-	if note, err := r.Guard.LastContest(ctx, r.Conn); err == nil && !note.At.IsZero() && r.Guard.Reached(&note.Owner) && !r.Guard.Reached(&note.Rival) {
+	note, err := r.Guard.LastContest(ctx, r.Conn)
+	hasNote := err == nil && !note.At.IsZero()
+	if hasNote && r.Guard.Reached(&note.Owner) && !r.Guard.Reached(&note.Rival) {
 		r.Contested("a bridge for "+note.Rival.String(), note.At)
 	}
 	r.contest.mu.Lock()

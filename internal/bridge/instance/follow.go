@@ -23,13 +23,15 @@ const CheckEvery = 1500 * time.Millisecond
 
 // FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
 // error when ctx ends.
-func (r *Resources) FollowStreams(ctx context.Context) (err error) {
-	for err == nil {
-		if err = retry.Sleep(ctx, CheckEvery); err == nil {
-			err = r.CheckSettings(ctx)
+func (r *Resources) FollowStreams(ctx context.Context) error {
+	for {
+		if err := retry.Sleep(ctx, CheckEvery); err != nil {
+			return err
+		}
+		if err := r.CheckSettings(ctx); err != nil {
+			return err
 		}
 	}
-	return err
 }
 
 // CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer, and a contest.
@@ -71,7 +73,9 @@ func (r *Resources) CheckSettings(ctx context.Context) error {
 func readInterest(ctx context.Context, items []inflight.Item) {
 	seen := make([]*publish.Stream, 0, 4)
 	for _, it := range items {
-		if r := it.Row; r != nil && r.Outbox != nil && r.Outbox.Stream != nil && !slices.Contains(seen, r.Outbox.Stream) {
+		r := it.Row
+		hasStream := r != nil && r.Outbox != nil && r.Outbox.Stream != nil
+		if hasStream && !slices.Contains(seen, r.Outbox.Stream) {
 			seen = append(seen, r.Outbox.Stream)
 			_, _ = r.Outbox.Stream.ReadInterest(ctx) // after an error the rows wait, and CheckSettings tries again and reports it
 		}

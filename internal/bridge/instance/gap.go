@@ -18,7 +18,8 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	if gap != nil {
 		why = gap.String() + "; " + source.GapHint
 	}
-	if was := r.hasGap.Swap(gap != nil); !was && gap != nil {
+	hadGap := r.hasGap.Swap(gap != nil)
+	if gap != nil && !hadGap {
 		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", source.GapHint)
 	}
 	r.Health.Degrade(health.ProblemGap, why)

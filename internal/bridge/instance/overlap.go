@@ -17,10 +17,13 @@ import (
 
 // overlap is what a Preparer needs to skip the rows that were published from the source's former database.
 type overlap struct {
-	before decoder.LSN       // later commits are new
-	upTo   map[string]uint64 // by stream: the last sequence from the former database
-	read   map[*publish.Stream]*history.Overlap
-	log    *slog.Logger
+	// before is the LSN from which commits are new.
+	before decoder.LSN
+	// upTo holds for each stream its last sequence from the former database.
+	upTo map[string]uint64
+	// read holds the streams that were read so far.
+	read map[*publish.Stream]*history.Overlap
+	log  *slog.Logger
 }
 
 // SkipOverlap makes Prepare skip outbox rows that commit before an LSN, if their stream holds them up to its sequence in upTo. A stream
@@ -29,12 +32,14 @@ func (p *Preparer) SkipOverlap(before decoder.LSN, upTo map[string]uint64, log *
 	p.overlap = &overlap{before, upTo, map[*publish.Stream]*history.Overlap{}, log}
 }
 
-// skipOverlapping marks a row as done if it was published from the former database. If its key may recur, only equal content shows
-// that, so the row's message must be built.
+// skipOverlapping skips a row that was published from the former database. It is called before and after the row's message is built.
+// The first call decides for a unique key. If the key may recur, only equal content shows that it is the same row, so the second does.
 func (p *Preparer) skipOverlapping(ctx context.Context, r *inflight.Row, built bool) error {
 	o, ev := p.overlap, &r.Event
 	switch {
-	case o == nil || r.Pub.Done || r.Pub.OutOfOrder || r.Pub.Position.IsZero():
+	case o == nil || r.Pub.Done:
+		return nil
+	case r.Pub.OutOfOrder || r.Pub.Position.IsZero(): // it does not come from the slot
 		return nil
 	case r.Pub.Position.Commit >= o.before:
 		clear(o.read)
@@ -50,7 +55,8 @@ func (p *Preparer) skipOverlapping(ctx context.Context, r *inflight.Row, built b
 		same := !built
 		if built {
 			probe := r.Pub.Row
-			probe.First, probe.Missing = nil, true // a message that was removed since proves nothing
+			probe.First = nil
+			probe.Missing = true // a message that was removed since proves nothing
 			if same, err = r.Pub.Stream.VerifyDuplicate(ctx, seq, &probe); err != nil && !errors.Is(err, publish.ErrForgotten) {
 				return errorpolicy.FromNATS(err)
 			}
@@ -65,7 +71,8 @@ func (p *Preparer) skipOverlapping(ctx context.Context, r *inflight.Row, built b
 
 // of returns what a stream holds from the former database.
 func (o *overlap) of(ctx context.Context, st *publish.Stream, source string) (stored *history.Overlap, err error) {
-	if stored = o.read[st]; stored != nil {
+	stored = o.read[st]
+	if stored != nil {
 		return stored, nil
 	}
 	o.log.Info("reading the events of the former database", "stream", st.Name, "sequence", o.upTo[st.Name])

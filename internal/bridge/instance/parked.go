@@ -9,12 +9,14 @@ import (
 // ParkedStats counts unresolved rows: Parked those that cannot be published, Rows also those that wait behind them.
 type ParkedStats struct {
 	Rows, Parked int
-	Oldest       time.Time // when the oldest was parked; zero if there is none
+	// Oldest is when the oldest row was parked. It is zero if there is none.
+	Oldest time.Time
 }
 
 // Add counts a row that was parked at a time. waits is true if it only waits behind another.
 func (s *ParkedStats) Add(at time.Time, waits bool) {
-	if s.Rows++; !waits {
+	s.Rows++
+	if !waits {
 		s.Parked++
 	}
 	if s.Oldest.IsZero() || at.Before(s.Oldest) {

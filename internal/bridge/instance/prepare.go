@@ -17,22 +17,28 @@ import (
 // Preparer turns rows into messages. It skips rows that the stream already has, looks geometries up in batches, and fills
 // subject, headers and body. One goroutine at a time may call Prepare.
 type Preparer struct {
-	Lookup  *lookup.Lookup // nil if no outbox looks geometries up
+	// Lookup is nil if no outbox looks geometries up.
+	Lookup  *lookup.Lookup
 	Builder inflight.Builder
 	// Renumbered holds the stream sequences of stored rows that are sent again with other positions. It is nil if there can be none.
 	Renumbered map[CommitRow]uint64
 
-	budget  *inflight.Budget
-	tails   map[*publish.Stream]*publish.Tail
-	overlap *overlap // nil unless SkipOverlap was called
+	budget *inflight.Budget
+	// tails holds what each stream has stored of the rows that may come again.
+	tails map[*publish.Stream]*publish.Tail
+	// overlap is nil unless SkipOverlap was called.
+	overlap *overlap
 	source  string
 	metrics *metrics.Metrics
 
-	lookingUp atomic.Bool // true during a look-up
+	// lookingUp is true during a look-up.
+	lookingUp atomic.Bool
 
-	batch   []*inflight.Row
-	largest int64 // the largest geometry of recent look-ups, in bytes; it decays slowly
-	key     []byte
+	batch []*inflight.Row
+	// largest is the size of the largest geometry of recent look-ups, in bytes. It decays slowly.
+	largest int64
+	// key is the buffer for the message id of the row that SkipStored examines.
+	key []byte
 }
 
 // CommitRow identifies a row without its position.
@@ -73,7 +79,8 @@ func (p *Preparer) ChunkSize(items []inflight.Item) (n int, features bool) {
 	lookups := 0
 	for i, it := range items {
 		if it.Row != nil && it.Row.Outbox != nil && it.Row.Outbox.Features != nil {
-			if lookups++; it.Row.Previous != nil {
+			lookups++
+			if it.Row.Previous != nil {
 				lookups++
 			}
 			if lookups > perLookup {
@@ -90,19 +97,23 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
 	for _, it := range items {
-		if r := it.Row; r != nil && r.Outbox != nil {
-			p.Identify(r)
-			p.SkipStored(r)
-			if err := p.skipOverlapping(ctx, r, false); err != nil {
-				return err
-			}
-			if r.Unpublishable == nil && !r.Pub.Done {
-				if r.Geometry == nil && r.Outbox.FeatureTable != nil && r.Event.XID != 0 {
-					p.metrics.LookupFallbacks.Inc()
-				}
-				p.batch = append(p.batch, r)
-			}
+		r := it.Row
+		if r == nil || r.Outbox == nil {
+			continue
 		}
+		p.Identify(r)
+		p.SkipStored(r)
+		if err := p.skipOverlapping(ctx, r, false); err != nil {
+			return err
+		}
+		if r.Unpublishable != nil || r.Pub.Done {
+			continue
+		}
+		walLackedGeometry := r.Geometry == nil && r.Outbox.FeatureTable != nil && r.Event.XID != 0
+		if walLackedGeometry {
+			p.metrics.LookupFallbacks.Inc()
+		}
+		p.batch = append(p.batch, r)
 	}
 	err := p.Builder.Build(ctx, p.batch)
 	for _, r := range p.batch {
@@ -122,8 +133,9 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 
 // Identify sets the row's stream, and the aggregate in whose order the row is stored. A row whose aggregate is unknown has none.
 func (p *Preparer) Identify(r *inflight.Row) {
-	r.Pub.Stream, r.Pub.Aggregate = r.Outbox.Stream, r.Pub.Aggregate[:0]
-	r.Pub.Varies = r.Outbox.Features != nil || r.Outbox.Changes != nil && (r.Parked || r.Event.Run != "") // it may be read from its table
+	r.Pub.Stream = r.Outbox.Stream
+	r.Pub.Aggregate = r.Pub.Aggregate[:0]
+	r.Pub.Varies = mayBeReadFromTable(r)
 	switch {
 	case r.Unpublishable != nil && errorpolicy.IsSchema(r.Unpublishable): // IsSchema allocates
 		r.Pub.Aggregate = append(r.Pub.Aggregate, r.Outbox.UnreadableAggregate...)
@@ -132,39 +144,115 @@ func (p *Preparer) Identify(r *inflight.Row) {
 	}
 }
 
-// SkipStored deduplicates after a restart: it marks a row as done if its stream has it already, also if the current mapping could
-// not publish it. It reports whether that is so.
-func (p *Preparer) SkipStored(r *inflight.Row) bool {
-	tail := p.tails[r.Pub.Stream]
-	if tail == nil || tail.Count == 0 && p.Renumbered == nil || r.Event.ID == nil {
-		return false
+// mayBeReadFromTable reports whether the row's message may be made from a table as it is now, and so differ between two attempts.
+func mayBeReadFromTable(r *inflight.Row) bool {
+	if r.Outbox.Features != nil {
+		return true
 	}
-	p.key = event.AppendMsgID(p.key[:0], p.source, r.Event.Table.Name, r.Event.Key, r.Event.Run)
-	seq, stored := tail.Has(p.key, r.Pub.Aggregate, r.Pub.Position)
-	if !stored {
-		seq, stored = tail.HasInsert(&r.Event)
-	}
-	if !stored && p.Renumbered != nil {
-		seq, stored = p.Renumbered[CommitRow{r.Pub.Position.Commit, string(p.key)}]
-	}
-	if !stored && (!r.Pub.OutOfOrder || r.Parked && r.Event.Late != event.LateRepair) {
-		// If the stream has a later event of the aggregate and removes old messages, it had this one too. Otherwise this one is
-		// missing, and published late. A parked row is not late: later ones have waited behind it, unless it is a repair.
-		removes, overtaken := tail.Overtaken(r.Pub.Aggregate, r.Pub.Position)
-		stored = overtaken && removes || r.Outbox.Changes != nil && tail.RemovedAtMarker(r.Event.Table.Name, r.IsMarker(), r.Pub.Position)
-		if overtaken && !removes && !r.Parked {
-			r.Event.Late = event.LateRepair
-		}
-	}
-	if stored {
-		p.skip(r, seq)
-	}
-	return stored
+	return r.Outbox.Changes != nil && (r.Parked || r.Event.Run != "")
 }
 
-// skip marks a row as stored at a stream sequence, 0 if that is not known.
+// SkipStored deduplicates after a restart. It sets Done on a row that counts as stored, even if the current mapping could not publish
+// it, and reports whether it did. A row counts as stored if its stream holds its message, or must have held it and removed it since.
+func (p *Preparer) SkipStored(r *inflight.Row) bool {
+	tail := p.tails[r.Pub.Stream]
+	if tail == nil || p.knowsNoMessage(tail) || r.Event.ID == nil {
+		return false
+	}
+	if seq, ok := p.findMessage(tail, r); ok {
+		p.skip(r, seq)
+		return true
+	}
+	if !keepsItsTurn(r.Pub.OutOfOrder, r.Parked, r.Event.Late) { // later messages then say nothing about it
+		return false
+	}
+	streamRemoves, overtaken := tail.Overtaken(r.Pub.Aggregate, r.Pub.Position)
+	why := whyAbsent(overtaken, streamRemoves, r.Parked)
+	if why == passedOver {
+		r.Event.Late = event.LateRepair
+	}
+	if why == removedSince || removedAtMarker(tail, r) {
+		p.skip(r, 0)
+		return true
+	}
+	return false
+}
+
+// knowsNoMessage reports whether there is no stored message with which a row could be compared.
+func (p *Preparer) knowsNoMessage(tail *publish.Tail) bool {
+	return tail.Count == 0 && p.Renumbered == nil
+}
+
+// findMessage returns the stream sequence of the row's message, if the stream holds it.
+func (p *Preparer) findMessage(tail *publish.Tail, r *inflight.Row) (seq uint64, ok bool) {
+	// Usually the message has the same id and position as the row.
+	p.key = event.AppendMsgID(p.key[:0], p.source, r.Event.Table.Name, r.Event.Key, r.Event.Run)
+	if seq, ok := tail.Has(p.key, r.Pub.Aggregate, r.Pub.Position); ok {
+		return seq, true
+	}
+	// It has another id if the mapping of created_at has changed since.
+	if seq, ok := tail.HasInsert(&r.Event); ok {
+		return seq, true
+	}
+	// It has another position if its transaction is now sent without the changes of tables.
+	return p.findRenumbered(r.Pub.Position.Commit, p.key)
+}
+
+// findRenumbered returns the stream sequence of the message with an id, wherever it stood in its transaction.
+func (p *Preparer) findRenumbered(commit decoder.LSN, msgID []byte) (seq uint64, ok bool) {
+	if p.Renumbered == nil {
+		return 0, false
+	}
+	seq, ok = p.Renumbered[CommitRow{commit, string(msgID)}]
+	return seq, ok
+}
+
+// keepsItsTurn reports whether the later rows of a row's aggregate are only sent after it. They also wait behind a parked row, unless
+// that is a repair.
+func keepsItsTurn(outOfOrder, parked bool, late string) bool {
+	if !outOfOrder {
+		return true
+	}
+	return parked && late != event.LateRepair
+}
+
+// absence is the reason why a stream does not hold the message of a row that keeps its turn.
+type absence int
+
+const (
+	// notSentYet means that the row is published as usual.
+	notSentYet absence = iota
+	// removedSince means that the stream had the message, so the row counts as stored.
+	removedSince
+	// passedOver means that the message is missing before later ones, so the row is published late, as a repair.
+	passedOver
+)
+
+// whyAbsent returns that reason. overtaken says whether the stream holds a later event of the row's aggregate, and streamRemoves
+// whether it may have removed messages since the row's turn.
+func whyAbsent(overtaken, streamRemoves, parked bool) absence {
+	switch {
+	case !overtaken:
+		return notSentYet
+	case streamRemoves:
+		return removedSince
+	case parked: // its release is no repair
+		return notSentYet
+	}
+	return passedOver
+}
+
+// removedAtMarker reports whether a row of a published table was stored and removed since. A marker is ordered with all rows of its
+// table, so it can show that for any aggregate.
+func removedAtMarker(tail *publish.Tail, r *inflight.Row) bool {
+	return r.Outbox.Changes != nil && tail.RemovedAtMarker(r.Event.Table.Name, r.IsMarker(), r.Pub.Position)
+}
+
+// skip records that a row is stored at a stream sequence, which is 0 if it is not known.
 func (p *Preparer) skip(r *inflight.Row, seq uint64) {
-	r.Pub.Done, r.Pub.Seq, r.Unpublishable = true, seq, nil
+	r.Pub.Done = true
+	r.Pub.Seq = seq
+	r.Unpublishable = nil
 	p.metrics.Skipped.Inc()
 }
 

@@ -19,24 +19,29 @@ import (
 
 // Resources holds what outlives a session: the source, the connections, metrics and health.
 type Resources struct {
-	Source      *source.Source
-	Config      *config.Config // of Source
-	Log         *slog.Logger   // of Source
+	Source *source.Source
+	// Config and Log are those of Source.
+	Config      *config.Config
+	Log         *slog.Logger
 	Conn        *publish.Conn
 	Checkpoints *publish.Checkpoints
-	Bucket      *publish.Stream // the KV bucket of parked rows
-	Link        *liveness.Link
-	Stall       *liveness.StallDetector
+	// Bucket is the KV bucket of parked rows.
+	Bucket *publish.Stream
+	Link   *liveness.Link
+	Stall  *liveness.StallDetector
 
 	Health  *health.Health
 	Metrics *metrics.Metrics
 	Stats   *metrics.Stats
 	Parked  atomic.Pointer[ParkedStats]
-	Copying atomic.Bool // the active bridge has not stored all rows that are older than the slot
-	Began   func()      // called when a session begins to publish
+	// Copying is true until the active bridge has stored all rows that are older than the slot.
+	Copying atomic.Bool
+	// Began is called when a session begins to publish.
+	Began func()
 
-	Guard   *owner.Guard
-	Server  owner.Server // that the last start has found
+	Guard *owner.Guard
+	// Server is the PostgreSQL server that the last start has found.
+	Server  owner.Server
 	contest *contest
 
 	Pool   inflight.Pool
@@ -46,9 +51,17 @@ type Resources struct {
 // NewResources returns the resources of a source. Nothing is connected yet.
 func NewResources(src *source.Source) *Resources {
 	r := &Resources{
-		Source: src, Config: src.Config, Log: src.Log, Link: liveness.NewLink(), Stall: liveness.NewStallDetector(), Stats: metrics.NewStats(), Began: func() {},
-		Guard: src.NewGuard(), contest: &contest{},
-		Health: health.NewHealth(src.Config.HTTP.ReadyGrace), Metrics: metrics.New(src.Config.Slot.Name),
+		Source:  src,
+		Config:  src.Config,
+		Log:     src.Log,
+		Link:    liveness.NewLink(),
+		Stall:   liveness.NewStallDetector(),
+		Stats:   metrics.NewStats(),
+		Began:   func() {},
+		Guard:   src.NewGuard(),
+		contest: &contest{},
+		Health:  health.NewHealth(src.Config.HTTP.ReadyGrace),
+		Metrics: metrics.New(src.Config.Slot.Name),
 	}
 	r.Metrics.Registry.MustRegister(r.Health.Collector())
 	r.Parked.Store(&ParkedStats{})
