@@ -9,12 +9,16 @@ import (
 // Budget is the memory limit of rows, from the socket to their acknowledgement. It is full when the limit is reached. The size of
 // the next row does not count, so a row of any size is admitted, and at most the limit plus one row is held.
 type Budget struct {
-	Limit    int64         // in bytes
-	Freed    func()        // called when the memory in use falls below the limit again
-	Finished chan struct{} // holds a value after a row was finished
+	// Limit is in bytes.
+	Limit int64
+	// Freed is called when the memory in use falls below the limit again.
+	Freed func()
+	// Finished holds a value after a row was finished.
+	Finished chan struct{}
 
-	used  atomic.Int64
-	ahead atomic.Int64 // unfinished rows that were passed to the loop
+	used atomic.Int64
+	// ahead counts the unfinished rows that were passed to the loop.
+	ahead atomic.Int64
 }
 
 // NewBudget returns a budget of limit bytes.

@@ -24,15 +24,17 @@ type Builder struct {
 	// geometries.
 	Parks bool
 
-	batch  []*lookup.Row
-	spare  []*geo
-	limits map[*publish.Stream]Limits // from ReadLimits
+	batch []*lookup.Row
+	spare []*geo
+	// limits holds what ReadLimits has returned during this Build.
+	limits map[*publish.Stream]Limits
 }
 
 // Build fills subject, headers and body of rows that are not Unpublishable, and checks them against Pub.Stream unless that is nil.
 // A row that can never be published becomes Unpublishable. An error is not the fault of a row.
 func (b *Builder) Build(ctx context.Context, rows []*Row) error {
-	b.batch, b.limits = b.batch[:0], nil
+	b.batch = b.batch[:0]
+	b.limits = nil
 	for _, r := range rows {
 		if r.Unpublishable == nil {
 			b.lend(r)
@@ -72,13 +74,16 @@ func (b *Builder) lend(r *Row) {
 	}
 }
 
+// takeBack keeps the buffers of a row's geometries for the next rows, unless they have grown large.
 func (b *Builder) takeBack(r *Row) {
 	if r.geo == nil || !b.Parks {
 		return
 	}
 	held := 0
 	for g := r.geo; g != nil; g = g.before {
-		g.lookup, g.feature.Previous, held = lookup.Row{}, nil, held+cap(g.feature.JSON)
+		g.lookup = lookup.Row{}
+		g.feature.Previous = nil
+		held += cap(g.feature.JSON)
 	}
 	if held <= maxKeptBody && len(b.spare) < maxSpare {
 		b.spare = append(b.spare, r.geo)
@@ -91,7 +96,8 @@ const maxSpare = 256
 
 // route fills the row's message. If its feature has moved, another message precedes it, for subscribers of the previous place.
 func (r *Row) route() error {
-	route, feature := r.Outbox.Route, r.LookedUp()
+	route := r.Outbox.Route
+	feature := r.LookedUp()
 	if o := r.Outbox; o.Plain != nil && o.Shape == nil && string(r.Event.Column(changes.GeometryColumn)) == changes.Absent {
 		route, feature = o.Plain, nil
 	}
@@ -99,7 +105,7 @@ func (r *Row) route() error {
 	r.Pub.DerivedSubject = r.Outbox.Table.Kind == event.KindEvent && !route.Open()
 	hasPrevious := feature != nil && feature.Previous != nil
 	err := r.fill(route, feature)
-	if err == nil && (r.Event.PreviousKey != nil || hasPrevious || feature != nil && r.isChange()) {
+	if err == nil && r.mayHaveMoved(feature) {
 		var moved bool
 		if moved, err = route.Left(r.Departure(), &r.Pub.Msg, &r.Event, feature); err == nil && moved {
 			r.Pub.First = r.left
@@ -114,6 +120,14 @@ func (r *Row) route() error {
 	return err
 }
 
+// mayHaveMoved reports whether the row can have a previous place, which Route.Left then compares with the present one.
+func (r *Row) mayHaveMoved(feature *geometry.Feature) bool {
+	if r.Event.PreviousKey != nil {
+		return true
+	}
+	return feature != nil && (feature.Previous != nil || r.isChange())
+}
+
 // fill is Route.Fill. The body of an event is its payload, so the message shares the event's memory instead of copying it.
 func (r *Row) fill(route *router.Route, feature *geometry.Feature) error {
 	r.unshare()
@@ -123,8 +137,10 @@ func (r *Row) fill(route *router.Route, feature *geometry.Feature) error {
 	}
 	ev.Payload = payload[:0]
 	err := route.Fill(&r.Pub.Msg, ev, feature)
-	if ev.Payload = payload; err == nil {
-		r.Pub.Msg.Body, r.shared = payload, true
+	ev.Payload = payload
+	if err == nil {
+		r.Pub.Msg.Body = payload
+		r.shared = true
 	}
 	return err
 }
@@ -132,11 +148,12 @@ func (r *Row) fill(route *router.Route, feature *geometry.Feature) error {
 // unshare makes sure that the next message is not written into the event's memory.
 func (r *Row) unshare() {
 	if r.shared {
-		r.Pub.Msg.Body, r.shared = nil, false
+		r.Pub.Msg.Body = nil
+		r.shared = false
 	}
 }
 
-// check marks a row as unpublishable if a message exceeds a limit. A subject that the stream does not cover is not the row's fault.
+// check makes a row Unpublishable if a message exceeds a limit. A subject that the stream does not cover is not the row's fault.
 func (b *Builder) check(ctx context.Context, r *Row) error {
 	known := Limits{Stream: r.Pub.Stream, MaxPayload: b.MaxPayload}
 	err := known.Check(r)
@@ -151,7 +168,8 @@ func (b *Builder) check(ctx context.Context, r *Row) error {
 		err = known.Check(r)
 	}
 	if IsLimit(err) || r.Pub.OutOfOrder { // a late row does not end the session
-		r.Unpublishable, err = err, nil
+		r.Unpublishable = err
+		return nil
 	}
 	return err
 }

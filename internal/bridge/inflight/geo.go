@@ -12,8 +12,10 @@ import (
 type geo struct {
 	feature geometry.Feature
 	lookup  lookup.Row
-	limit   int  // replaces Features.MaxBytes unless it is 0: see Builder.renewLimit
-	before  *geo // for the previous geometry or place, whose box has another; nil until first needed
+	// limit replaces Features.MaxBytes unless it is 0: see Builder.renewLimit.
+	limit int
+	// before is for the previous geometry or place, and before.before for the box of that place. It is nil until first needed.
+	before *geo
 }
 
 // next returns g.before, with an empty feature and no look-up.
@@ -49,7 +51,9 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 		return r.addChangeLookups(batch)
 	}
 	if r.Geometry != nil {
-		r.geo.lookup.Given, r.geo.lookup.Geometry, r.geo.lookup.Values = true, r.Geometry.Geometry, r.Geometry.Values
+		r.geo.lookup.Given = true
+		r.geo.lookup.Geometry = r.Geometry.Geometry
+		r.geo.lookup.Values = r.Geometry.Values
 	}
 	if r.Outbox.Features != nil {
 		batch = append(batch, &r.geo.lookup)
@@ -67,7 +71,10 @@ func (r *Row) AddLookups(batch []*lookup.Row) []*lookup.Row {
 func (r *Row) lookUpGiven(g *geo, text []byte) *lookup.Row {
 	g.lookup = r.geo.lookup
 	g.lookup.Values = nil
-	g.lookup.Version, g.lookup.Given, g.lookup.Geometry, g.lookup.Feature = nil, true, text, &g.feature
+	g.lookup.Version = nil
+	g.lookup.Given = true
+	g.lookup.Geometry = text
+	g.lookup.Feature = &g.feature
 	return &g.lookup
 }
 
@@ -116,7 +123,7 @@ func (r *Row) LookedUp() *geometry.Feature {
 	return feature
 }
 
-// foundSuccessor reports whether the look-up for a removed feature found a later one with the same id. A feature that is only marked as
+// foundSuccessor reports whether the look-up for a removed feature found a later one with the same id. A feature that is only flagged as
 // removed has the event's version, and keeps its place or has none.
 func (r *Row) foundSuccessor() bool {
 	if r.Outbox.Features == nil || string(r.Event.EventType) != "removed" {
@@ -124,7 +131,8 @@ func (r *Row) foundSuccessor() bool {
 	}
 	status := r.geo.feature.Status
 	stale := status == geometry.StatusStale || r.geo.lookup.PropertiesStatus() == geometry.StatusStale
-	return stale || r.Event.PreviousPlace != nil && status != geometry.StatusNull
+	hasAnotherPlace := r.Event.PreviousPlace != nil && status != geometry.StatusNull
+	return stale || hasAnotherPlace
 }
 
 // previousPlace returns the previous place, or nil if it is unknown.
@@ -148,7 +156,8 @@ func (r *Row) lookedUpPrevious() *geometry.Feature {
 	now, before := &r.geo.feature, &r.geo.before.feature
 	r.Previous, r.geo.before.lookup.Geometry = nil, nil
 	placeless := !now.HasBBox && !before.HasBBox
-	if (placeless || now.JSON != nil) && bytes.Equal(now.JSON, before.JSON) && r.Outbox.SameCell(r.Event.RoutingKey, now, before) {
+	looksTheSame := (placeless || now.JSON != nil) && bytes.Equal(now.JSON, before.JSON)
+	if looksTheSame && r.Outbox.SameCell(r.Event.RoutingKey, now, before) {
 		return nil
 	}
 	if most := r.Outbox.Features.MaxBytes; most > 0 && len(now.JSON)+len(before.JSON) > most {

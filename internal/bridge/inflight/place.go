@@ -13,7 +13,8 @@ import (
 // The elements of a previous place, as tidegate.previous_place writes them after those of a geometry.Place.
 const (
 	placeElements = 7
-	wordBytes     = 6 // of an EWKB in each element
+	// wordBytes is how many bytes of an EWKB each element holds.
+	wordBytes = 6
 )
 
 // parsePrevious parses a previous place, with the point of a mode. shape is its geometry as hexadecimal EWKB, if the place carries that.
@@ -28,17 +29,28 @@ func parsePrevious(text []byte, mode geometry.PointMode) (place geometry.Place, 
 	var numbers []float64
 	for element := range bytes.SplitSeq(more, []byte(",")) {
 		n, err := strconv.ParseFloat(string(element), 64)
-		ok = ok && err == nil && !math.IsNaN(n) && !math.IsInf(n, 0)
+		if err != nil || math.IsNaN(n) || math.IsInf(n, 0) {
+			ok = false
+		}
 		numbers = append(numbers, n)
 	}
 	if !ok || !closed || len(numbers) < 2 {
 		return geometry.Place{}, nil, false
 	}
-	// As in geometry.Encode: the centroid of a shape that crosses itself can lie off the Earth.
-	if x, y := numbers[0], numbers[1]; mode == geometry.Centroid && (place.SRID != 4326 || math.Abs(x) <= 540 && math.Abs(y) <= 90) {
+	x, y := numbers[0], numbers[1]
+	if mode == geometry.Centroid && isOnEarth(place, x, y) {
 		place.X, place.Y = x, y
 	}
 	return place, unpack(numbers[2:]), true
+}
+
+// isOnEarth checks a point in the SRID of a place, as geometry.Encode does: the centroid of a shape that crosses itself can lie off
+// the Earth. Only degrees can be checked.
+func isOnEarth(place geometry.Place, x, y float64) bool {
+	if place.SRID != 4326 {
+		return true
+	}
+	return math.Abs(x) <= 540 && math.Abs(y) <= 90
 }
 
 // unpack returns the bytes that follow their length, in hexadecimal. It returns nil if the numbers are no such thing.

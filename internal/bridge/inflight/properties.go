@@ -25,8 +25,10 @@ func (b *Builder) renewLimit(ctx context.Context, r *Row) {
 func (r *Row) makeRoom(size, previous int) {
 	most := cmp.Or(r.geo.limit, r.Outbox.Features.MaxBytes)
 	for f := &r.geo.feature; f != nil; f = f.Previous {
-		if size += len(f.JSON); most > 0 && size > most && f.JSON != nil {
-			f.Status, f.JSON = geometry.StatusOmittedTooLarge, nil
+		size += len(f.JSON)
+		if most > 0 && size > most && f.JSON != nil {
+			f.Status = geometry.StatusOmittedTooLarge
+			f.JSON = nil
 		}
 		size += previous
 	}

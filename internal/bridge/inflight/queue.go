@@ -11,8 +11,10 @@ type Queue struct {
 	mu    sync.Mutex
 	items []Item
 	long  atomic.Bool
-	Ready chan struct{} // holds a value while items may be waiting
-	Taken func()        // called when the items of a long queue were taken
+	// Ready holds a value while items may be waiting.
+	Ready chan struct{}
+	// Taken is called when the items of a long queue were taken.
+	Taken func()
 }
 
 // NewQueue returns an empty queue.
@@ -32,7 +34,7 @@ func (q *Queue) Put(items ...Item) {
 	q.mu.Lock()
 	first := len(q.items) == 0
 	if items[0].Row == nil {
-		q.items = AppendMark(q.items, items[0].Mark, items[0].LastCommit)
+		q.items = AppendMilestone(q.items, items[0].Milestone, items[0].LastCommit)
 		items = items[1:]
 	}
 	q.items = append(q.items, items...)

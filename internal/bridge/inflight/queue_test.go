@@ -59,7 +59,7 @@ func TestBudgetIsFullAtItsLimitAndReportsFreedMemory(t *testing.T) {
 	woken := 0
 	b := NewBudget(100)
 	b.Freed = func() { woken++ }
-	b.AddInLoop([]Item{{Row: &Row{}}, {Mark: 1}, {Row: &Row{}}})
+	b.AddInLoop([]Item{{Row: &Row{}}, {Milestone: 1}, {Row: &Row{}}})
 	b.Add(90)
 	if b.Full() {
 		t.Fatal("full below the limit")

@@ -14,12 +14,14 @@ import (
 type Record struct {
 	Outbox  *source.Outbox
 	Binding *event.Binding
-	Values  decoder.Tuple // in the order of the binding's columns
-	Origin  Origin
+	// Values are in the order of the binding's columns.
+	Values decoder.Tuple
+	Origin Origin
 	// Unreadable is why the values cannot be read as configured, or nil. Those that can be read still identify the row.
 	Unreadable error
 
-	change changes.Change // replaces Binding and Values if it has an Action
+	// change replaces Binding and Values if it has an Action.
+	change changes.Change
 }
 
 // Origin holds what is known of a row besides its values: see event.Event. It is zero for a polled row.
@@ -52,15 +54,22 @@ func (p *Pool) Row(rec Record) *Row {
 	}
 	r := p.Get()
 	ev, from := &r.Event, &rec.Origin
-	r.Outbox, r.Pub.Position = rec.Outbox, from.Position
-	ev.Position, ev.CommittedAt = from.Position, from.CommittedAt // Fill needs them for the key of a change
-	r.Unpublishable = cmp.Or(rec.Unreadable, fill(ev, rec.Binding, rec.Values))
+	r.Outbox = rec.Outbox
+	r.Pub.Position = from.Position
+	// fill needs the position and the commit time for the key of a change.
+	ev.Position = from.Position
+	ev.CommittedAt = from.CommittedAt
+	fillErr := fill(ev, rec.Binding, rec.Values) // even an unreadable row is identified by its values
+	r.Unpublishable = cmp.Or(rec.Unreadable, fillErr)
 	if r.Unpublishable != nil {
 		r.whole = wholeOf(rec.Binding.Columns(), rec.Values)
 	}
-	ev.XID, ev.Late, ev.Run = from.XID, from.Late, from.Run
+	ev.XID = from.XID
+	ev.Late = from.Late
+	ev.Run = from.Run
 	if ev.Table.Changes {
-		ev.CreatedAt, ev.SchemaVersion = from.CommittedAt, featureSchema
+		ev.CreatedAt = from.CommittedAt
+		ev.SchemaVersion = featureSchema
 	}
 	return r
 }

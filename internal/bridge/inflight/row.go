@@ -18,31 +18,44 @@ import (
 
 // Row is one outbox row on its way to a stream, with its buffers. It is used again once it is finished.
 type Row struct {
-	Pub    ordered.Row
-	Event  event.Event
-	geo    *geo           // for a looked-up geometry; nil until first needed
-	left   *event.Message // see Departure; nil until first needed
-	kept   int64          // its Memory while it is in the Pool
-	shared bool           // the body of Pub.Msg is the payload of Event
+	Pub   ordered.Row
+	Event event.Event
+	// geo holds the buffers for a looked-up geometry. It is nil until first needed.
+	geo *geo
+	// left is the buffer that Departure returns. It is nil until first needed.
+	left *event.Message
+	// kept is the row's Memory while it is in the Pool.
+	kept int64
+	// shared means that the body of Pub.Msg is the payload of Event.
+	shared bool
 	Outbox *source.Outbox
-	Number uint64 // in the session's tracker; unused in late rows
+	// Number identifies the row in the session's tracker. Late rows have none.
+	Number uint64
 	// Unpublishable is the reason why the row cannot be published; nil if it can.
 	Unpublishable error
-	whole         *wholeRow // all columns, if the row could not be read as configured
+	// whole holds all columns if the row could not be read as configured.
+	whole *wholeRow
 	// Unnamed replaces the key of a row that was read from its table and has no id.
 	Unnamed string
 	// Admitted means that the row has passed the barrier of its published table. Postponed is set on the begin or end of a copy that is
 	// finished without being stored, because its table has parked rows. It has to be published again.
 	Admitted, Postponed bool
 
-	// Owner, Parked and Stored are for late rows, which do not come from the slot. Stored is called when a write to the bucket of
-	// parked rows is acknowledged.
-	Owner    any  // the parker's record of the row
-	Parked   bool // it comes from the bucket of parked rows
-	Stored   func(seq uint64, now time.Time)
-	Geometry *features.Version // the geometry of its feature at its version, if the transaction has written it
-	Previous *features.Version // the feature's previous geometry, if it is known and was different
-	Awaits   string            // the feature and version whose change it waits for; "" if none
+	// Owner, Parked and Stored are for rows that do not come from the slot.
+
+	// Owner is the record that the parker or the copier keeps of the row.
+	Owner any
+	// Parked means that the row comes from the bucket of parked rows.
+	Parked bool
+	// Stored is called when a write to that bucket is acknowledged.
+	Stored func(seq uint64, now time.Time)
+
+	// Geometry is that of the row's feature at its version, if the transaction has written it.
+	Geometry *features.Version
+	// Previous is the feature's previous geometry, if it is known and was different.
+	Previous *features.Version
+	// Awaits names the feature and version whose change the row waits for. It is empty if there is none.
+	Awaits string
 }
 
 // Departure returns the buffer for the message to subscribers of the place that the feature has left.
@@ -83,23 +96,26 @@ func (w *wholeRow) size() int {
 	return n
 }
 
-// Item is a row or a mark, as the goroutines pass them on. A mark is an LSN that may be confirmed once every row before it is
-// finished.
+// Item is a row or a milestone, as the goroutines pass them on.
 type Item struct {
-	Row        *Row
-	Mark       decoder.LSN
-	LastCommit decoder.LSN // end LSN of the last transaction that the mark covers; 0 if it covers only the WAL of an idle server
+	// Row is nil in a milestone.
+	Row *Row
+	// Milestone is an LSN that may be confirmed once every row before it is finished.
+	Milestone decoder.LSN
+	// LastCommit is the end of the last transaction that the milestone covers. It is 0 if that covers only the WAL of an idle server.
+	LastCommit decoder.LSN
 }
 
-// AppendMark appends a mark. Marks without a row between them are merged, so that transactions without outbox rows take no
-// memory.
-func AppendMark(items []Item, mark, end decoder.LSN) []Item {
+// AppendMilestone appends a milestone. Milestones without a row between them are merged, so that transactions without outbox
+// rows take no memory.
+func AppendMilestone(items []Item, milestone, end decoder.LSN) []Item {
 	if n := len(items); n > 0 && items[n-1].Row == nil {
 		last := &items[n-1]
-		last.Mark, last.LastCommit = max(last.Mark, mark), max(last.LastCommit, end)
+		last.Milestone = max(last.Milestone, milestone)
+		last.LastCommit = max(last.LastCommit, end)
 		return items
 	}
-	return append(items, Item{Mark: mark, LastCommit: end})
+	return append(items, Item{Milestone: milestone, LastCommit: end})
 }
 
 // maxKeptBody is the memory of a row, in bytes, above which a finished row is not kept for reuse.
@@ -116,9 +132,11 @@ const maxFreeBytes = 32 << 20
 type Pool struct {
 	mu   sync.Mutex
 	free []*Row
-	held int64 // bytes held by free
+	// held is the memory of the rows in free, in bytes.
+	held int64
 
-	maxRow, maxPayload atomic.Int64 // see LimitChanges
+	// maxRow and maxPayload are set by LimitChanges.
+	maxRow, maxPayload atomic.Int64
 }
 
 // Get returns an empty row.
@@ -145,19 +163,29 @@ func (p *Pool) Put(r *Row) {
 	r.unshare()
 	r.Pub.Reset()
 	for g := r.geo; g != nil; g = g.before {
-		g.lookup, g.feature.Previous = lookup.Row{}, nil
+		g.lookup = lookup.Row{}
+		g.feature.Previous = nil
 	}
-	r.Geometry, r.Previous, r.Admitted, r.Postponed = nil, nil, false, false
+	r.Geometry = nil
+	r.Previous = nil
+	r.Admitted = false
+	r.Postponed = false
 	if r.left != nil {
 		r.left.Reset()
 	}
-	r.Outbox, r.Unpublishable, r.whole, r.Unnamed = nil, nil, nil, ""
-	r.Owner, r.Parked, r.Stored = nil, false, nil
+	r.Outbox = nil
+	r.Unpublishable = nil
+	r.whole = nil
+	r.Unnamed = ""
+	r.Owner = nil
+	r.Parked = false
+	r.Stored = nil
 	r.kept = r.Memory()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if held := p.held + r.kept; len(p.free) < maxFree && held <= maxFreeBytes {
-		p.free, p.held = append(p.free, r), held
+		p.free = append(p.free, r)
+		p.held = held
 	}
 }
 
@@ -167,7 +195,9 @@ const slimBody = 4 << 10
 // Slim drops the buffers that an earlier large message has left in the row, because many rows may wait at once.
 func (r *Row) Slim() {
 	if cap(r.Pub.Msg.Body) > slimBody {
-		r.Pub.Msg.Body, r.geo, r.left = nil, nil, nil
+		r.Pub.Msg.Body = nil
+		r.geo = nil
+		r.left = nil
 	}
 }
 
@@ -176,7 +206,9 @@ func (r *Row) Slim() {
 func (r *Row) Shed() {
 	if r.Pub.Size > maxKeptBody {
 		e := &r.Event
-		r.Event, r.geo, r.whole = event.Event{Table: e.Table, Position: e.Position, CommittedAt: e.CommittedAt, Late: e.Late, Run: e.Run}, nil, nil
+		r.Event = event.Event{Table: e.Table, Position: e.Position, CommittedAt: e.CommittedAt, Late: e.Late, Run: e.Run}
+		r.geo = nil
+		r.whole = nil
 		r.dropBodies()
 	}
 }
@@ -186,7 +218,8 @@ func (r *Row) dropBodies() {
 	if cap(r.Pub.Msg.Body) <= maxKeptBody {
 		return
 	}
-	if r.Pub.Msg.Body = nil; r.left != nil {
+	r.Pub.Msg.Body = nil
+	if r.left != nil {
 		r.left.Body = nil
 	}
 }

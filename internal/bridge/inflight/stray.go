@@ -22,11 +22,13 @@ func CheckStray(b *event.Binding, values decoder.Tuple) error {
 // fill is Binding.Fill, and refuses a row with a stray byte. It reads such a row with U+FFFD in that place, because the aggregate may be a
 // member of its JSON. The columns of the id and the aggregate stay as they are, because the row is found by them.
 func fill(ev *event.Event, b *event.Binding, values decoder.Tuple) error {
-	err, refusal := b.Fill(ev, values), CheckStray(b, values)
+	err := b.Fill(ev, values)
+	refusal := CheckStray(b, values)
 	if refusal == nil {
 		return err
 	}
-	readable, kept := slices.Clone(values), [][]byte{ev.ID, ev.AggregateType, ev.AggregateID}
+	readable := slices.Clone(values)
+	kept := [][]byte{ev.ID, ev.AggregateType, ev.AggregateID}
 	for i, v := range values {
 		if stray.In(v.Data) && !slices.ContainsFunc(kept, func(own []byte) bool { return bytes.Equal(own, v.Data) }) {
 			readable[i].Data = stray.Replace(v.Data)

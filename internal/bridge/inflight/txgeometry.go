@@ -11,10 +11,14 @@ import (
 type TxGeometry struct {
 	budget  *Budget
 	changes features.Changes
-	limit   int64             // bytes that waiting rows may hold
-	held    int64             // memory of the waiting rows, in bytes
-	waiting []Item            // the first one awaits a change
-	awaited map[string][]*Row // by the key of the feature's version, in waiting order
+	// limit is how many bytes the waiting rows may hold.
+	limit int64
+	// held is how many they hold.
+	held int64
+	// waiting holds a row that awaits a change, and all rows behind it.
+	waiting []Item
+	// awaited holds the rows that await a change, in their order, by the key of the feature's version.
+	awaited map[string][]*Row
 }
 
 // NewTxGeometry limits the changes and the waiting rows to shares of the budget, which counts both. Together they never fill it.
@@ -37,7 +41,8 @@ func (x *TxGeometry) Change(out []Item, at features.Columns, m *decoder.Message)
 	}
 	delete(x.awaited, v.Key())
 	for _, r := range rows {
-		r.Geometry, r.Awaits = v, ""
+		r.Geometry = v
+		r.Awaits = ""
 		x.held += x.budget.Grow(r)
 	}
 	return x.limitWaiting(x.release(out))

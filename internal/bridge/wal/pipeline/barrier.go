@@ -12,9 +12,12 @@ import (
 //
 // Copied rows and their frame take part if they come through Session.in, without OutOfOrder.
 type barrier struct {
-	open    int             // admitted rows that are neither stored nor parked
-	marker  bool            // the last admitted row was a marker
-	waiting []*inflight.Row // reserved, and not admitted yet
+	// open counts the admitted rows that are neither stored nor parked.
+	open int
+	// marker means that the last admitted row was a marker.
+	marker bool
+	// waiting holds the rows that the publisher has reserved, and that are not admitted yet.
+	waiting []*inflight.Row
 }
 
 // HasParked reports whether rows of a published table are parked. A frame that meets some is dropped: see inflight.Row.Postponed.
@@ -29,17 +32,27 @@ func (s *Session) dispatchChange(r *inflight.Row, now time.Time) {
 	}
 	r.Number = s.tracker.addRow(r.Event.CommittedAt)
 	s.Publisher.Reserve(&r.Pub)
-	if len(b.waiting) > 0 || !b.isTurnOf(r) || !s.admit(b, r, now) {
-		b.waiting = append(b.waiting, r)
+	isNext := len(b.waiting) == 0 && b.isTurnOf(r)
+	if isNext && s.admit(b, r, now) {
+		return
 	}
+	b.waiting = append(b.waiting, r)
 }
 
-func (b *barrier) isTurnOf(r *inflight.Row) bool { return b.open == 0 || !b.marker && !r.IsMarker() }
+// isTurnOf reports whether a row may be admitted. Changes may be open together, but a marker is always alone.
+func (b *barrier) isTurnOf(r *inflight.Row) bool {
+	if b.open == 0 {
+		return true
+	}
+	return !b.marker && !r.IsMarker()
+}
 
 // admit publishes, parks or postpones a row. It returns false if the row has to be parked and there is no room.
 func (s *Session) admit(b *barrier, r *inflight.Row, now time.Time) bool {
-	marker, waits := r.IsMarker(), s.parker.MustWait(r)
-	if marker && waits && r.Event.Run != "" { // a parked frame would stop the whole table
+	marker := r.IsMarker()
+	waits := s.parker.MustWait(r)
+	framesCopy := marker && r.Event.Run != ""
+	if framesCopy && waits { // parking the begin or end of a copy would stop the whole table
 		r.Postponed = true
 		s.Publisher.MarkDone(&r.Pub)
 		s.FinishRow(r)
@@ -50,7 +63,8 @@ func (s *Session) admit(b *barrier, r *inflight.Row, now time.Time) bool {
 		return false
 	}
 	b.open++
-	b.marker, r.Admitted = marker, true
+	b.marker = marker
+	r.Admitted = true
 	if parks {
 		s.parker.Park(r, now)
 	} else {
@@ -67,7 +81,8 @@ func (s *Session) admitWaiting(now time.Time) (full bool) {
 				full = true
 				break
 			}
-			b.waiting[0], b.waiting = nil, b.waiting[1:]
+			b.waiting[0] = nil
+			b.waiting = b.waiting[1:]
 		}
 	}
 	return full

@@ -18,17 +18,25 @@ import (
 
 // checkpointing is the loop's state for saving checkpoints. Progress is saved in NATS before it is confirmed to PostgreSQL.
 type checkpointing struct {
-	saved     publish.Checkpoint // the last checkpoint that was written to NATS
-	savedRows uint64             // the publisher's Progress.FinishedRows that it covers
-	catalog   *drift.Catalog     // the verified catalog that it contains; nil before the session's first checkpoint
-	savedAt   time.Time
-	horizons  horizons
-	saving    bool
-	notBefore time.Time // when to try again after a failed write
+	// saved is the last checkpoint that was written to NATS.
+	saved publish.Checkpoint
+	// savedRows is the publisher's Progress.FinishedRows that saved covers.
+	savedRows uint64
+	// catalog is the verified catalog in saved. It is nil before the session's first checkpoint.
+	catalog  *drift.Catalog
+	savedAt  time.Time
+	horizons horizons
+	// saving is true while a checkpoint is being written.
+	saving bool
+	// notBefore is when to try again after a failed write.
+	notBefore time.Time
 
-	ledger                  changes.Ledger
-	ledgerEdits, savedEdits uint64 // how often it was changed, and how many of those changes are saved
-	saves                   []awaitedSave
+	// ledger is the state of the published tables, which each checkpoint contains.
+	ledger changes.Ledger
+	// ledgerEdits counts the changes of the ledger, and savedEdits those of them that are saved.
+	ledgerEdits, savedEdits uint64
+	// saves holds the calls of AfterSave that wait for a checkpoint.
+	saves []awaitedSave
 }
 
 const (
@@ -45,26 +53,29 @@ type pendingCheckpoint struct {
 	checkpoint  publish.Checkpoint
 	rows        uint64
 	confirmable decoder.LSN
-	newest      streamcheck.Marks // the newest message of each stream; checked before the checkpoint is written
-	catalog     *drift.Catalog
-	edits       uint64
+	// newest holds the messages that the streams must still have when the checkpoint is written.
+	newest  streamcheck.Newest
+	catalog *drift.Catalog
+	edits   uint64
 }
 
 // startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues.
 func (s *Session) startCheckpoint(now time.Time) {
 	age := now.Sub(s.savedAt)
-	opens := s.saved.Phase != "" && s.copied() // the initial copy is complete; rows from the slot wait for this checkpoint
-	due := age >= checkpointEvery || opens || !s.TablesSaved() || s.Publisher.CheckpointDue()
-	if s.saving || s.streamChecker.Suspected() || now.Before(s.notBefore) || !due || !s.Resources.Link.State().Up {
+	endsCopy := s.saved.Phase != "" && s.copied() // rows from the slot wait for this checkpoint
+	awaited := endsCopy || !s.TablesSaved()
+	due := age >= checkpointEvery || awaited || s.Publisher.CheckpointDue()
+	mustWait := s.saving || s.streamChecker.Suspected() || now.Before(s.notBefore)
+	if mustWait || !due || !s.link().State().Up {
 		return
 	}
 	c := s.progress(now)
-	moved := c.rows != s.savedRows || opens || !s.TablesSaved() || c.catalog.Changed(s.catalog) || s.horizonMoved()
-	committed := c.confirmable > s.saved.Confirmable && s.tracker.lastCommit > s.saved.Confirmable
-	if !moved && !committed && age < owner.RenewEvery { // even an idle bridge shows that it owns the source
+	renewsClaim := age >= owner.RenewEvery // even an idle bridge shows that it owns the source
+	if !endsCopy && !s.hasNews(&c) && !renewsClaim {
 		return
 	}
-	c.checkpoint.Tables, s.saving = s.ledger.Encode(), true
+	c.checkpoint.Tables = s.ledger.Encode()
+	s.saving = true
 	s.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, checkpointTimeout)
 		defer cancel()
@@ -73,13 +84,25 @@ func (s *Session) startCheckpoint(now time.Time) {
 	})
 }
 
+// hasNews reports whether a checkpoint says more than the saved one. WAL without a transaction is no news.
+func (s *Session) hasNews(c *pendingCheckpoint) bool {
+	if c.rows != s.savedRows || !s.TablesSaved() {
+		return true
+	}
+	if c.catalog.Changed(s.catalog) || s.horizonMoved() {
+		return true
+	}
+	coversNewCommit := c.confirmable > s.saved.Confirmable && s.tracker.lastCommit > s.saved.Confirmable
+	return coversNewCommit
+}
+
 // save writes a checkpoint, after checking that the streams still hold the messages that it covers.
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if err := s.streamChecker.QuickCheck(ctx, c.newest); err != nil {
 		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
 	}
 	c.checkpoint.Fingerprints = s.streamChecker.Fingerprints()
-	return errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &c.checkpoint))
+	return errorpolicy.FromNATS(s.checkpoints().Save(ctx, &c.checkpoint))
 }
 
 // nextCheckpoint returns a checkpoint of everything that is finished now.
@@ -95,7 +118,9 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	s.takeNotes()
 	p := s.Publisher.Progress()
 	point := s.saved
-	point.Streams, point.Subjects, point.WrittenAt = p.Marks, map[string][]string{}, now
+	point.Streams = p.Marks
+	point.WrittenAt = now
+	point.Subjects = map[string][]string{}
 	for _, st := range s.o.Streams {
 		point.Subjects[st.Name] = st.StoredUnder()
 	}
@@ -120,7 +145,14 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if h := s.advanceHorizon(&point, seen); h.XID != 0 {
 		point.Horizon = h.Encode()
 	}
-	return pendingCheckpoint{point, p.FinishedRows, s.tracker.confirmable, s.newest(), seen, s.ledgerEdits}
+	return pendingCheckpoint{
+		checkpoint:  point,
+		rows:        p.FinishedRows,
+		confirmable: s.tracker.confirmable,
+		newest:      s.newest(),
+		catalog:     seen,
+		edits:       s.ledgerEdits,
+	}
 }
 
 // checkpointWritten confirms to PostgreSQL what the saved checkpoint covers. If the write has failed, it is tried again later.
@@ -131,20 +163,24 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 			return err
 		}
 		s.notBefore = now.Add(checkpointRetry)
-		if !s.Resources.Health.Reported(health.ProblemCheckpoint) {
+		if !s.health().Reported(health.ProblemCheckpoint) {
 			s.Log.Warn("checkpoint write failed; retrying", "error", err, "retry_in", checkpointRetry.String())
 		}
-		s.Resources.Health.Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+errorpolicy.Describe(err))
+		s.health().Report(health.ProblemCheckpoint, "the checkpoint cannot be written, so nothing is confirmed: "+errorpolicy.Describe(err))
 		return nil
 	}
-	opens := s.saved.Phase != "" && c.checkpoint.Phase == ""
-	s.saved, s.savedRows, s.savedAt, s.catalog, s.savedEdits = c.checkpoint, c.rows, now, c.catalog, c.edits
+	endsCopy := s.saved.Phase != "" && c.checkpoint.Phase == ""
+	s.saved = c.checkpoint
+	s.savedRows = c.rows
+	s.savedAt = now
+	s.catalog = c.catalog
+	s.savedEdits = c.edits
 	s.horizons.saved = history.HorizonOf(&s.saved)
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
-	s.Resources.Health.Clear(health.ProblemCheckpoint)
+	s.health().Clear(health.ProblemCheckpoint)
 	s.Publisher.Covered(c.rows, now)
 	s.confirm()
-	if opens {
+	if endsCopy {
 		s.Resources.Copying.Store(false)
 		s.Log.Info("initial copy complete; streaming")
 		if s.o.ReplayOnly {

@@ -32,7 +32,7 @@ const NoSuchTable = "the running bridge does not have it under tables; restart t
 
 // UseCopier sets the Copier, if the session has tables to copy. It is called before Run.
 func (s *Session) UseCopier(create func(*Session) Copier) {
-	if len(s.Resources.Source.Tables) > 0 && !s.o.ReplayOnly {
+	if len(s.source().Tables) > 0 && !s.o.ReplayOnly {
 		s.receiver.copier = create(s)
 		s.Discarded = s.receiver.copier.Discarded
 	}

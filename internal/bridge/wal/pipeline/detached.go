@@ -30,7 +30,8 @@ func (s *receiver) doubtPartition() {
 	}
 }
 
-// answerDoubts lets the receiver go on after each doubt, for a while. It suspends the table unless the partition has stayed attached.
+// answerDoubts answers the receiver's doubts until wait has passed. It suspends the table unless the catalog shows that the partition
+// has stayed attached. Either way the receiver then goes on.
 func (s *Session) answerDoubts(ctx context.Context, known *changes.Ledger, wait time.Duration) error {
 	for end := time.After(wait); ; {
 		select {

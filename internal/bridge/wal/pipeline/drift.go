@@ -39,10 +39,10 @@ func (s *Session) watchDrift(work context.Context) error {
 	}
 	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
 		if err == nil {
-			s.Resources.Health.Clear(health.ProblemDrift)
+			s.health().Clear(health.ProblemDrift)
 			return
 		}
-		s.Resources.Health.Report(health.ProblemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
+		s.health().Report(health.ProblemDrift, "drift check failed, so nothing is confirmed: "+err.Error())
 	})
 }
 

@@ -15,20 +15,22 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	if s.receiver.namedAt, err = outboxsql.InsertLSN(ctx, sql); err != nil {
 		return err
 	}
-	if s.receiver.oids, err = s.Resources.Source.TableOIDs(ctx, sql); err != nil {
+	if s.receiver.oids, err = s.source().TableOIDs(ctx, sql); err != nil {
 		return err
 	}
 	b := s.Resources
 	s.slot = b.Source.Slot
 	planned := s.o.Tables.ledger(math.MaxUint64)
-	s.slot.Changes, s.slot.From = planned.Publication, planned.Since
+	s.slot.Changes = planned.Publication
+	s.slot.From = planned.Since
 	if s.o.Tables.Reading.Cached {
 		s.receiver.doubts = make(chan doubt, 1)
 	}
 	if s.o.Tables.Skip {
 		s.slot.From = s.o.Tables.Reading.Began
 	}
-	if s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom; s.withoutFeatures {
+	s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom
+	if s.withoutFeatures {
 		s.slot.Features = ""
 		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Source.Slot.Features, "lsn", s.o.FeaturesFrom.String())
 	} else {

@@ -8,9 +8,12 @@ import (
 
 // horizons is the loop's state for the horizon in the checkpoint. It shows a later replay which rows may be missing.
 type horizons struct {
-	first, saved history.Horizon // when the session began, and in the last checkpoint that was written
-	reached      history.Horizon // the newest one whose LSN is finished
-	awaited      history.Horizon // a newer one; it is not replaced until it is reached, or a bridge that is behind would never reach any
+	// first is the horizon with which the session began, and saved the one in the last checkpoint that was written.
+	first, saved history.Horizon
+	// reached is the newest horizon whose LSN is finished.
+	reached history.Horizon
+	// awaited is a newer horizon. It is not replaced until it is reached, or a bridge that is behind would never reach any.
+	awaited history.Horizon
 }
 
 // advanceHorizon returns the horizon for a checkpoint. It stays where it is until rows older than the slot are stored. Horizons
@@ -22,7 +25,8 @@ func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog)
 	}
 	for _, next := range []history.Horizon{h.awaited, seen.Horizon} {
 		if next.LSN > h.reached.LSN && next.LSN <= point.Confirmable {
-			h.reached, h.reached.Timeline = next, s.history.At(next.LSN-1)
+			h.reached = next
+			h.reached.Timeline = s.history.At(next.LSN - 1)
 		}
 	}
 	if h.awaited.LSN <= h.reached.LSN {

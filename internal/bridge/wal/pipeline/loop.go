@@ -12,6 +12,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
 
@@ -32,7 +33,7 @@ func (s *Session) publishLoop(ctx context.Context) error {
 			s.dispatchRows(time.Now())
 		case apply := <-s.results:
 			err = apply(time.Now())
-		case <-s.Resources.Link.Changed:
+		case <-s.link().Changed:
 			err = s.linkChanged(time.Now())
 		case <-ticker.C:
 			s.report(time.Now())
@@ -65,19 +66,40 @@ func (s *Session) publishLoop(ctx context.Context) error {
 	}
 }
 
-// confirm decides the confirmed LSN: up to it, PostgreSQL may discard WAL. No other code does. An LSN is confirmed when
-//   - every transaction up to it is stored or parked (tracker.confirmable),
-//   - the checkpoint in NATS covers it (saved.Confirmable), and
-//   - a drift check has shown that publication and tables have yielded every row up to it (SafeLSN).
-//
-// Nothing is confirmed while NATS may have lost messages (Suspected).
+// confirm tells PostgreSQL up to which LSN it may discard WAL. No other code does.
 func (s *Session) confirm() {
-	if lsn := min(s.tracker.confirmable, s.saved.Confirmable, s.o.Postgres.Drift.SafeLSN()); lsn > 0 && !s.streamChecker.Suspected() {
+	known := evidence{
+		finished:      s.tracker.confirmable,
+		saved:         s.saved.Confirmable,
+		checked:       s.o.Postgres.Drift.SafeLSN(),
+		lossSuspected: s.streamChecker.Suspected(),
+	}
+	if lsn := known.confirmable(); lsn > 0 {
 		s.replication.Confirm(lsn)
 	}
 }
 
-// dispatchRows takes rows and marks from the transformer, in order. If a row has to be parked and there is no room (park.max_rows),
+// evidence is all that decides which LSN is confirmed.
+type evidence struct {
+	// finished is the LSN up to which every transaction is stored or parked.
+	finished decoder.LSN
+	// saved is the LSN that the checkpoint in NATS covers.
+	saved decoder.LSN
+	// checked is the LSN up to which a drift check has shown that publication and tables have yielded every row.
+	checked decoder.LSN
+	// lossSuspected means that NATS may have lost messages, so that their WAL may be needed again.
+	lossSuspected bool
+}
+
+// confirmable returns the highest LSN that is finished, saved and checked, or 0 if nothing may be confirmed.
+func (e evidence) confirmable() decoder.LSN {
+	if e.lossSuspected {
+		return 0
+	}
+	return min(e.finished, e.saved, e.checked)
+}
+
+// dispatchRows takes rows and milestones from the transformer, in order. If a row has to be parked and there is no room (park.max_rows),
 // it waits in s.blocked, and everything behind it waits too. Late rows do not wait: they do not come from the slot, and some of them
 // are parked rows whose release makes room.
 func (s *Session) dispatchRows(now time.Time) {
@@ -93,17 +115,18 @@ func (s *Session) dispatchRows(now time.Time) {
 	}
 }
 
-// dispatch adds a row or a mark to the tracker, and publishes, skips or parks the row. It returns false if the row has to be parked
+// dispatch adds a row or a milestone to the tracker, and publishes, skips or parks the row. It returns false if the row has to be parked
 // and there is no room.
 func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	r := it.Row
 	switch {
 	case r == nil:
-		s.tracker.addMark(it.Mark, it.LastCommit)
+		s.tracker.addMilestone(it.Milestone, it.LastCommit)
 	case r.Pub.Done || s.parker.IsParked(r):
 		stream := r.Pub.Stream
-		if !r.Pub.Done {
-			stream, r.Pub.Done = s.bucket, true
+		if !r.Pub.Done { // an earlier session has parked it
+			stream = s.bucket
+			r.Pub.Done = true
 		}
 		r.Number = s.tracker.addRow(r.Event.CommittedAt)
 		s.Publisher.Skip(stream, r.Pub.Position)
@@ -127,12 +150,15 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 // retryBlocked continues with what waits in s.blocked or at a barrier, and reports the problem while there is no room.
 func (s *Session) retryBlocked(now time.Time) {
 	for len(s.blocked) > 0 && s.dispatch(s.blocked[0], now) {
-		if s.blocked = s.blocked[1:]; len(s.blocked) == 0 {
+		s.blocked = s.blocked[1:]
+		if len(s.blocked) == 0 {
 			s.blocked = nil
 		}
 	}
 	wasFull := s.parkingFull
-	if s.parkingFull = s.admitWaiting(now) || len(s.blocked) > 0; s.parkingFull || wasFull {
+	fullAtBarrier := s.admitWaiting(now)
+	s.parkingFull = fullAtBarrier || len(s.blocked) > 0
+	if s.parkingFull || wasFull {
 		s.Resources.ShowParkingFull(s.parkingFull)
 	}
 }
@@ -155,9 +181,14 @@ func (s *Session) FinishRow(r *inflight.Row) {
 // enoughReady is the number of aggregates with a row ready to send at which the receiver pauses.
 const enoughReady = 256
 
-// enoughWaiting is the number of waiting rows that keeps batches full. It counts while enoughSent rows are in flight, or
-// manySent if the rows may be waiting for a stream that takes none.
-const enoughWaiting, enoughSent, manySent = 4096, 32, 512
+const (
+	// enoughWaiting is the number of waiting rows that keeps batches full. It counts only while the publisher is busy.
+	enoughWaiting = 4096
+	// enoughSent is the number of rows in flight at which the publisher is busy.
+	enoughSent = 32
+	// manySent replaces enoughSent while rows may be waiting for a stream that takes none.
+	manySent = 512
+)
 
 // applyBackpressure pauses the receiver while enough aggregates are ready to fill the window, and resumes it when at most half
 // as many are left. Rows that wait behind an earlier row of their aggregate count only while many messages are in flight, so an
@@ -165,11 +196,17 @@ const enoughWaiting, enoughSent, manySent = 4096, 32, 512
 func (s *Session) applyBackpressure() {
 	window := min(s.Resources.Config.Publish.MaxInFlight, enoughReady)
 	sent, _ := s.Publisher.InFlight()
-	busy := sent >= manySent || sent >= enoughSent && !s.Publisher.Stalled()
-	switch ready := s.Publisher.Ready(); {
-	case ready >= window, busy && s.Publisher.Waiting()-s.Publisher.ReadyBulk() >= enoughWaiting:
+	busy := sent >= manySent || (sent >= enoughSent && !s.Publisher.Stalled())
+	ready := s.Publisher.Ready()
+	switch {
+	case ready >= window:
 		s.receiver.saturated.Store(true)
-	case ready <= window/2 && s.receiver.saturated.Swap(false):
-		s.replication.Wake()
+	case busy && s.Publisher.Waiting()-s.Publisher.ReadyBulk() >= enoughWaiting:
+		s.receiver.saturated.Store(true)
+	case ready <= window/2:
+		wasPaused := s.receiver.saturated.Swap(false)
+		if wasPaused {
+			s.replication.Wake()
+		}
 	}
 }

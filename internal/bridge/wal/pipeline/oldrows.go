@@ -24,7 +24,7 @@ func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) err
 		return err
 	}
 
-	s.in.Put(inflight.Item{Mark: s.snapshot.ConsistentPoint, LastCommit: s.snapshot.ConsistentPoint})
+	s.in.Put(inflight.Item{Milestone: s.snapshot.ConsistentPoint, LastCommit: s.snapshot.ConsistentPoint})
 	return nil
 }
 

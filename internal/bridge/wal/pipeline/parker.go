@@ -44,7 +44,9 @@ type Parker interface {
 // until it is sent and stored. Writes with the same lane are stored in order.
 func (s *Session) ReserveBucketWrite(lane []byte) *inflight.Row {
 	r := s.Resources.Pool.Get()
-	r.Pub.OutOfOrder, r.Pub.Stream, r.Pub.Varies = true, s.bucket, true
+	r.Pub.OutOfOrder = true
+	r.Pub.Stream = s.bucket
+	r.Pub.Varies = true
 	r.Pub.Aggregate = append(r.Pub.Aggregate[:0], lane...)
 	s.budget.AddInLoop([]inflight.Item{{Row: r}})
 	s.Publisher.Reserve(&r.Pub)

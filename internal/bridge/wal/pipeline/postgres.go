@@ -11,8 +11,9 @@ import (
 
 // Postgres is a session's access to the database. Tests replace it to run a session on a fake clock.
 type Postgres struct {
-	Connect       func(context.Context, slot.Config) (Replication, error)
-	WatchShutdown func(ctx context.Context, c slot.Config, began func()) error // see slot.Watch
+	Connect func(context.Context, slot.Config) (Replication, error)
+	// WatchShutdown must behave as slot.Watch does.
+	WatchShutdown func(ctx context.Context, c slot.Config, began func()) error
 	Drift         Drift
 	Tables        TableWatcher
 }

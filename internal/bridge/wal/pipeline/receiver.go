@@ -3,7 +3,6 @@ package pipeline
 import (
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,62 +17,92 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// receiver turns messages of the replication stream into rows and marks. It runs on the goroutine of the replication connection,
+// receiver turns messages of the replication stream into rows and milestones. It runs on the goroutine of the replication connection,
 // so it only copies data and never waits: otherwise a slow NATS server would keep the connection from sending its status updates.
 type receiver struct {
-	outboxes      map[string]*source.Outbox
-	oids          map[uint32]*source.Outbox // by table OID when the session began: a renamed table keeps its OID
-	namedAt       decoder.LSN               // at which the tables of oids had their configured names
-	timeline      func(decoder.LSN) uint32
-	storedUpTo    event.Position // the checkpoint's Position: rows up to it are stored or parked
-	storedBefore  time.Time      // see history.CoveredBefore
-	rolledBack    atomic.Bool    // see checkRollback
+	// Where the stream is.
+
+	// begin is the Begin message of the open transaction.
+	begin decoder.Begin
+	// at is the outbox position of the next insert.
+	at event.Position
+	// timeline returns the timeline on which an LSN was written.
+	timeline func(decoder.LSN) uint32
+	// renumbered holds the commits whose rows are counted from renumberedIndex. It is usually nil.
+	renumbered *changes.Range
+
+	// What earlier sessions have stored.
+
+	// storedUpTo is the checkpoint's Position. Rows up to it are stored or parked.
+	storedUpTo event.Position
+	// storedBefore is a time before which all of those rows were committed.
+	storedBefore time.Time
+	// rolledBack is set once a younger transaction has had such a position: see checkRollback.
+	rolledBack atomic.Bool
+	// recordSkipped opens a gap for the rows that are skipped because of that.
 	recordSkipped func(since time.Time) error
-	out           *inflight.Queue
-	routed        *inflight.Queue // from the transformer to the loop
-	budget        *inflight.Budget
+
+	// Which table is which: see binding.go.
+
+	// outboxes holds the outboxes by their configured names.
+	outboxes map[string]*source.Outbox
+	// oids holds them by the OIDs of their tables when the session began. A renamed table keeps its OID.
+	oids map[uint32]*source.Outbox
+	// namedAt is an LSN at which the tables of oids had their configured names.
+	namedAt decoder.LSN
+	// published says which publication had each table when the session began.
+	published source.PublishedTables
+	// bindings holds the last result of bind for each OID.
+	bindings map[uint32]*tableBinding
+
+	// Geometries that are taken from the WAL.
+
 	geometry      inflight.TxGeometry
 	featureTables []*features.Table
-	published     source.PublishedTables
-	directChanges map[string]*features.DirectChanges // by the name of the features table
-	pool          *inflight.Pool
-	metrics       *metrics.Metrics
-	log           *slog.Logger
-	contestPrefix string // of the logical message of another source that has tried to take the slot
-	contested     func(by string, at time.Time)
-	started       atomic.Bool // true while rows may be taken
-	saturated     atomic.Bool // true while enough rows are ready to send: reading more would only fill memory
+	// directChanges counts the changes that no event announces, by the name of the features table.
+	directChanges map[string]*features.DirectChanges
 
-	pending  []inflight.Item // passed on by Flush, when the connection has processed all that it had read
-	bindings map[uint32]*tableBinding
-	warned   map[string]bool // tables and kinds of change that are not published; each is logged once
+	// Published tables: see tableinput.go.
 
-	tables     map[uint32]*tableInput // by OID
-	described  [2]*decoder.Relation   // the last two Relation messages since a change
-	doubts     chan doubt             // nil unless the walsender misses that a partition is detached
-	doubting   atomic.Bool            // true until a doubt is answered
-	renumbered *changes.Range         // see renumberedIndex; usually nil
-	copier     Copier                 // nil without tables
+	// tables holds the state of each table, by OID.
+	tables map[uint32]*tableInput
+	// described holds the last two Relation messages since a change.
+	described [2]*decoder.Relation
+	// doubts takes the partitions that may have been detached. It is nil if the walsender notices that itself.
+	doubts chan doubt
+	// copier is nil if the session has no tables to copy.
+	copier Copier
 
-	begin decoder.Begin
-	at    event.Position // the outbox position of the next insert
-}
+	// Where rows go.
 
-// tableBinding is a table as its last Relation message describes it.
-type tableBinding struct {
-	relation *decoder.Relation
-	outbox   *source.Outbox // nil: not configured
-	binding  *event.Binding
-	drift    error // schema drift: why the outbox cannot be read with these columns; binding then reads those that it can
-	// formerName means that relation has a name that the outbox had before the session began.
-	formerName bool
+	pool *inflight.Pool
+	// pending holds the items that Flush passes on, when the connection has processed all that it had read.
+	pending []inflight.Item
+	// out is the queue to the transformer.
+	out *inflight.Queue
 
-	features     []features.Columns
-	direct       *features.DirectChanges // of this features table
-	announces    *features.DirectChanges // of the features table that the outbox's rows are about
-	featuresOnly bool                    // its inserts do not count in outbox positions
-	unknown      bool                    // it was in neither publication when the session began, so that is not known
-	ofTables     bool                    // it is unknown, but not new in the features' publication, and the session reads that of tables
+	// When reading pauses: see Full.
+
+	// started is true while rows may be taken.
+	started atomic.Bool
+	// doubting is true until a doubt is answered.
+	doubting atomic.Bool
+	// saturated is true while enough rows are ready to send. Reading more would only fill memory.
+	saturated atomic.Bool
+	budget    *inflight.Budget
+	// routed is the queue from the transformer to the loop. The receiver only looks at its length.
+	routed *inflight.Queue
+
+	// What is reported.
+
+	metrics *metrics.Metrics
+	log     *slog.Logger
+	// warned holds the tables and kinds of change that are not published, so that each is logged once.
+	warned map[string]bool
+	// contestPrefix is the prefix of the logical message of another source that has tried to take the slot.
+	contestPrefix string
+	// contested reports such an attempt.
+	contested func(by string, at time.Time)
 }
 
 // Handle processes one message of the replication stream.
@@ -94,9 +123,10 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		s.commit(m.Commit.EndLSN)
 	case decoder.KindUpdate, decoder.KindDelete:
 		published := s.tableChanged(m.Relation, m, nil)
-		if b := s.bind(m.Relation); b.features != nil {
+		b := s.bind(m.Relation)
+		if b.features != nil {
 			s.featureChanged(b, m)
-		} else if !published && !b.ofTables {
+		} else if !published && b.role != rolePublishedTable {
 			s.ignore(m)
 		}
 	case decoder.KindTruncate:
@@ -114,13 +144,13 @@ func (s *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	return nil
 }
 
-// commit ends the open transaction and adds its mark.
+// commit ends the open transaction and adds its milestone.
 func (s *receiver) commit(end decoder.LSN) {
 	s.pending = s.geometry.End(s.pending)
 	for _, d := range s.directChanges {
 		d.End(s.metrics.DirectChanges)
 	}
-	s.pending = inflight.AppendMark(s.pending, end, end)
+	s.pending = inflight.AppendMilestone(s.pending, end, end)
 	s.reached(end)
 }
 
@@ -145,7 +175,8 @@ func (s *receiver) Oversize(e *slot.TooLargeError) error {
 	if s.filters(b, rec.Values) {
 		return nil
 	}
-	if rec.Unreadable = e; b.drift != nil {
+	rec.Unreadable = e
+	if b.drift != nil {
 		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
 	}
 	s.add(s.pool.Row(rec))
@@ -161,13 +192,13 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 	return all
 }
 
-// Idle adds a mark at the end of the server's WAL. It is called while no transaction is open in the stream.
+// Idle adds a milestone at the end of the server's WAL. It is called while no transaction is open in the stream.
 func (s *receiver) Idle(walEnd decoder.LSN) {
-	s.pending = inflight.AppendMark(s.pending, walEnd, 0)
+	s.pending = inflight.AppendMilestone(s.pending, walEnd, 0)
 	s.reached(walEnd)
 }
 
-// Flush passes on the rows and marks that were added since the last Flush.
+// Flush passes on the rows and milestones that were added since the last Flush.
 func (s *receiver) Flush() {
 	s.out.Put(s.pending...)
 	clear(s.pending)
@@ -178,7 +209,11 @@ func (s *receiver) Flush() {
 // transformer and loop take the rows that wait for them. Rows that wait for their look-up must not fill the budget: the transformer could
 // then look nothing up until all earlier rows are stored.
 func (s *receiver) Full() bool {
-	return !s.started.Load() || s.doubting.Load() || s.saturated.Load() || s.budget.Full() || s.out.Long() || s.routed.Long()
+	toldToPause := !s.started.Load() || s.doubting.Load() || s.saturated.Load()
+	if toldToPause {
+		return true
+	}
+	return s.budget.Full() || s.out.Long() || s.routed.Long()
 }
 
 // featureChanged processes a change in a features table whose geometries are taken from the WAL.
@@ -204,11 +239,18 @@ func (s *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 // position returns the outbox position of an insert. Inserts into every table of the outboxes' publication have one, but only
 // those into an outbox are events.
 func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
-	switch {
-	case b.unknown && !b.ofTables && s.begin.FinalLSN > s.published.UpTo: // the table may have been added to either publication
-		return at, false, errorpolicy.ErrPublicationGrew
-	case b.featuresOnly, b.ofTables && !s.readsTables():
+	switch b.role {
+	case roleCounted:
+	case roleFeaturesOnly:
 		return at, false, nil
+	case rolePublishedTable:
+		if !s.readsTables() { // another session may get this transaction without the insert
+			return at, false, nil
+		}
+	case roleUnknown:
+		if s.begin.FinalLSN > s.published.UpTo { // the table may have been added to either publication
+			return at, false, errorpolicy.ErrPublicationGrew
+		}
 	}
 	at = s.at
 	s.at.Index++
@@ -218,6 +260,7 @@ func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, e
 	return at, b.outbox != nil, nil
 }
 
+// insert makes a row of an insert into an outbox, unless the filter excludes it or the checkpoint covers it.
 func (s *receiver) insert(m *decoder.Message) error {
 	b := s.bind(m.Relation)
 	if b.features != nil {
@@ -269,79 +312,10 @@ func (s *receiver) record(b *tableBinding, at event.Position, values decoder.Tup
 // add appends a row. One read can bring thousands, so they are passed on in parts: Full sees only what was passed on.
 func (s *receiver) add(r *inflight.Row) {
 	const part = 256
-	if s.pending = s.geometry.Add(s.pending, r); len(s.pending) >= part {
+	s.pending = s.geometry.Add(s.pending, r)
+	if len(s.pending) >= part {
 		s.Flush()
 	}
-}
-
-// bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
-func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
-	last := s.bindings[rel.OID]
-	same := last != nil && last.relation == rel
-	// The server does not describe a partitioned table again when it gets its name back.
-	undone := same && last.formerName && s.begin.FinalLSN >= s.namedAt
-	if same && !undone {
-		return last
-	}
-	name := rel.Namespace + "." + rel.Name
-	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
-	for _, f := range s.featureTables {
-		if p, ok := f.Columns(rel); ok && f.Name == name {
-			b.features = append(b.features, p)
-		}
-	}
-	if b.outbox == nil && s.published.Counted != nil {
-		counted, known := s.published.Counted[name]
-		b.featuresOnly, b.unknown = known && !counted, !known
-		b.ofTables = !known && len(s.tables) > 0 && (s.published.Others == nil || s.published.Others[name])
-	}
-	if undone {
-		b.outbox = s.oids[rel.OID]
-	}
-	switch {
-	case b.outbox != nil:
-		b.binding, b.drift = b.outbox.Table.Bind(rel)
-	case s.oids[rel.OID] != nil:
-		b.outbox = s.oids[rel.OID]
-		b.binding, _ = b.outbox.Table.Bind(rel)
-		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
-		b.formerName = s.begin.FinalLSN < s.namedAt
-	case b.featuresOnly || b.ofTables || b.features != nil || s.tables[rel.OID] != nil:
-	case !s.warned[name]:
-		s.warned[name] = true
-		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
-	}
-	s.warnUnmapped(last, b)
-	if b.outbox != nil && b.outbox.FeatureTable != nil {
-		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
-	}
-	if b.features != nil {
-		b.direct = s.directChangesOf(name)
-	}
-	s.bindings[rel.OID] = b
-	return b
-}
-
-// warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.
-func (s *receiver) warnUnmapped(before, now *tableBinding) {
-	if before == nil || before.binding == nil || now.binding == nil || now.drift != nil {
-		return
-	}
-	for _, name := range before.binding.Mapped() {
-		if !slices.Contains(now.binding.Mapped(), name) {
-			s.log.Warn("an optional column can no longer be read; events lack its value", "table", now.outbox.Table.Name, "column", name)
-		}
-	}
-}
-
-// directChangesOf returns the counts of a features table.
-func (s *receiver) directChangesOf(table string) *features.DirectChanges {
-	d := s.directChanges[table]
-	if d == nil {
-		d = &features.DirectChanges{}
-		s.directChanges[table] = d
-	}
-	return d
 }
 
 // ignore logs a change that is not published, once for each table and kind. Only inserts into an outbox are events.

@@ -95,14 +95,14 @@ func (f *testReceiver) items() []inflight.Item {
 	return f.out.Take(nil)
 }
 
-// want compares the items that were passed on. A row is "id index", or "poison index" if it is unpublishable. An LSN is "mark".
+// want compares the items that were passed on. A row is "id index", or "poison index" if it is unpublishable. An LSN is "milestone".
 func (f *testReceiver) want(want ...string) {
 	f.t.Helper()
 	var got []string
 	for _, it := range f.items() {
 		switch {
 		case it.Row == nil:
-			got = append(got, "mark")
+			got = append(got, "milestone")
 		case it.Row.Unpublishable != nil:
 			got = append(got, "poison "+string(rune('0'+it.Row.Pub.Position.Index)))
 		default:
@@ -126,11 +126,11 @@ func TestIndexCountsEveryInsertOfTheTransaction(t *testing.T) {
 	f.insert(other, "x")
 	f.insert(outbox, "b")
 	f.commit()
-	f.want("a 0", "b 2", "mark")
+	f.want("a 0", "b 2", "milestone")
 	f.begin()
 	f.insert(outbox, "c")
 	f.commit()
-	f.want("c 0", "mark")
+	f.want("c 0", "milestone")
 }
 
 func TestOnlyRowsUpToTheCheckpointAreSkipped(t *testing.T) {
@@ -143,7 +143,7 @@ func TestOnlyRowsUpToTheCheckpointAreSkipped(t *testing.T) {
 		f.insert(outbox, "c")
 		f.commit()
 	}
-	f.want("mark", "c 2", "mark")
+	f.want("milestone", "c 2", "milestone")
 }
 
 func TestRowAboveMaxRowIsUnpublishableOnlyInAnOutbox(t *testing.T) {
@@ -158,7 +158,7 @@ func TestRowAboveMaxRowIsUnpublishableOnlyInAnOutbox(t *testing.T) {
 	f.insert(outbox, "a")
 	large(outbox)
 	f.commit()
-	f.want("a 1", "poison 2", "mark")
+	f.want("a 1", "poison 2", "milestone")
 }
 
 func TestDroppedColumnIsDriftAtTheNextRow(t *testing.T) {
@@ -166,7 +166,7 @@ func TestDroppedColumnIsDriftAtTheNextRow(t *testing.T) {
 	f.begin()
 	f.insert(outbox, "a")
 	f.commit()
-	f.want("a 0", "mark")
+	f.want("a 0", "milestone")
 	changed := outboxRelation(1, "outbox")
 	changed.Columns = changed.Columns[:3]
 	f.begin()
@@ -204,11 +204,11 @@ func TestTransactionsWithoutRowsUseNoMemory(t *testing.T) {
 	}
 	items := f.out.Take(nil)
 	if len(items) > 2 {
-		t.Fatalf("%d marks wait for the transformer", len(items))
+		t.Fatalf("%d milestones wait for the transformer", len(items))
 	}
 	var tr lsnTracker
 	for _, it := range items {
-		tr.addMark(it.Mark, it.LastCommit)
+		tr.addMilestone(it.Milestone, it.LastCommit)
 	}
 	tr.advance()
 	if tr.confirmable != f.lsn+0x40 || tr.lastCommit != f.lsn+0x30 {

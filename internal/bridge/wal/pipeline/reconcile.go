@@ -12,8 +12,10 @@ import (
 // streams are read before anything is sent again: an outage may last longer than the duplicate window, and then the server does
 // not detect duplicates any more.
 type reconciling struct {
-	reading   bool
-	readAfter time.Time // when to try again after a failed read
+	// reading is true while the streams are being read.
+	reading bool
+	// readAfter is when to try again after a failed read.
+	readAfter time.Time
 }
 
 const (
@@ -25,7 +27,10 @@ const (
 // is connected.
 func (s *Session) startReconcile(now time.Time) {
 	reason, uncertain := s.Publisher.Uncertain()
-	if !uncertain || s.reading || now.Before(s.readAfter) || !s.Resources.Link.State().Up {
+	if !uncertain {
+		return
+	}
+	if s.reading || now.Before(s.readAfter) || !s.link().State().Up {
 		return
 	}
 	type question struct {
@@ -51,7 +56,7 @@ func (s *Session) startReconcile(now time.Time) {
 				break
 			}
 			var tail *publish.Tail
-			if tail, err = q.stream.ReadTail(bounded, q.after.Seq, s.Resources.Config.Source.Name); err != nil {
+			if tail, err = q.stream.ReadTail(bounded, q.after.Seq, s.sourceName()); err != nil {
 				break
 			}
 			tails = append(tails, tail)
@@ -71,7 +76,7 @@ func (s *Session) reconciled(reason string, drops uint64, tails []*publish.Tail,
 		s.Log.Warn("reconciling in-flight messages failed; retrying", "error", err, "retry_in", reconcileRetry.String())
 		return nil
 	}
-	if drops != s.Resources.Link.State().Drops {
+	if drops != s.link().State().Drops {
 		return nil // disconnected again since then: what was read may be outdated
 	}
 	rows := s.Publisher.Resolve(tails, now)

@@ -20,7 +20,8 @@ func (s *Session) readRenumbered(ctx context.Context) error {
 		return nil
 	}
 	commits := changes.Range{From: s.saved.Confirmable, To: s.ledger.Renumbered}
-	s.receiver.renumbered, s.transformer.Renumbered = &commits, map[instance.CommitRow]uint64{}
+	s.receiver.renumbered = &commits
+	s.transformer.Renumbered = map[instance.CommitRow]uint64{}
 	for _, st := range s.o.Streams {
 		if st == s.bucket {
 			continue

@@ -15,7 +15,7 @@ import (
 
 // report updates metrics and health.
 func (s *Session) report(now time.Time) {
-	m, h := s.Resources.Metrics, s.Resources.Health
+	m, h := s.Resources.Metrics, s.health()
 	h.Beat()
 	p := s.replication.Progress()
 	s.Resources.Stats.Add(metrics.Sample{
@@ -50,8 +50,8 @@ func (s *Session) report(now time.Time) {
 			h.Clear(health.ProblemLookup)
 		}
 	}
-	if s.unproven != nil && s.hasProgressed(s.unproven, now) {
-		s.unproven = nil
+	if s.toPass != nil && s.hasProgressed(s.toPass, now) {
+		s.toPass = nil
 		h.Prove()
 	}
 }
@@ -98,7 +98,7 @@ func (s *Session) stage() string {
 
 // linkChanged handles a lost or restored NATS connection. After a loss, the outcome of messages in flight is unknown.
 func (s *Session) linkChanged(now time.Time) error {
-	l := s.Resources.Link.State()
+	l := s.link().State()
 	if l.Fatal != nil {
 		return errorpolicy.FromNATS(l.Fatal)
 	}
@@ -108,9 +108,9 @@ func (s *Session) linkChanged(now time.Time) error {
 		s.Resources.Metrics.Reconnects.WithLabelValues(string(errorpolicy.SideNATS), "disconnected").Inc()
 	}
 	if l.Up {
-		s.Resources.Health.Clear(health.ProblemNATS)
+		s.health().Clear(health.ProblemNATS)
 	} else {
-		s.Resources.Health.Report(health.ProblemNATS, "NATS is not connected: "+l.Why)
+		s.health().Report(health.ProblemNATS, "NATS is not connected: "+l.Why)
 	}
 	return nil
 }

@@ -23,7 +23,11 @@ const (
 // restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the
 // bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again.
 func (s *receiver) checkRollback() error {
-	if s.at.Compare(s.storedUpTo) > 0 || !s.begin.CommitTime.After(s.storedBefore) || s.rolledBack.Swap(true) {
+	if s.at.Compare(s.storedUpTo) > 0 || !s.begin.CommitTime.After(s.storedBefore) {
+		return nil
+	}
+	noticedBefore := s.rolledBack.Swap(true)
+	if noticedBefore {
 		return nil
 	}
 	s.log.Error(rollbackWhy, "from", s.at.String(), "up_to", s.storedUpTo.String(), "hint", rollbackHint)
@@ -35,7 +39,7 @@ func (s *receiver) checkRollback() error {
 func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	sql, err := slot.ConnectSQL(ctx, s.Resources.Source.Slot, "setup")
+	sql, err := slot.ConnectSQL(ctx, s.source().Slot, "setup")
 	if err != nil {
 		return err
 	}
@@ -44,11 +48,11 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
-	if err := s.Resources.Source.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+	if err := s.source().Records(s.nats()).RecordGap(ctx, gap); err != nil {
 		return err
 	}
-	rows := unsent.Recorder{Source: s.Resources.Source, NATS: s.Resources.Conn, SQL: sql}
-	if err := rows.Doubt(ctx, s.Resources.Source.Kept()); err != nil {
+	rows := unsent.Recorder{Source: s.source(), NATS: s.nats(), SQL: sql}
+	if err := rows.Doubt(ctx, s.source().Kept()); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)
@@ -59,11 +63,11 @@ func (s *Session) reportRollback() {
 	if !s.receiver.rolledBack.Load() {
 		return
 	}
-	s.Resources.Health.Degrade(health.ProblemRollback, rollbackWhy+"; "+rollbackHint)
+	s.health().Degrade(health.ProblemRollback, rollbackWhy+"; "+rollbackHint)
 	if s.copiedAgain == nil {
 		s.copiedAgain = map[string]bool{}
 	}
-	for _, name := range s.Resources.Source.TableNames() {
+	for _, name := range s.source().TableNames() {
 		if s.copiedAgain[name] {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
@@ -29,11 +30,16 @@ type Options struct {
 	Mode        StartMode
 	DatabaseOID uint32
 	Streams     []*publish.Stream
-	Created     *slot.Created   // the slot, if this start has created it; else nil
-	Found       *slot.State     // the slot as it was before this start; nil if it did not exist
-	PreviousEnd drift.Point     // where the previous session ended
-	Unreadable  error           // why a table cannot be read as configured; nil if all can
-	Baseline    json.RawMessage // the catalog of the checkpoint on which this start was decided
+	// Created is the slot if this start has created it, and otherwise nil.
+	Created *slot.Created
+	// Found is the slot as it was before this start. It is nil if the slot did not exist.
+	Found *slot.State
+	// PreviousEnd is where the previous session ended.
+	PreviousEnd drift.Point
+	// Unreadable says why a table cannot be read as configured. It is nil if all can.
+	Unreadable error
+	// Baseline is the catalog of the checkpoint on which this start was decided.
+	Baseline json.RawMessage
 
 	// FeaturesFrom is an LSN at which the features' publication existed. PostgreSQL cannot decode older WAL with that
 	// publication. So while the slot is before this LSN, sessions read without it and look geometries up.
@@ -50,10 +56,12 @@ type Options struct {
 	// KeepRecords runs while the session publishes. Its context ends before the slot is released. It may be nil.
 	KeepRecords func(context.Context)
 
-	Postgres   Postgres
-	Parker     func(*Session) Parker
-	OldRows    OldRows // publishes rows that are older than the slot, in the modes that read tables
-	ReplayOnly bool    // end with ErrReplayed once all rows older than the slot are stored
+	Postgres Postgres
+	Parker   func(*Session) Parker
+	// OldRows publishes the rows that are older than the slot, in the modes that read tables.
+	OldRows OldRows
+	// ReplayOnly ends the session with ErrReplayed once all rows older than the slot are stored.
+	ReplayOnly bool
 }
 
 // Session publishes rows for as long as this process holds the slot. Only the goroutine of publishLoop uses the publisher, the
@@ -62,26 +70,36 @@ type Session struct {
 	Resources *instance.Resources
 	Log       *slog.Logger
 	o         Options
-	snapshot  *slot.Created // if set, rows older than the slot are published first, from its snapshot
+	// snapshot is set if rows older than the slot are published first. They are read from it.
+	snapshot *slot.Created
 
-	slot            slot.Config     // as this session reads it: maybe without the features' publication
-	withoutFeatures bool            // see Options.FeaturesFrom
-	copiedAgain     map[string]bool // see reportRollback
-	replication     Replication
-	Walsender       slot.Walsender // the server process of this session, once it holds the slot
-	disconnected    chan struct{}  // closed when the replication connection has ended: then another instance may hold the slot
-	history         slot.History
+	// slot is the configuration with which this session reads the slot.
+	slot slot.Config
+	// withoutFeatures means that it leaves the features' publication out: see Options.FeaturesFrom.
+	withoutFeatures bool
+	// copiedAgain holds the tables whose copy reportRollback has requested.
+	copiedAgain map[string]bool
+	replication Replication
+	// Walsender is the server process of this session, once it holds the slot.
+	Walsender slot.Walsender
+	// disconnected is closed when the replication connection has ended. Then another instance may hold the slot.
+	disconnected chan struct{}
+	history      slot.History
 	// confirmed is the slot's confirmed_flush_lsn when this session acquired it. It is read anew for each session.
 	confirmed decoder.LSN
-	unproven  *startingPoint // nil once the session has made progress
+	// toPass is the point that the session must pass to show that it makes progress. It is nil once it has.
+	toPass *startingPoint
 
-	tableProblems map[string]string // by table: the problem that was last logged
+	// tableProblems holds the problem that was last logged for each table.
+	tableProblems map[string]string
 
 	receiver    *receiver
 	transformer *transformer
-	in          *inflight.Queue // receiver -> transformer
-	routed      *inflight.Queue // transformer -> loop
-	budget      *inflight.Budget
+	// in is the queue from the receiver to the transformer.
+	in *inflight.Queue
+	// routed is the queue from the transformer to the loop.
+	routed *inflight.Queue
+	budget *inflight.Budget
 
 	acks      *publish.Acks
 	Publisher *ordered.Publisher
@@ -89,26 +107,42 @@ type Session struct {
 
 	checkpointing
 	reconciling
-	parker        Parker
-	bucket        *publish.Stream // the KV bucket of parked rows
-	blocked       []inflight.Item // rows and marks that wait because the first of them has to be parked and there is no room
+	parker Parker
+	// bucket is the KV bucket of parked rows.
+	bucket *publish.Stream
+	// blocked holds the items that wait because the first of them has to be parked and there is no room.
+	blocked       []inflight.Item
 	streamChecker *streamcheck.Checker
-	unanswered    bool // NATS stopped answering during the shutdown
+	// unanswered means that NATS has stopped answering during the shutdown.
+	unanswered bool
 	// duplicateSince is when a row first had to wait until its stream forgets a message id: see sendLater. The wait is reported as a
 	// problem until duplicateUntil.
 	duplicateSince, duplicateUntil time.Time
-	drops                          uint64 // disconnections of NATS that the loop has handled
-	results                        chan result
-	spare                          []inflight.Item
+	// drops counts the disconnections of NATS that the loop has handled.
+	drops uint64
+	// results takes the outcomes of background jobs to the loop.
+	results chan result
+	// spare is the last batch from routed, whose memory the queue uses again.
+	spare []inflight.Item
 
-	barriers    map[*source.Outbox]*barrier
-	parkingFull bool // that there is no room to park rows is reported
+	barriers map[*source.Outbox]*barrier
+	// parkingFull is true while the session reports that there is no room to park rows.
+	parkingFull bool
 	// Discarded is called when a parked row of a table is discarded, and again by Parker.Load if no checkpoint was saved since.
 	Discarded func(table string)
 
 	// Spawn runs a function in a goroutine of the session. Its ctx ends with the session, and Run waits for it to return.
 	Spawn func(func(context.Context))
 }
+
+// These methods are short names for the resources that a session uses most.
+
+func (s *Session) source() *source.Source            { return s.Resources.Source }
+func (s *Session) sourceName() string                { return s.Resources.Config.Source.Name }
+func (s *Session) nats() *publish.Conn               { return s.Resources.Conn }
+func (s *Session) link() *liveness.Link              { return s.Resources.Link }
+func (s *Session) checkpoints() *publish.Checkpoints { return s.Resources.Checkpoints }
+func (s *Session) health() *health.Health            { return s.Resources.Health }
 
 // result applies the outcome of a background job to the session's state. The loop's goroutine calls it.
 type result func(now time.Time) error
@@ -123,20 +157,40 @@ const (
 	tick = 20 * time.Millisecond
 )
 
+// NewSession returns a session that does not hold the slot yet.
 func NewSession(b *instance.Resources, o Options) *Session {
 	s := &Session{
-		Resources: b, Log: b.Log.With("slot", b.Source.Slot.Slot), o: o, streamChecker: streamcheck.New(),
-		in: inflight.NewQueue(), routed: inflight.NewQueue(), results: make(chan result, 16), disconnected: make(chan struct{}),
-		budget: inflight.NewBudget(b.Config.Publish.MaxInFlightBytes), barriers: map[*source.Outbox]*barrier{}, Discarded: func(string) {},
+		Resources:     b,
+		Log:           b.Log.With("slot", b.Source.Slot.Slot),
+		o:             o,
+		streamChecker: streamcheck.New(),
+		in:            inflight.NewQueue(),
+		routed:        inflight.NewQueue(),
+		results:       make(chan result, 16),
+		disconnected:  make(chan struct{}),
+		budget:        inflight.NewBudget(b.Config.Publish.MaxInFlightBytes),
+		barriers:      map[*source.Outbox]*barrier{},
+		Discarded:     func(string) {},
 	}
 	if o.Mode.ReadsTables() {
 		s.snapshot = o.Created
 	}
-	s.bucket, s.parker = b.Bucket, o.Parker(s)
+	s.parker = o.Parker(s)
+	s.bucket = b.Bucket
 	s.receiver = &receiver{
-		outboxes: map[string]*source.Outbox{}, out: s.in, routed: s.routed, budget: s.budget, geometry: inflight.NewTxGeometry(s.budget), pool: &b.Pool,
-		metrics: b.Metrics, log: s.Log, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
-		contestPrefix: owner.ContestPrefix(b.Source.Slot.Slot), contested: b.Contested,
+		outboxes:      map[string]*source.Outbox{},
+		bindings:      map[uint32]*tableBinding{},
+		geometry:      inflight.NewTxGeometry(s.budget),
+		directChanges: map[string]*features.DirectChanges{},
+		pool:          &b.Pool,
+		out:           s.in,
+		budget:        s.budget,
+		routed:        s.routed,
+		metrics:       b.Metrics,
+		log:           s.Log,
+		warned:        map[string]bool{},
+		contestPrefix: owner.ContestPrefix(b.Source.Slot.Slot),
+		contested:     b.Contested,
 	}
 	for _, o := range b.Source.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o
@@ -150,12 +204,12 @@ func NewSession(b *instance.Resources, o Options) *Session {
 // passes to the publisher where each stream ends.
 func (s *Session) openPublisher() error {
 	p := s.Resources.Config.Publish
-	acks, err := s.Resources.Conn.Acks(2 * p.MaxInFlight)
+	acks, err := s.nats().Acks(2 * p.MaxInFlight)
 	if err != nil {
 		return err
 	}
 	s.acks = acks
-	s.Publisher = ordered.New(s.Resources.Conn, acks.Inbox, ordered.Options{
+	s.Publisher = ordered.New(s.nats(), acks.Inbox, ordered.Options{
 		MaxInFlight: p.MaxInFlight, MaxInFlightBytes: p.MaxInFlightBytes,
 		AckTimeout: p.AckTimeout, MaxUncovered: maxUncovered, MaxAhead: int(p.MaxInFlightBytes / aheadCost),
 	})
@@ -167,7 +221,8 @@ func (s *Session) openPublisher() error {
 func (s *Session) Run(ctx context.Context) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
-	defer s.Resources.Stall.During(leave, s.Resources.Conn.Drop)()
+	endStallWatch := s.Resources.Stall.During(leave, s.nats().Drop)
+	defer endStallWatch()
 	// The goroutines end with work, not with ctx: after a stop they continue until messages in flight are acknowledged.
 	work, halt := context.WithCancel(context.WithoutCancel(ctx))
 	var parts sync.WaitGroup
@@ -189,7 +244,7 @@ func (s *Session) Run(ctx context.Context) error {
 
 	shutdown := make(chan struct{}, 1)
 	start(func(work context.Context) error {
-		return s.o.Postgres.WatchShutdown(work, s.Resources.Source.Slot, func() {
+		return s.o.Postgres.WatchShutdown(work, s.source().Slot, func() {
 			leave(errorpolicy.ErrShutdown)
 			select {
 			case shutdown <- struct{}{}:
@@ -267,7 +322,8 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if s.transformer.Lookup, err = b.Source.NewLookup(b.Conn.MaxPayload()); err != nil {
 		return err
 	}
-	s.receiver.storedUpTo, s.receiver.storedBefore = s.saved.Position, history.CoveredBefore(&s.saved)
+	s.receiver.storedUpTo = s.saved.Position
+	s.receiver.storedBefore = history.CoveredBefore(&s.saved)
 	s.receiver.recordSkipped = func(since time.Time) error { return s.recordSkipped(ctx, since) }
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
@@ -287,7 +343,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Began()
 	s.showTables()
 	b.Health.SetRole(health.RoleActive, "")
-	s.unproven = &startingPoint{max(s.saved.Confirmable, s.confirmed), s.saved.Position, time.Now()}
+	s.toPass = &startingPoint{lsn: max(s.saved.Confirmable, s.confirmed), position: s.saved.Position, at: time.Now()}
 	s.Log.Info("streaming", "confirmed", lsn(s.confirmed), "position", s.saved.Position.String(),
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	if s.o.Unreadable != nil {
@@ -317,14 +373,16 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	b.Health.Rest()
 	s.receiver.started.Store(false)
 	s.drain(err)
-	err = errors.Join(err, s.finalCheckpoint(err), s.acks.Close())
+	saveErr := s.finalCheckpoint(err)
+	closeErr := s.acks.Close()
+	err = errors.Join(err, saveErr, closeErr)
 	s.dropUnanswered()
 	return err
 }
 
 // clearStatus resets what was reported about the session. Its problems last until a later session makes progress.
 func (s *Session) clearStatus() {
-	m, h := s.Resources.Metrics, s.Resources.Health
+	m, h := s.Resources.Metrics, s.health()
 	s.Resources.Stats.Reset()
 	m.Active.Set(0)
 	m.Tables.Set(nil)

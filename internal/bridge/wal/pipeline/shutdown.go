@@ -10,13 +10,20 @@ import (
 )
 
 const (
-	drainAfterStop     = 10 * time.Second // how long drain waits after a requested stop
-	drainAfterError    = 3 * time.Second  // the same after an error, such as a lost connection to PostgreSQL: no new rows arrive anyway
-	drainAtShutdown    = time.Second      // the same while PostgreSQL shuts down, which waits for the replication connection
-	maxAckSilence      = 2 * time.Second  // drain ends after this time without an acknowledgement
+	// drainAfterStop is how long drain waits after a requested stop.
+	drainAfterStop = 10 * time.Second
+	// drainAfterError is how long it waits after an error, such as a lost connection to PostgreSQL.
+	drainAfterError = 3 * time.Second
+	// drainAtShutdown is how long it waits while PostgreSQL shuts down, which waits for the replication connection.
+	drainAtShutdown = time.Second
+	// maxAckSilence is the time without an acknowledgement after which drain ends.
+	maxAckSilence = 2 * time.Second
+	// finalStatusTimeout bounds the last status update to PostgreSQL.
 	finalStatusTimeout = 2 * time.Second
-	leaveWithin        = 2 * time.Second       // the replication connection is closed this long after PostgreSQL began to shut down
-	dropAfter          = liveness.StalledAfter // the NATS connection is closed this long after the slot is no longer held: see dropLate
+	// leaveWithin is the time from the start of PostgreSQL's shutdown until the replication connection is closed.
+	leaveWithin = 2 * time.Second
+	// dropAfter is the time from the loss of the slot until the NATS connection is closed: see dropLate.
+	dropAfter = liveness.StalledAfter
 )
 
 // drain is the graceful part of a shutdown: it sends the rows that the publisher has, and waits for their acknowledgements, so
@@ -66,7 +73,7 @@ func (s *Session) drain(why error) {
 func (s *Session) dropUnanswered() {
 	if sent, _ := s.Publisher.InFlight(); sent > 0 && s.connected() {
 		s.Log.Warn("closing the nats connection: messages are not acknowledged", "messages", sent)
-		s.Resources.Conn.Drop()
+		s.nats().Drop()
 	}
 }
 
@@ -83,13 +90,13 @@ func (s *Session) dropLate(settled <-chan struct{}) {
 	case <-settled:
 	case <-time.After(dropAfter):
 		s.Log.Warn("closing the nats connection: the slot is no longer held and messages are not acknowledged")
-		s.Resources.Conn.Drop()
+		s.nats().Drop()
 	}
 }
 
 // connected reports whether the NATS connection is still the one on which the messages in flight were sent.
 func (s *Session) connected() bool {
-	link := s.Resources.Link.State()
+	link := s.link().State()
 	return link.Up && link.Drops == s.drops
 }
 
@@ -118,7 +125,10 @@ func (s *Session) haltIfSlotLost() bool {
 func (s *Session) noAcksExpected() bool {
 	_, uncertain := s.Publisher.Uncertain()
 	_, _, probing := s.Publisher.Probing()
-	return uncertain || probing || !s.connected() || s.Resources.Link.State().Fatal != nil
+	if uncertain || probing {
+		return true
+	}
+	return !s.connected() || s.link().State().Fatal != nil
 }
 
 func drainTime(why error) time.Duration {
@@ -136,7 +146,11 @@ func drainTime(why error) time.Duration {
 // finalCheckpoint saves and confirms what is finished. It does nothing if another instance has taken over, if NATS has lost
 // messages, or if it is disconnected.
 func (s *Session) finalCheckpoint(why error) error {
-	if link := s.Resources.Link.State(); errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) || !link.Up || link.Fatal != nil {
+	link := s.link().State()
+	if errorpolicy.IsConflict(why) || errorpolicy.IsLost(why) {
+		return nil
+	}
+	if !link.Up || link.Fatal != nil {
 		return nil
 	}
 	patience := checkpointTimeout
@@ -158,18 +172,22 @@ func (s *Session) finalCheckpoint(why error) error {
 	now := time.Now()
 	c := s.nextCheckpoint(now)
 	stops := errors.Is(why, context.Canceled)
-	if here := s.Resources.Server; stops { // so that the next start need not wait, even if PostgreSQL has restarted
+	if stops { // the next start then need not wait, even if PostgreSQL has restarted
+		here := s.Resources.Server
 		here.Stopped = true
 		c.checkpoint.Server = here.Encode()
 	}
-	kept := !c.catalog.Changed(s.catalog) || errors.Is(why, errorpolicy.ErrShutdown) // a new catalog must not delay PostgreSQL's shutdown
-	if c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && kept && s.TablesSaved() && !stops {
+	// A new catalog must not delay PostgreSQL's shutdown.
+	catalogIsDue := c.catalog.Changed(s.catalog) && !errors.Is(why, errorpolicy.ErrShutdown)
+	progressIsSaved := c.rows == s.savedRows && c.confirmable <= s.saved.Confirmable && s.TablesSaved()
+	if progressIsSaved && !catalogIsDue && !stops {
 		s.confirm()
 		return drifted
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	return errors.Join(drifted, s.checkpointWritten(c, s.save(ctx, &c), now))
+	err := s.save(ctx, &c)
+	return errors.Join(drifted, s.checkpointWritten(c, err, now))
 }
 
 // leavePostgres closes the replication connection. After a stop, or when PostgreSQL shuts down, it sends a last status update

@@ -29,7 +29,9 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 		return err
 	}
 	s.replication = stream
-	s.budget.Freed, s.in.Taken, s.routed.Taken = stream.Wake, stream.Wake, stream.Wake
+	s.budget.Freed = stream.Wake
+	s.in.Taken = stream.Wake
+	s.routed.Taken = stream.Wake
 	if s.history, err = stream.History(ctx); err != nil {
 		return err
 	}
@@ -37,8 +39,13 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 	if s.confirmed, err = stream.Start(ctx); err == nil {
 		s.Walsender = stream.Walsender()
 	}
-	if s.o.Created != nil && (errorpolicy.IsMissingSlot(err) || err == nil && s.confirmed != s.o.Created.ConsistentPoint) {
-		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.Resources.Source.Slot.Slot, errorpolicy.ErrConcurrentStart)
+	if s.o.Created == nil {
+		return err
+	}
+	dropped := errorpolicy.IsMissingSlot(err)
+	replaced := err == nil && s.confirmed != s.o.Created.ConsistentPoint
+	if dropped || replaced {
+		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.source().Slot.Slot, errorpolicy.ErrConcurrentStart)
 	}
 	return err
 }
@@ -46,12 +53,12 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 // loadCheckpoint reads the checkpoint, compares it with the server, and reads the messages that were stored after it. The recovery
 // after a crash begins here too.
 func (s *Session) loadCheckpoint(ctx context.Context) error {
-	cp, err := s.Resources.Checkpoints.Load(ctx, s.Resources.Config.Source.Name)
+	cp, err := s.checkpoints().Load(ctx, s.sourceName())
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	resume := s.o.Mode == ModeResume
-	if resume != (cp != nil && cp.Phase == "") || resume && (!bytes.Equal(cp.Catalog, s.o.Baseline) || !bytes.Equal(cp.Tables, s.o.Tables.Saved)) {
+	if !s.o.Mode.stillFits(cp, s.o.Baseline, s.o.Tables.Saved) {
 		return errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
 	if s.o.Record != nil {
@@ -59,13 +66,15 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 			return err
 		}
 	}
-	sys, end := s.replication.System(), s.replication.Progress().WALEnd
-	if s.ledger = s.o.Tables.ledger(end); !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
+	sys := s.replication.System()
+	end := s.replication.Progress().WALEnd
+	s.ledger = s.o.Tables.ledger(end)
+	if !bytes.Equal(s.ledger.Encode(), s.o.Tables.Saved) {
 		s.ledger.Planned = event.Position{Timeline: sys.Timeline, Commit: end - 1}
 	}
-	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.Resources.Source.Slot.Slot}
+	me := publish.Identity{SystemID: sys.ID, DatabaseOID: s.o.DatabaseOID, Database: sys.Database, Slot: s.source().Slot.Slot}
 	var srv *history.Server // nil if there is no history to compare
-	if resume || s.o.Mode == ModeReplay {
+	if s.o.Mode.hasHistory() {
 		srv = &history.Server{Identity: me, Timeline: sys.Timeline, WALEnd: sys.WALEnd, Confirmed: s.confirmed, History: s.history}
 	}
 	switch s.o.Mode {
@@ -84,13 +93,16 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 	if s.o.BeforeRows != nil {
 		s.o.BeforeRows(ctx)
 	}
-	if h := &s.horizons; srv != nil && srv.Horizon(cp).XID != 0 {
-		h.first = srv.Horizon(cp)
-		h.saved, h.reached = h.first, h.first
+	if srv != nil && srv.Horizon(cp).XID != 0 {
+		first := srv.Horizon(cp)
+		s.horizons.first = first
+		s.horizons.saved = first
+		s.horizons.reached = first
 	} else {
 		s.saved.Horizon = nil
 	}
-	s.saved.Identity, s.saved.Server = me, s.Resources.Server.Encode() // the database may have been renamed
+	s.saved.Identity = me // the database may have been renamed
+	s.saved.Server = s.Resources.Server.Encode()
 	for _, st := range s.o.Streams {
 		if err := s.readTail(ctx, st); err != nil {
 			return err
@@ -110,14 +122,16 @@ func (s *Session) checkDatabaseHasTail(ctx context.Context, cp *publish.Checkpoi
 	}
 	for _, st := range s.o.Streams {
 		why := srv.Lacks(s.transformer.Tail(st).Newest)
-		if why != "" && st == s.Resources.Bucket { // the rows that accept has had discarded keep their positions
-			rows, err := parking.List(ctx, s.Resources.Conn, cp.Source)
+		// Parked rows that were discarded when a divergence was accepted keep their positions, so only the others count.
+		if why != "" && st == s.Resources.Bucket {
+			rows, err := parking.List(ctx, s.nats(), cp.Source)
 			if err != nil {
 				return errorpolicy.FromNATS(err)
 			}
-			if !slices.ContainsFunc(rows, func(r *parking.Row) bool {
+			isLacked := func(r *parking.Row) bool {
 				return r.State != parking.Discarded && r.Revision > cp.ForeignUpTo[st.Name] && srv.Lacks(r.Position) != ""
-			}) {
+			}
+			if !slices.ContainsFunc(rows, isLacked) {
 				continue
 			}
 		}
@@ -136,20 +150,23 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 			return nil, err
 		}
 		var err error
-		if cp, err = s.Resources.Checkpoints.Load(ctx, s.Resources.Config.Source.Name); err != nil {
+		if cp, err = s.checkpoints().Load(ctx, s.sourceName()); err != nil {
 			return nil, errorpolicy.FromNATS(err)
 		}
 	}
 	first := *cp
 	first.Tables = s.ledger.Encode()
-	first.Identity, first.Confirmable, first.CommittedAt, first.WrittenAt = me, s.confirmed, time.Now(), time.Now()
+	first.Identity = me
+	first.Confirmable = s.confirmed
+	first.CommittedAt = time.Now()
+	first.WrittenAt = time.Now()
 	if s.o.Mode != ModeCopy {
 		first.Phase = ""
 	}
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		first.Catalog = p.JSON
 	}
-	return &first, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &first))
+	return &first, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &first))
 }
 
 // replayCheckpoint continues from the checkpoint that the lost slot has left: rows up to its position are stored or parked. The
@@ -165,31 +182,34 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 		return nil, s.addMissingEvents(ctx, srv, srv.Diverged(cp))
 	}
 	next := *cp
-	if srv.Horizon(cp).XID == 0 { // once the WAL has grown, that could not be seen any more
+	// A horizon that is not from this server is dropped now. Once the WAL has grown past it, it would look valid.
+	if srv.Horizon(cp).XID == 0 {
 		next.Horizon = nil
 	}
-	next.Identity, next.Confirmable, next.WrittenAt = srv.Identity, s.confirmed, time.Now()
+	next.Identity = srv.Identity
+	next.Confirmable = s.confirmed
+	next.WrittenAt = time.Now()
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON
 	}
-	return &next, errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &next))
+	return &next, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &next))
 }
 
-// readTail reads the messages that a stream holds after the checkpoint's mark, because the slot may send their rows again. An
+// readTail reads the messages that a stream has stored since the checkpoint, because the slot may send their rows again. An
 // initial copy that was interrupted starts over, so its messages are read from where it began.
 func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	cp := s.saved
 	if s.o.Mode == ModeCopy {
 		cp.Streams = cp.InitialFrom
 	}
-	mark := cp.Streams[st.Name]
+	covered := cp.Streams[st.Name]
 	st.SetWritten(cp.Subjects[st.Name], cp.Newest(st.Name))
 	st.IgnoreOrderUpTo(cp.ForeignUpTo[st.Name])
 	st.SetLostUpTo(cp.Lost[st.Name])
-	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], mark); err != nil {
+	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], covered); err != nil {
 		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &cp))
 	}
-	tail, err := st.ReadTail(ctx, mark.Seq, cp.Source)
+	tail, err := st.ReadTail(ctx, covered.Seq, cp.Source)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
@@ -211,7 +231,7 @@ func (s *Session) addMissingEvents(ctx context.Context, srv *history.Server, err
 	if !errors.As(err, &parted) {
 		return err
 	}
-	events, listErr := srv.LackedEvents(ctx, s.Resources.Config.Source.Name, s.o.Streams)
+	events, listErr := srv.LackedEvents(ctx, s.sourceName(), s.o.Streams)
 	if listErr != nil {
 		s.Log.Warn("cannot list the events that the database does not have", "error", listErr)
 		return err

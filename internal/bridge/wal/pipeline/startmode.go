@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -11,20 +12,28 @@ import (
 
 // The phases of a start that creates a slot. The checkpoint records them, so that an interrupted start is resumed.
 const (
-	PhaseCreating = "creating" // the slot is being created; older rows are not published
-	PhaseInitial  = "initial"  // rows older than the slot are being published from its snapshot
-	PhaseReplay   = "replay"   // a new slot replaces a lost one; missing rows are being published from its snapshot
+	// PhaseCreating means that the slot is being created. Older rows are not published.
+	PhaseCreating = "creating"
+	// PhaseInitial means that rows older than the slot are being published from its snapshot.
+	PhaseInitial = "initial"
+	// PhaseReplay means that a new slot replaces a lost one, and missing rows are being published from its snapshot.
+	PhaseReplay = "replay"
 )
 
 // StartMode is what a start has to do before rows from the slot can be published.
 type StartMode int
 
 const (
-	ModeResume StartMode = iota // slot and checkpoint exist
-	ModeAdopt                   // the slot was created by an operator or by an interrupted start: begin there
-	ModeCreate                  // create the slot and begin there
-	ModeCopy                    // create the slot, publish older rows from its snapshot, then begin there
-	ModeReplay                  // the same, but publish only rows that the streams lack
+	// ModeResume continues with the slot and the checkpoint that exist.
+	ModeResume StartMode = iota
+	// ModeAdopt begins at a slot that an operator or an interrupted start has created.
+	ModeAdopt
+	// ModeCreate creates the slot and begins there.
+	ModeCreate
+	// ModeCopy creates the slot, publishes the older rows from its snapshot, and then begins there.
+	ModeCopy
+	// ModeReplay is like ModeCopy, but publishes only the older rows that the streams lack.
+	ModeReplay
 )
 
 // MakesSlot reports whether the start creates the slot.
@@ -32,6 +41,19 @@ func (s StartMode) MakesSlot() bool { return s == ModeCreate || s == ModeCopy ||
 
 // ReadsTables reports whether the start publishes rows from the tables.
 func (s StartMode) ReadsTables() bool { return s == ModeCopy || s == ModeReplay }
+
+// hasHistory reports whether the start continues what earlier sessions have published, which the server must then have too.
+func (s StartMode) hasHistory() bool { return s == ModeResume || s == ModeReplay }
+
+// stillFits reports whether the mode suits the checkpoint that is read once the slot is held. The mode was chosen before that, so
+// another instance may have written the checkpoint in between. catalog and tables are what the checkpoint held at the time.
+func (s StartMode) stillFits(cp *publish.Checkpoint, catalog, tables []byte) bool {
+	startIsComplete := cp != nil && cp.Phase == ""
+	if s != ModeResume {
+		return !startIsComplete
+	}
+	return startIsComplete && bytes.Equal(cp.Catalog, catalog) && bytes.Equal(cp.Tables, tables)
+}
 
 // Phase returns the phase that the checkpoint records during the start.
 func (s StartMode) Phase() string {
@@ -60,6 +82,8 @@ func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoin
 			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
 		}
 	}
-	cp.Phase, cp.Server, cp.WrittenAt = next.Phase(), r.Server.Encode(), time.Now()
+	cp.Phase = next.Phase()
+	cp.Server = r.Server.Encode()
+	cp.WrittenAt = time.Now()
 	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, cp))
 }

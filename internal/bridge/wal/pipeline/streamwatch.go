@@ -26,7 +26,7 @@ func (s *Session) watchStreams(work context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		if !s.Resources.Link.State().Up {
+		if !s.link().State().Up {
 			continue
 		}
 		known, ok := s.readLoopState(work)
@@ -34,9 +34,9 @@ func (s *Session) watchStreams(work context.Context) error {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(work, checkTimeout)
-		err := s.streamChecker.Check(ctx, known.newest, s.Resources.Checkpoints.Verify)
+		err := s.streamChecker.Check(ctx, known.newest, s.checkpoints().Verify)
 		cancel()
-		if err != nil && work.Err() == nil && (errorpolicy.IsLost(err) || errorpolicy.IsConflict(err) || errorpolicy.IsNotCovered(err)) {
+		if err != nil && work.Err() == nil && isFinding(err) {
 			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &known.saved))
 		}
 		if err != nil {
@@ -49,9 +49,14 @@ func (s *Session) watchStreams(work context.Context) error {
 	}
 }
 
+// isFinding reports whether a check has found a fault. After any other error the result is unknown, and the next check decides.
+func isFinding(err error) bool {
+	return errorpolicy.IsLost(err) || errorpolicy.IsConflict(err) || errorpolicy.IsNotCovered(err)
+}
+
 // loopState is a part of the loop's state at one moment.
 type loopState struct {
-	newest streamcheck.Marks
+	newest streamcheck.Newest
 	saved  publish.Checkpoint
 }
 
@@ -71,12 +76,12 @@ func (s *Session) readLoopState(work context.Context) (loopState, bool) {
 }
 
 // newest returns the newest message that each stream has acknowledged. Only the loop's goroutine may call it.
-func (s *Session) newest() streamcheck.Marks {
-	marks := make(streamcheck.Marks, len(s.o.Streams))
+func (s *Session) newest() streamcheck.Newest {
+	newest := make(streamcheck.Newest, len(s.o.Streams))
 	for _, st := range s.o.Streams {
-		marks[st] = s.Publisher.Highest(st)
+		newest[st] = s.Publisher.Highest(st)
 	}
-	return marks
+	return newest
 }
 
 // addLostRange adds the stream sequences at risk to a loss that was reported without them: everything up to the newest acknowledged
@@ -88,7 +93,8 @@ func (s *Session) addLostRange(err error) error {
 	}
 	for _, st := range s.o.Streams {
 		if st.Name == lost.Stream {
-			lost.From, lost.To = 1, max(s.Publisher.Highest(st).Seq, s.saved.Streams[st.Name].Seq)
+			lost.From = 1
+			lost.To = max(s.Publisher.Highest(st).Seq, s.saved.Streams[st.Name].Seq)
 		}
 	}
 	return streamcheck.WithPosition(err, &s.saved)

@@ -14,36 +14,57 @@ import (
 
 // tableInput is the receiver's state for a table whose changes count in positions.
 type tableInput struct {
-	ranges  []changes.Range
-	outbox  *source.Outbox // nil if they are only counted: the table was refused, replaced or removed from the configuration
-	misread atomic.Bool    // a change did not fit the table's Shape; the loop resets it
-	until   atomic.Uint64  // unless 0, the LSN from which the table is suspended
+	// ranges holds the commits in which the table's changes count.
+	ranges []changes.Range
+	// outbox is nil if the changes are only counted: the table was refused, replaced or removed from the configuration.
+	outbox *source.Outbox
+	// misread is set when a change does not fit the table's Shape. The loop resets it.
+	misread atomic.Bool
+	// until is the LSN from which the table is suspended, or 0 if it is not.
+	until atomic.Uint64
 
-	listed       bool        // the ledger lists its partitions
-	covered      decoder.LSN // a full copy follows the commits before it
-	labels       *changes.LabelFinder
-	filterLabels *changes.LabelFinder // in the columns of the filter, also of rows outside it
-	described    map[uint32]bool      // the partitions that the stream has described
-	partial      map[uint32]bool      // those without REPLICA IDENTITY FULL
-	mu           sync.Mutex
-	notes        []changes.Note // for the loop
+	// listed means that the ledger lists the table's partitions.
+	listed bool
+	// covered is the LSN before which no commit needs a copy, because a full copy follows anyway.
+	covered decoder.LSN
+	// labels finds the labels of enums in the published columns.
+	labels *changes.LabelFinder
+	// filterLabels finds them in the columns of the filter, also in rows that it excludes.
+	filterLabels *changes.LabelFinder
+	// described holds the partitions that the stream has described.
+	described map[uint32]bool
+	// partial holds those of them that lack REPLICA IDENTITY FULL.
+	partial map[uint32]bool
+	// mu guards notes, and writes to until.
+	mu sync.Mutex
+	// notes holds what the receiver has seen until the loop takes it.
+	notes []changes.Note
 
 	relation *decoder.Relation
-	reader   *changes.Reader // of relation; nil if that has another name, lacks a column, or does not identify rows
+	// reader reads the changes of relation. It is nil if that has another name, lacks a column, or does not identify rows.
+	reader *changes.Reader
 }
 
+// bind sets the reader for a relation, if that is new or has changed.
 func (t *tableInput) bind(rel *decoder.Relation) {
-	if t.outbox != nil && t.relation != rel {
-		t.relation, t.reader = rel, nil
-		if rel.Namespace+"."+rel.Name == t.outbox.Shape.Name { // under another name it is not the table, as after a swap
-			t.reader, _ = t.outbox.Shape.Bind(rel)
-		}
-		if t.reader != nil {
-			if at, _ := t.reader.Wanted(); slices.Contains(at, -1) { // its messages would call the missing column unchanged, or be filtered by guess
-				t.reader = nil
-			}
-		}
+	if t.outbox == nil || t.relation == rel {
+		return
 	}
+	t.relation = rel
+	t.reader = nil
+	if rel.Namespace+"."+rel.Name != t.outbox.Shape.Name { // under another name it is not the table, as after a swap
+		return
+	}
+	reader, _ := t.outbox.Shape.Bind(rel)
+	if reader == nil {
+		return
+	}
+	columns, _ := reader.Wanted()
+	lacksColumn := slices.Contains(columns, -1)
+	if lacksColumn { // its messages would call that column unchanged, or be filtered by guess
+		return
+	}
+	t.reader = reader
 }
 
 // suspend leaves out the changes from a commit on, and has the table copied in a later session.
@@ -95,18 +116,23 @@ func (s *receiver) isCovered(t *tableInput) bool {
 func (s *receiver) notePartition(rel *decoder.Relation, m *decoder.Message) {
 	table, part := s.described[0], s.described[1]
 	s.described = [2]*decoder.Relation{}
-	if table == nil || table.OID != rel.OID || part.OID == rel.OID || m.Kind == decoder.KindTruncate {
+	describesPartition := table != nil && table.OID == rel.OID && part.OID != rel.OID
+	if !describesPartition || m.Kind == decoder.KindTruncate {
 		return
 	}
 	t := s.tables[rel.OID]
 	if t == nil || t.outbox == nil {
 		return
 	}
-	if t.described[part.OID], t.partial[part.OID] = true, true; part.ReplicaIdentity == 'f' {
+	t.described[part.OID] = true
+	if part.ReplicaIdentity == 'f' {
 		delete(t.partial, part.OID)
+	} else {
+		t.partial[part.OID] = true
 	}
 	_, lacksKey := t.outbox.Shape.Bind(part)
-	if t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.NeedsOldRow()) && !s.isCovered(t) { // it was unfit then, even if it is fixed by now
+	wasUnfit := t.partial[part.OID] && (lacksKey != nil || t.outbox.Shape.NeedsOldRow())
+	if wasUnfit && !s.isCovered(t) { // even if the partition is fixed by now
 		t.suspend(s.at.Commit)
 	}
 	if t.listed {
@@ -135,7 +161,8 @@ func (s *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 	}
 	covered := s.isCovered(t)
 	origin := inflight.Origin{Position: s.at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID}
-	if s.at.Index++; m.Kind == decoder.KindUpdate {
+	s.at.Index++
+	if m.Kind == decoder.KindUpdate {
 		s.at.Index++
 	}
 	if t.outbox == nil || t.hasEnded(s.at.Commit) {
@@ -179,7 +206,8 @@ func (s *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
 	if t == nil {
 		return nil, nil
 	}
-	if t.bind(rel); t.reader == nil {
+	t.bind(rel)
+	if t.reader == nil {
 		return []int{}, nil // it still takes its positions
 	}
 	return t.reader.Wanted()
@@ -192,7 +220,8 @@ func (s *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complet
 	}
 	var tooLarge error
 	if !complete {
-		e.Prefix, tooLarge = nil, e // its text must not show an unpublished column
+		e.Prefix = nil // the error's text must not show an unpublished column
+		tooLarge = e
 	}
 	s.tableChanged(m.Relation, m, tooLarge)
 	return nil
@@ -202,7 +231,9 @@ func (s *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complet
 func (s *receiver) truncate(m *decoder.Message) {
 	published := false
 	for _, rel := range m.Truncated {
-		published = s.tableChanged(rel, m, nil) || published
+		if s.tableChanged(rel, m, nil) {
+			published = true
+		}
 	}
 	if !published {
 		s.ignore(m)

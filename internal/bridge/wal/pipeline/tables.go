@@ -25,19 +25,25 @@ var ErrTablesChanged = errors.New("published tables changed")
 
 // TablePlan is what a start has decided about tables. It is zero if there are none.
 type TablePlan struct {
-	Saved     []byte // the checkpoint's Tables, on which it was decided
-	Ledger    changes.Ledger
-	Reading   changes.Reading
-	Confirmed decoder.LSN // the slot's position
-	Dropped   bool        // the slot cannot decode with the ledger's publication
-	Skip      bool        // nor without it: the session leaves out the commits before the reading. There are no outboxes.
+	// Saved is the checkpoint's Tables, on which the plan was decided.
+	Saved   []byte
+	Ledger  changes.Ledger
+	Reading changes.Reading
+	// Confirmed is the slot's position.
+	Confirmed decoder.LSN
+	// Dropped means that the slot cannot decode with the ledger's publication.
+	Dropped bool
+	// Skip means that it cannot decode without it either, so the session leaves out the commits before the reading. That happens only in
+	// a source without outboxes.
+	Skip bool
 }
 
 // ledger returns the session's ledger. end lies beyond all that was ever streamed.
 func (p *TablePlan) ledger(end decoder.LSN) changes.Ledger {
 	l := p.Ledger
 	if p.Dropped {
-		l.Ranges, l.Renumbered = nil, end
+		l.Ranges = nil
+		l.Renumbered = end
 	}
 	return l.Next(p.Reading, p.Confirmed, end)
 }
@@ -52,8 +58,12 @@ func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Serve
 	const why = "PostgreSQL has gone back to an earlier state"
 	s.Log.Warn("tables are copied again", "reason", why)
 	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
-	s.saved.Tables, s.saved.Confirmable = l.Encode(), srv.Confirmed
-	return cmp.Or(errorpolicy.FromNATS(s.Resources.Checkpoints.Save(ctx, &s.saved)), ErrTablesChanged)
+	s.saved.Tables = l.Encode()
+	s.saved.Confirmable = srv.Confirmed
+	if err := s.checkpoints().Save(ctx, &s.saved); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	return ErrTablesChanged
 }
 
 // SaveTableRead records that a table was read when the WAL ended at end, which may be ahead of the slot, and waits until the checkpoint
@@ -78,28 +88,35 @@ func (s *Session) SaveTableRead(ctx context.Context, end decoder.LSN) error {
 func (s *Session) openTables(ctx context.Context) error {
 	if data := s.ledger.Encode(); !bytes.Equal(data, s.saved.Tables) {
 		s.saved.Tables = data
-		if err := s.Resources.Checkpoints.Save(ctx, &s.saved); err != nil {
+		if err := s.checkpoints().Save(ctx, &s.saved); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}
 	inputs := map[uint32]*tableInput{}
 	for _, r := range s.ledger.Ranges {
 		t := cmp.Or(inputs[r.OID], &tableInput{})
-		t.ranges, inputs[r.OID] = append(t.ranges, r), t
+		t.ranges = append(t.ranges, r)
+		inputs[r.OID] = t
 	}
-	for _, o := range s.Resources.Source.Tables {
+	for _, o := range s.source().Tables {
 		if o.Refused != nil || inputs[o.Shape.OID] == nil {
 			continue
 		}
-		t, state := inputs[o.Shape.OID], s.ledger.Tables[o.Changes.Table]
-		t.outbox, t.listed, t.described, t.partial = o, state.Signature.Shape != "", map[uint32]bool{}, map[uint32]bool{}
+		state := s.ledger.Tables[o.Changes.Table]
+		t := inputs[o.Shape.OID]
+		t.outbox = o
+		t.listed = state.Signature.Shape != ""
+		t.described = map[uint32]bool{}
+		t.partial = map[uint32]bool{}
 		enums := s.o.Tables.Reading.Tables[o.Changes.Table].Enums
-		t.labels, t.filterLabels = changes.NewLabelFinder(o.Shape.Columns, enums), changes.NewLabelFinder(o.Shape.Filtered(), enums)
+		t.labels = changes.NewLabelFinder(o.Shape.Columns, enums)
+		t.filterLabels = changes.NewLabelFinder(o.Shape.Filtered(), enums)
 		if state.Wanted != "" {
 			t.covered = s.o.Tables.Reading.Began
 		}
 	}
-	s.receiver.tables, s.tableProblems = inputs, map[string]string{}
+	s.receiver.tables = inputs
+	s.tableProblems = map[string]string{}
 	for name, was := range s.o.Tables.Ledger.Tables {
 		if is, kept := s.ledger.Tables[name]; !kept {
 			s.Log.Info("table is no longer configured", "table", name, "hint", "drop it from the tables' publication")
@@ -114,14 +131,17 @@ func (s *Session) openTables(ctx context.Context) error {
 // that covers the change must record that.
 func (s *Session) takeNotes() {
 	for _, t := range s.receiver.tables {
-		notes, misread := t.takeNotes(), t.misread.Swap(false)
+		notes := t.takeNotes()
+		misread := t.misread.Swap(false)
 		if notes == nil && !misread {
 			continue
 		}
 		state, live := s.TableState(t.outbox.Changes.Table)
 		changed := misread
 		for _, n := range notes {
-			changed = state.Take(n) || changed
+			if state.Take(n) {
+				changed = true
+			}
 		}
 		if misread {
 			state.Problem = "changes have arrived with another name, or other columns, partitions or replica identity"
@@ -150,20 +170,28 @@ func (s *Session) updateTable(name string, state changes.State) {
 func (s *Session) watchTables(ctx context.Context) error {
 	watcher := s.o.Postgres.Tables
 	defer watcher.Disconnect(ctx)
-	var passed decoder.LSN    // 0 unless a new session is due
-	var known *changes.Ledger // as the loop last had it
-	var edits uint64          // of the ledger by then
-	reading, nextReadAt := s.o.Tables.Reading, time.Now().Add(time.Second)
-	earlier := reading.Began // of the reading before
+	// restartAt is the LSN that the slot must confirm before a new session begins. It is 0 unless one is due.
+	var restartAt decoder.LSN
+	// known is a copy of the ledger as the loop last had it.
+	var known *changes.Ledger
+	// edits is how often the ledger had been changed by then.
+	var edits uint64
+	reading := s.o.Tables.Reading
+	nextReadAt := time.Now().Add(time.Second)
+	// earlier is the LSN at which the previous reading began.
+	earlier := reading.Began
 	for {
 		var (
-			err    error
-			before *changes.Ledger // nil unless the reading is new
+			err error
+			// before is the ledger with which a new reading was made. It is nil if this turn has made none.
+			before *changes.Ledger
 		)
 		if began := time.Now(); began.After(nextReadAt) && known != nil {
 			var now changes.Reading
 			if now, err = watcher.Again(ctx, known); err == nil {
-				earlier, reading, before = reading.Began, now, known
+				earlier = reading.Began
+				reading = now
+				before = known
 			}
 			nextReadAt = time.Now().Add(min(max(time.Second, 5*time.Since(began)), 10*time.Second))
 			s.showTableCheck(ctx, err)
@@ -171,7 +199,8 @@ func (s *Session) watchTables(ctx context.Context) error {
 		due := make(chan bool, 1)
 		s.Post(ctx, func(time.Time) error {
 			s.takeNotes()
-			if before == nil && known != nil && passed == 0 && edits == s.ledgerEdits { // nothing is new
+			nothingIsNew := before == nil && known != nil && edits == s.ledgerEdits
+			if nothingIsNew && restartAt == 0 {
 				due <- false
 				return nil
 			}
@@ -183,7 +212,7 @@ func (s *Session) watchTables(ctx context.Context) error {
 			known = &changes.Ledger{Publication: s.ledger.Publication, Tables: maps.Clone(s.ledger.Tables)}
 			edits = s.ledgerEdits
 			s.showTables()
-			if s.saved.Confirmable < passed && passed <= s.tracker.confirmable {
+			if s.saved.Confirmable < restartAt && restartAt <= s.tracker.confirmable {
 				s.ledgerEdits++ // an idle source would save its next checkpoint much later
 			}
 			due <- restart
@@ -195,11 +224,11 @@ func (s *Session) watchTables(ctx context.Context) error {
 		case restart := <-due:
 			switch {
 			case !restart:
-				passed = 0
-			case passed == 0:
-				passed, err = watcher.Position(ctx)
+				restartAt = 0
+			case restartAt == 0:
+				restartAt, err = watcher.Position(ctx)
 				s.showTableCheck(ctx, err)
-			case s.replication.Progress().Confirmed >= passed:
+			case s.replication.Progress().Confirmed >= restartAt:
 				return ErrTablesChanged
 			}
 		}
@@ -216,10 +245,15 @@ func (s *Session) compareTables(reading changes.Reading) (restart bool) {
 		state := s.ledger.Tables[name]
 		problem := cmp.Or(planned.Problem, state.Problem, state.Signature.Drift(planned.Signature))
 		if planned.Attached != state.Attached {
-			state.Parts, state.Attached, problem = planned.Parts, planned.Attached, cmp.Or(problem, changes.AttachedPart)
+			state.Parts = planned.Parts
+			state.Attached = planned.Attached
+			problem = cmp.Or(problem, changes.AttachedPart)
 			s.SetTableState(name, state)
 		}
-		restart = restart || problem != "" && planned.Problem == ""
+		newSessionCures := problem != "" && planned.Problem == ""
+		if newSessionCures {
+			restart = true
+		}
 		if planned.Problem != "" && planned.Problem != state.Problem {
 			s.suspendInput(name, reading.Ended)
 		}
@@ -261,7 +295,8 @@ func (s *Session) followTables(reading changes.Reading, before *changes.Ledger) 
 			continue
 		}
 		state := was
-		if state.Follow(reading.Tables[name]); state.SameNotes(was) {
+		state.Follow(reading.Tables[name])
+		if state.SameNotes(was) {
 			s.ledger.Tables[name] = state // Checked can wait for the next checkpoint
 		} else {
 			s.updateTable(name, state)
@@ -277,13 +312,14 @@ func (s *Session) showTables() {
 		if problem == "" {
 			continue
 		}
-		if all = append(all, name+": "+problem); s.tableProblems[name] != problem {
+		all = append(all, name+": "+problem)
+		if s.tableProblems[name] != problem {
 			s.tableProblems[name] = problem
 			s.Log.Warn("changes of a table may be missing; it is copied once it can be published", "table", name, "reason", problem)
 		}
 	}
 	s.Resources.Metrics.Tables.Set(s.ledger.Statuses())
-	s.Resources.Health.Degrade(health.ProblemTables, strings.Join(all, "; "))
+	s.health().Degrade(health.ProblemTables, strings.Join(all, "; "))
 }
 
 // showTableCheck reports whether the tables could be checked.
@@ -293,7 +329,7 @@ func (s *Session) showTableCheck(ctx context.Context, err error) {
 		if err != nil {
 			why = "published tables cannot be checked for drift: " + err.Error()
 		}
-		s.Resources.Health.Degrade(health.ProblemTableCheck, why)
+		s.health().Degrade(health.ProblemTableCheck, why)
 		return nil
 	})
 }

@@ -12,7 +12,7 @@ import (
 func TestLSNIsConfirmableOnceAllEarlierRowsAreFinished(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var tr lsnTracker
-		type mark struct {
+		type milestone struct {
 			lsn  decoder.LSN
 			rows int // rows before it
 			idle bool
@@ -22,7 +22,7 @@ func TestLSNIsConfirmableOnceAllEarlierRowsAreFinished(t *testing.T) {
 			finished bool
 		}
 		var rows []row
-		var marks []mark
+		var milestones []milestone
 		lsn := decoder.LSN(100)
 		steps := rapid.IntRange(1, 200).Draw(t, "steps")
 		for range steps {
@@ -32,12 +32,12 @@ func TestLSNIsConfirmableOnceAllEarlierRowsAreFinished(t *testing.T) {
 			case 2:
 				lsn += decoder.LSN(rapid.IntRange(1, 50).Draw(t, "bytes"))
 				idle := rapid.Bool().Draw(t, "idle")
-				marks = append(marks, mark{lsn, len(rows), idle})
+				milestones = append(milestones, milestone{lsn, len(rows), idle})
 				end := lsn
 				if idle {
 					end = 0
 				}
-				tr.addMark(lsn, end)
+				tr.addMilestone(lsn, end)
 			case 3:
 				if len(rows) == 0 {
 					continue
@@ -67,7 +67,7 @@ func TestLSNIsConfirmableOnceAllEarlierRowsAreFinished(t *testing.T) {
 			}
 		}
 		var confirmable, ended decoder.LSN
-		for _, m := range marks {
+		for _, m := range milestones {
 			if m.rows <= prefix {
 				confirmable = m.lsn
 				if !m.idle {
@@ -88,7 +88,7 @@ func TestEmptyTrackerUsesLittleMemory(t *testing.T) {
 	var tr lsnTracker
 	for range 100_000 {
 		tr.finishRow(tr.addRow(time.Time{}))
-		tr.addMark(1, 1)
+		tr.addMilestone(1, 1)
 		tr.advance()
 	}
 	if got := cap(tr.entries); got > 1024 {

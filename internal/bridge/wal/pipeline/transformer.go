@@ -10,8 +10,9 @@ import (
 // transformer is the goroutine that prepares rows, between the receiver and the loop. Rows keep their order.
 type transformer struct {
 	*instance.Preparer
-	in, out    *inflight.Queue
-	outOfOrder *inflight.Queue // late rows, which do not come from the slot: released ones, and those that a command has requested
+	in, out *inflight.Queue
+	// outOfOrder holds late rows, which do not come from the slot: released ones, and those that a command has requested.
+	outOfOrder *inflight.Queue
 	budget     *inflight.Budget
 }
 

@@ -16,7 +16,7 @@ import (
 var rules = []struct{ name, file, old, new, report string }{
 	{"skipStored", "../instance/prepare.go", "	tail := p.tails[r.Pub.Stream]\n	if tail == nil ||", "	tail := p.tails[r.Pub.Stream]\n	if OFF || tail == nil ||", "stored twice"},
 	{"MustWait", "parker/parker.go", "return s.queueOf(r) != nil || s.markerWaits(r)", "return !(OFF) && (s.queueOf(r) != nil || s.markerWaits(r))", "out of order"},
-	{"checkpoint", "pipeline/loop.go", "	if lsn := min(", "	if OFF {\ns.replication.Confirm(s.tracker.confirmable)\n}\nif lsn := min(", "but the checkpoint ends at"},
+	{"checkpoint", "pipeline/loop.go", "	if lsn := known.confirmable(", "	if OFF {\ns.replication.Confirm(s.tracker.confirmable)\n}\nif lsn := known.confirmable(", "but the checkpoint ends at"},
 	{"tails", "pipeline/reconcile.go", "	rows := s.Publisher.Resolve(", "	for i, t := range tails {\nif OFF {\ntails[i] = &publish.Tail{Stream: t.Stream}\n}\n}\nrows := s.Publisher.Resolve(", "stored twice"},
 }
 

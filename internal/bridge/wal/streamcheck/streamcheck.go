@@ -14,9 +14,11 @@ import (
 
 // Checker checks the streams of one session. After the last Add it is safe for concurrent use.
 type Checker struct {
-	suspected atomic.Bool // a loss was seen once: nothing is confirmed until a second check has decided
+	// suspected means that a loss was seen once. Nothing is confirmed until a second check has decided.
+	suspected atomic.Bool
 
-	lock      chan struct{} // held during requests to NATS; unlike a mutex, it lets a fake clock advance meanwhile
+	// lock is held during requests to NATS. Unlike a mutex, it lets a fake clock advance meanwhile.
+	lock      chan struct{}
 	verifiers []*publish.Verifier
 }
 
@@ -25,10 +27,10 @@ func New() *Checker { return &Checker{lock: make(chan struct{}, 1)} }
 
 func (c *Checker) unlock() { <-c.lock }
 
-// Marks holds the newest message that each stream has acknowledged.
-type Marks map[*publish.Stream]publish.Mark
+// Newest holds the newest message that each stream has acknowledged.
+type Newest map[*publish.Stream]publish.Mark
 
-// Add starts to check a stream, from the fingerprint and the mark in the checkpoint.
+// Add starts to check a stream, from the fingerprint and the last message that the checkpoint has of it.
 func (c *Checker) Add(ctx context.Context, st *publish.Stream, seen publish.Fingerprint, m publish.Mark) error {
 	v := st.NewVerifier(seen)
 	c.verifiers = append(c.verifiers, v)
@@ -47,9 +49,9 @@ func (c *Checker) Fingerprints() map[string]publish.Fingerprint {
 }
 
 // Check returns an error if a stream has lost what it acknowledged. If none has, it returns the result of also.
-func (c *Checker) Check(ctx context.Context, marks Marks, also func(context.Context) error) error {
+func (c *Checker) Check(ctx context.Context, newest Newest, also func(context.Context) error) error {
 	err := c.ConfirmTwice(ctx, func(ctx context.Context) error {
-		if err := c.each(func(v *publish.Verifier) error { return v.Check(ctx, marks[v.Stream()]) }); err != nil {
+		if err := c.each(func(v *publish.Verifier) error { return v.Check(ctx, newest[v.Stream()]) }); err != nil {
 			return err
 		}
 		return also(ctx)
@@ -60,10 +62,10 @@ func (c *Checker) Check(ctx context.Context, marks Marks, also func(context.Cont
 	return err
 }
 
-// QuickCheck returns an error unless all streams are still those that acknowledged the marks.
-func (c *Checker) QuickCheck(ctx context.Context, marks Marks) error {
+// QuickCheck returns an error unless all streams are still those that acknowledged the newest messages.
+func (c *Checker) QuickCheck(ctx context.Context, newest Newest) error {
 	return c.ConfirmTwice(ctx, func(ctx context.Context) error {
-		return c.each(func(v *publish.Verifier) error { return v.QuickCheck(ctx, marks[v.Stream()]) })
+		return c.each(func(v *publish.Verifier) error { return v.QuickCheck(ctx, newest[v.Stream()]) })
 	})
 }
 

@@ -1,0 +1,135 @@
+package pipeline
+
+import (
+	"slices"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// tableRole says why the slot sends a table. That decides whether its inserts count in outbox positions, which must be the same each
+// time that a transaction is sent: see receiver.position.
+type tableRole uint8
+
+const (
+	// roleCounted is a table of the outboxes' publication. Its inserts count, even if it is not configured as an outbox.
+	roleCounted tableRole = iota
+	// roleFeaturesOnly is a table that is sent for its geometries. Its inserts do not count.
+	roleFeaturesOnly
+	// rolePublishedTable is a table that is taken to come by the tables' publication. Its inserts count in the transactions that are
+	// always sent with that publication.
+	rolePublishedTable
+	// roleUnknown is a table that no publication had when the session began. Its inserts from before then count. A later one ends
+	// the session, so that the next session reads the publications again.
+	roleUnknown
+)
+
+// roleOf returns the role of a table that is not a configured outbox. hasTables says whether the session has published tables.
+func roleOf(name string, published source.PublishedTables, hasTables bool) tableRole {
+	onlyOnePublication := published.Counted == nil
+	counted, listed := published.Counted[name]
+	mayBeNewFeaturesTable := published.Others != nil && !published.Others[name]
+	switch {
+	case onlyOnePublication, counted:
+		return roleCounted
+	case listed:
+		return roleFeaturesOnly
+	case hasTables && !mayBeNewFeaturesTable:
+		return rolePublishedTable
+	}
+	return roleUnknown
+}
+
+// tableBinding is a table as its last Relation message describes it.
+type tableBinding struct {
+	relation *decoder.Relation
+	role     tableRole
+
+	// outbox and binding are nil unless the table is a configured outbox.
+	outbox  *source.Outbox
+	binding *event.Binding
+	// drift says why the outbox cannot be read with these columns, or is nil. binding then reads those that it can.
+	drift error
+	// formerName means that relation has a name that the outbox had before the session began.
+	formerName bool
+	// announces holds the counts of the features table that the outbox's rows are about.
+	announces *features.DirectChanges
+
+	// features is nil unless geometries are taken from this table's changes.
+	features []features.Columns
+	// direct holds the counts of this features table.
+	direct *features.DirectChanges
+}
+
+// bind returns the binding of a relation. It creates one if the relation is new or has changed, for example by ALTER TABLE.
+func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
+	last := s.bindings[rel.OID]
+	same := last != nil && last.relation == rel
+	// The server does not describe a partitioned table again when it gets its name back.
+	renamedBack := same && last.formerName && s.begin.FinalLSN >= s.namedAt
+	if same && !renamedBack {
+		return last
+	}
+	name := rel.Namespace + "." + rel.Name
+	b := &tableBinding{relation: rel, outbox: s.outboxes[name]}
+	for _, f := range s.featureTables {
+		if p, ok := f.Columns(rel); ok && f.Name == name {
+			b.features = append(b.features, p)
+		}
+	}
+	if b.outbox == nil {
+		b.role = roleOf(name, s.published, len(s.tables) > 0)
+	}
+	if renamedBack {
+		b.outbox = s.oids[rel.OID]
+	}
+	switch {
+	case b.outbox != nil:
+		b.binding, b.drift = b.outbox.Table.Bind(rel)
+	case s.oids[rel.OID] != nil:
+		b.outbox = s.oids[rel.OID]
+		b.binding, _ = b.outbox.Table.Bind(rel)
+		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
+		b.formerName = s.begin.FinalLSN < s.namedAt
+	case b.role == roleFeaturesOnly, b.features != nil: // it is sent for its geometries
+	case b.role == rolePublishedTable, s.tables[rel.OID] != nil: // it is sent for its changes
+	case !s.warned[name]:
+		s.warned[name] = true
+		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
+	}
+	s.warnUnmapped(last, b)
+	if b.outbox != nil && b.outbox.FeatureTable != nil {
+		b.announces = s.directChangesOf(b.outbox.FeatureTable.Name)
+	}
+	if b.features != nil {
+		b.direct = s.directChangesOf(name)
+	}
+	s.bindings[rel.OID] = b
+	return b
+}
+
+// warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.
+func (s *receiver) warnUnmapped(before, now *tableBinding) {
+	wasOutbox := before != nil && before.binding != nil
+	isReadable := now.binding != nil && now.drift == nil
+	if !wasOutbox || !isReadable {
+		return
+	}
+	for _, name := range before.binding.Mapped() {
+		if !slices.Contains(now.binding.Mapped(), name) {
+			s.log.Warn("an optional column can no longer be read; events lack its value", "table", now.outbox.Table.Name, "column", name)
+		}
+	}
+}
+
+// directChangesOf returns the counts of a features table.
+func (s *receiver) directChangesOf(table string) *features.DirectChanges {
+	d := s.directChanges[table]
+	if d == nil {
+		d = &features.DirectChanges{}
+		s.directChanges[table] = d
+	}
+	return d
+}
