@@ -26,7 +26,7 @@ const (
 	roleUnknown
 )
 
-// roleOf returns the role of a table that is not a configured outbox. hasTables says whether the session has published tables.
+// roleOf returns the role of a table whose name no outbox has. hasTables says whether the session has published tables.
 func roleOf(name string, published source.PublishedTables, hasTables bool) tableRole {
 	onlyOnePublication := published.Counted == nil
 	counted, listed := published.Counted[name]
@@ -98,6 +98,10 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	case !s.warned[name]:
 		s.warned[name] = true
 		s.log.Warn("publication has a table that is not configured as an outbox; its rows are not published", "table", name)
+	}
+	// The role was found by name. A renamed outbox must not keep one with which its rows would be left out.
+	if b.outbox != nil && b.role != roleUnknown {
+		b.role = roleCounted
 	}
 	s.warnUnmapped(last, b)
 	if b.outbox != nil && b.outbox.FeatureTable != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -250,4 +251,25 @@ func TestReceiverPausesBeforeTheStartAndAboveTheMemoryLimit(t *testing.T) {
 		t.Fatal("takes more rows above the budget")
 	}
 	f.items()
+}
+
+// The publications are read by name when a session begins, and its backlog may show an outbox under a name that it had for a time.
+func TestRenamedOutboxIsNotTakenForAnotherTable(t *testing.T) {
+	for name, counted := range map[string]map[string]bool{
+		"no publication has the name":   {"public.outbox": true},
+		"a features table has the name": {"public.outbox": true, "public.outbox_old": false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const sessionBegan = 0x9000
+			f := newTestReceiver(t)
+			f.oids = map[uint32]*source.Outbox{1: f.outboxes["public.outbox"]}
+			f.namedAt = sessionBegan
+			f.published = source.PublishedTables{Counted: counted, UpTo: sessionBegan}
+			f.tables = map[uint32]*tableInput{2: {ranges: []changes.Range{{OID: 2, From: sessionBegan}}}}
+			f.begin()
+			f.insert(outboxRelation(1, "outbox_old"), "a")
+			f.commit()
+			f.want("poison 0", "milestone")
+		})
+	}
 }
