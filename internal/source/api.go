@@ -15,3 +15,12 @@ func API(conn *publish.Conn) string {
 	prefix, _, _ := strings.Cut(conn.PutSubject(""), "$KV.")
 	return cmp.Or(prefix, LocalAPI)
 }
+
+// CheckpointSubject returns the subject to which the checkpoint of a source is published on a connection.
+func CheckpointSubject(conn *publish.Conn, source string) string {
+	subject := "$KV." + publish.Bucket + "." + source
+	if API(conn) == LocalAPI {
+		return subject
+	}
+	return API(conn) + subject
+}

@@ -14,7 +14,7 @@ func (r Records) ReadBoundary(ctx context.Context, o *Outbox) (outboxsql.Boundar
 	if r.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name))
+	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name))
 	if err != nil {
 		return b, err
 	}
@@ -26,7 +26,7 @@ func (r Records) ReadBoundary(ctx context.Context, o *Outbox) (outboxsql.Boundar
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument.
 func (r Records) ChangeBoundary(ctx context.Context, o *Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
-	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, o.Table.Name), func(was outboxsql.Boundary) outboxsql.Boundary {
+	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name), func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unknown.All {
 			return was // that is what a missing boundary means
@@ -37,7 +37,7 @@ func (r Records) ChangeBoundary(ctx context.Context, o *Outbox, change func(outb
 
 // RecordLeft notes in the boundary of a table, if it has one, that the slot no longer publishes it.
 func (r Records) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
-	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.source.Config.Source.Name, table), func(b outboxsql.Boundary) outboxsql.Boundary {
+	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.sourceName(), table), func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {
 			b.Left = left
 		}

@@ -53,7 +53,8 @@ func (s *Source) RequireKeptRows(doing string) error {
 			Hint: "tidegate snapshot TABLE publishes the present rows of a table again",
 		}
 	}
-	o, hint := s.Outboxes[0], "only an outbox that keeps its rows can be compared with its stream or published again"
+	o := s.Outboxes[0]
+	hint := "only an outbox that keeps its rows can be compared with its stream or published again"
 	if o.spec.Deletes {
 		hint = "tidegate status shows the rows that are still unpublished"
 	}
@@ -112,7 +113,7 @@ func (r Records) DiscardedRows(ctx context.Context) (func(table, key string) boo
 }
 
 func (r Records) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
-	rows, err := parking.List(ctx, r.conn, r.source.Config.Source.Name)
+	rows, err := parking.List(ctx, r.conn, r.sourceName())
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}

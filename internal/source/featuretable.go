@@ -14,7 +14,9 @@ import (
 // addFeatureTable adds the table of a look-up to those whose changes come with the slot's stream.
 func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 	same := func(f *features.Table) bool {
-		return f.Name == t.Table && slices.Equal(f.ID, t.ID) && f.Version == t.Version && f.Geometry == t.Geom && slices.Equal(f.Properties, t.Properties)
+		sameRows := f.Name == t.Table && slices.Equal(f.ID, t.ID)
+		sameColumns := f.Version == t.Version && f.Geometry == t.Geom && slices.Equal(f.Properties, t.Properties)
+		return sameRows && sameColumns
 	}
 	if i := slices.IndexFunc(s.FeatureTables, same); i >= 0 {
 		return s.FeatureTables[i]

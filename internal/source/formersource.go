@@ -51,7 +51,7 @@ func (r Records) hasProgress(ctx context.Context, ids idRecords) (bool, error) {
 	if len(ids.revisions) > 0 {
 		return true, nil
 	}
-	cp, err := owner.ReadCheckpoint(ctx, r.conn, r.source.Config.Source.Name)
+	cp, err := owner.ReadCheckpoint(ctx, r.conn, r.sourceName())
 	return cp != nil, errorpolicy.FromNATS(err)
 }
 
@@ -102,25 +102,26 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 
 // readOther adds the records of another source. They also name its last event, which the stream may have removed.
 func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
-	r, name := c.records, other.name.source
+	r := c.records
+	name := other.name.source
 	bucket, err := r.streamInfo(ctx, publish.ParkedStream)
 	if err != nil {
 		return err
 	}
-	var mark, ids *publish.Message
+	var polledRecord, ids *publish.Message
 	if bucket != nil {
 		other.releaseKey = parking.IDsKey(name, other.name.table)
 		if ids, err = r.conn.Get(ctx, other.releaseKey); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
-		if mark, err = r.conn.Get(ctx, parking.PolledKey(name)); err != nil {
+		if polledRecord, err = r.conn.Get(ctx, parking.PolledKey(name)); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}
 	var last struct{ Mark publish.Mark }
-	other.polled = isPolled(mark)
+	other.polled = isPolled(polledRecord)
 	if other.polled {
-		other.releaseKey = mark.Key()
+		other.releaseKey = polledRecord.Key()
 		err = r.getJSON(ctx, parking.StreamRecordKey(name, c.outbox.StreamName), &last)
 	} else {
 		other.checkpoint, _ = owner.ReadCheckpoint(ctx, r.conn, name) // an unreadable checkpoint of another source must not stop this one
@@ -132,7 +133,7 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 		other.released = idsDeleted
 	case !other.polled:
 		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
-		other.released = removed || idsDeleted || mark != nil
+		other.released = removed || idsDeleted || polledRecord != nil
 	}
 	if id, ok := event.ParseMsgID(last.Mark.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
 		other.events = []trace{{key: id.Key}}
@@ -187,11 +188,11 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 	_, unordered := c.table.Order()
 	bothPoll := r.source.Polls() && unordered == nil && polled.Mapping != ""
 	switch {
-	case bothPoll && polled.Mapping != c.table.Polling(false).Mapping():
+	case bothPoll && polled.Mapping != c.table.Polling(false).Mapping(): // it takes other rows, or marks them differently
 		return false, nil
-	case bothPoll && there.Is(here):
+	case bothPoll && there.Is(here): // it has polled this very table in the same way
 		return c.isUsed(ctx)
-	case running && (there.Is(here) || there.Address != here.Address):
+	case running && (there.Is(here) || there.Address != here.Address): // it still works, beside this source or on another server
 		return false, nil
 	}
 	return hasRowOf(ctx, c.sql, c.table, other.events)

@@ -101,7 +101,7 @@ func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	joint := ". To go on with other ids, follow " + idsPage + ", with: "
 	for _, table := range tables {
 		if _, ok := c.ids.byTable[table]; ok {
-			fix += joint + deleteCommand(parking.IDsKey(c.records.source.Config.Source.Name, table))
+			fix += joint + deleteCommand(parking.IDsKey(c.records.sourceName(), table))
 			joint = " && "
 		}
 	}

@@ -41,14 +41,18 @@ func (r Records) ReadGap(ctx context.Context) (*OpenGap, error) {
 // readGap returns the record. That of a closed gap has no Why.
 func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
 	gap := &OpenGap{}
-	stored, err := r.conn.Get(ctx, parking.GapKey(r.source.Config.Source.Name))
-	if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && stored == nil {
+	stored, err := r.conn.Get(ctx, parking.GapKey(r.sourceName()))
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return gap, nil
 	}
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if gap.revision = stored.Seq; len(stored.Data) > 0 {
+	if stored == nil {
+		return gap, nil
+	}
+	gap.revision = stored.Seq
+	if len(stored.Data) > 0 {
 		if err := json.Unmarshal(stored.Data, gap); err != nil {
 			return nil, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
@@ -85,7 +89,7 @@ func (r Records) putGap(ctx context.Context, gap *OpenGap) (err error) {
 			return err
 		}
 	}
-	if _, err = r.conn.Put(ctx, parking.GapKey(r.source.Config.Source.Name), data, gap.revision); err != nil {
+	if _, err = r.conn.Put(ctx, parking.GapKey(r.sourceName()), data, gap.revision); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
 	}
 	return nil
@@ -138,7 +142,7 @@ func (r Records) LastPublished(ctx context.Context) (at time.Time, err error) {
 		if len(r.source.Subjects(sc.Name)) == 0 { // the source may have no permission for a stream that it does not use
 			continue
 		}
-		last, err := r.conn.LastEvent(ctx, sc.Name, r.source.Subjects(sc.Name), r.source.Config.Source.Name)
+		last, err := r.conn.LastEvent(ctx, sc.Name, r.source.Subjects(sc.Name), r.sourceName())
 		if err != nil {
 			return at, err
 		}

@@ -29,20 +29,23 @@ func (r Records) entries(ctx context.Context, pattern string) (all []*publish.Me
 		if m == nil {
 			return all, errorpolicy.FromNATS(err)
 		}
-		all, after = append(all, m), m.Seq
+		all = append(all, m)
+		after = m.Seq
 	}
 }
 
 // idRecords holds the id records of a source.
 type idRecords struct {
-	byTable   map[string]missing.PublishedAs
-	revisions map[string]uint64 // by key
-	deleted   bool              // an operator has deleted one, to allow other ids
+	byTable map[string]missing.PublishedAs
+	// revisions holds the revision of each key, also of a deleted one.
+	revisions map[string]uint64
+	// deleted is set if an operator has deleted a record, to allow other ids.
+	deleted bool
 }
 
 func (r Records) readIDs(ctx context.Context) (idRecords, error) {
 	all := idRecords{byTable: map[string]missing.PublishedAs{}, revisions: map[string]uint64{}}
-	entries, err := r.entries(ctx, parking.IDsKeys(r.source.Config.Source.Name))
+	entries, err := r.entries(ctx, parking.IDsKeys(r.sourceName()))
 	for _, m := range entries {
 		all.revisions[m.Key()] = m.Seq
 		var p missing.PublishedAs
@@ -101,8 +104,9 @@ func (r Records) RecordIDs(ctx context.Context, sql *pgx.Conn, o *Outbox) (missi
 	if err != nil {
 		return next, err
 	}
-	key := parking.IDsKey(r.source.Config.Source.Name, o.Table.Name)
-	switch _, err = r.conn.Put(ctx, key, data, all.revisions[key]); {
+	key := parking.IDsKey(r.sourceName(), o.Table.Name)
+	_, err = r.conn.Put(ctx, key, data, all.revisions[key])
+	switch {
 	case errors.Is(err, publish.ErrChanged): // by another instance, for the same reason
 	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing
 		r.source.Log.Warn("cannot record how message ids are made; retrying at the next start", "table", o.Table.Name, "error", err)

@@ -55,7 +55,7 @@ func (r Records) LifeInNATS(ctx context.Context) (earlier.Life, error) {
 		if err != nil {
 			return earlier.Unknown, err
 		}
-		_, last := found.span(r.source.Config.Source.Name)
+		_, last := found.span(r.sourceName())
 		facts.Events = facts.Events || !last.stored.IsZero()
 		facts.Trimmed = facts.Trimmed || found.trimmed || found.partial
 	}
@@ -123,7 +123,7 @@ func (r Records) polledLife(ctx context.Context, sql *pgx.Conn, o *Outbox) (past
 	if err != nil {
 		return past, err
 	}
-	first, last := found.span(r.source.Config.Source.Name)
+	first, last := found.span(r.sourceName())
 	past.Life = earlier.Judge(earlier.Facts{
 		Events:     !last.stored.IsZero(),
 		BucketKept: bucket != nil && bucket.Created.Before(last.stored),

@@ -72,13 +72,14 @@ func (r Records) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 
 // AsPoller describes a polling source to others that poll its tables.
 func (r Records) AsPoller(ctx context.Context) (*owner.Poller, error) {
-	p := &owner.Poller{Source: r.source.Config.Source.Name}
-	mark, err := polledMark(ctx, r.conn, p.Source)
+	p := &owner.Poller{Source: r.sourceName()}
+	record, err := readPolledRecord(ctx, r.conn, p.Source)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if isPolled(mark) {
-		p.Token, p.Since = strconv.FormatInt(mark.At.UnixMicro(), 36), mark.At
+	if isPolled(record) {
+		p.Token = strconv.FormatInt(record.At.UnixMicro(), 36)
+		p.Since = record.At
 	}
 	for _, o := range r.source.Outboxes {
 		only := map[string][]string{}

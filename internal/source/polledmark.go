@@ -18,7 +18,7 @@ import (
 // PolledWith returns the mark with which a table was last polled. It has no Column if there was none, or if nothing is recorded.
 func (r Records) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
 	var polled struct{ Mapping string }
-	err := r.getJSON(ctx, parking.MappingKey(r.source.Config.Source.Name, table), &polled)
+	err := r.getJSON(ctx, parking.MappingKey(r.sourceName(), table), &polled)
 	return outboxsql.MarkOf(polled.Mapping), err
 }
 
@@ -43,7 +43,7 @@ func (r Records) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsq
 		Code: exitcode.Usage,
 		Err:  fmt.Errorf("check outbox %s: rows that column %s marks as done would be published again", t.Name, was.Column),
 		Hint: fmt.Sprintf("%s; or stop all instances, and delete these rows or give them the new mark. To publish them again, stop all instances and run: nats kv del %s %s",
-			fix, publish.ParkedBucket, parking.MappingKey(r.source.Config.Source.Name, t.Name)),
+			fix, publish.ParkedBucket, parking.MappingKey(r.sourceName(), t.Name)),
 	}
 }
 
@@ -53,7 +53,8 @@ func revivesRows(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark ou
 		return false, nil
 	}
 	spec := t.Spec
-	spec.Published, spec.Marks = mark, false
+	spec.Published = mark
+	spec.Marks = false
 	former, err := outboxsql.Open(ctx, sql, spec)
 	if errors.As(err, new(*event.SchemaError)) {
 		return false, nil

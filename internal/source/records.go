@@ -22,6 +22,8 @@ type Records struct {
 // Records returns the source's records on a connection. It reads nothing.
 func (s *Source) Records(conn *publish.Conn) Records { return Records{s, conn} }
 
+func (r Records) sourceName() string { return r.source.Config.Source.Name }
+
 // readRecord returns the JSON value of a key in the bucket of parked rows. It is zero if the key is missing, deleted or unreadable.
 func readRecord[T any](ctx context.Context, conn *publish.Conn, key string) (record T, revision uint64, err error) {
 	stored, err := conn.Get(ctx, key)

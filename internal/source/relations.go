@@ -32,9 +32,12 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outb
 // PublishedTables holds by which publication each table of the stream comes, if there are several. Only inserts into tables of the
 // outboxes' publication count in the positions of rows, so positions do not depend on which features tables are followed.
 type PublishedTables struct {
-	Counted map[string]bool // by "schema.table": whether the outboxes' publication has it; nil: there is only one publication
-	Others  map[string]bool // the tables that only the other publication has; nil without a features' publication
-	UpTo    decoder.LSN     // rows committed after it may be from a table that was added since
+	// Counted says for each "schema.table" whether the outboxes' publication has it. It is nil if there is only one publication.
+	Counted map[string]bool
+	// Others holds the tables that only the other publication has. It is nil without a features' publication.
+	Others map[string]bool
+	// UpTo is the LSN of the reading. Rows committed after it may be from a table that was added since.
+	UpTo decoder.LSN
 }
 
 // PublishedTables reads the tables of the outboxes' and the features' publication, and of another one.

@@ -29,28 +29,37 @@ import (
 
 // Source is a configuration, ready for use. It holds no connections.
 type Source struct {
-	Config        *config.Config
-	Log           *slog.Logger
-	Slot          slot.Config
-	Outboxes      []*Outbox
-	Tables        []*Outbox         // the published tables; each has Changes
-	FeatureTables []*features.Table // whose changes come with the slot's stream
+	Config   *config.Config
+	Log      *slog.Logger
+	Slot     slot.Config
+	Outboxes []*Outbox
+	// Tables holds the published tables. Each has Changes.
+	Tables []*Outbox
+	// FeatureTables holds the tables of features whose changes come with the slot's stream.
+	FeatureTables []*features.Table
 
-	bounded map[string][]string // bounds, before a table is described
+	// bounded is the result of bounds from before any table was described.
+	bounded map[string][]string
 }
 
 // Outbox is a configured table, with the stream and subjects to which its rows are published.
 type Outbox struct {
-	Config       *config.Outbox
-	Table        *event.Table
-	Route        *router.Route
-	Mapping      string // a digest of Table as it is configured
-	StreamName   string
-	Stream       *publish.Stream // nil until the stream is opened
-	Features     *lookup.Table   // nil if no geometry is looked up
-	Places       *lookup.Table   // the same, or what transforms previous places if no geometry is looked up; nil for kind event
-	FeatureTable *features.Table // nil when the slot's stream does not bring the features' changes
-	BodyOverhead int             // bytes reserved for everything in a message but the geometry
+	Config *config.Outbox
+	Table  *event.Table
+	Route  *router.Route
+	// Mapping is a digest of Table as it is configured.
+	Mapping    string
+	StreamName string
+	// Stream is nil until the stream is opened.
+	Stream *publish.Stream
+	// Features is the table in which geometries are looked up, or nil.
+	Features *lookup.Table
+	// Places transforms previous places. It equals Features unless that is nil, and is nil for kind event.
+	Places *lookup.Table
+	// FeatureTable is nil unless the slot's stream brings the changes of the features.
+	FeatureTable *features.Table
+	// BodyOverhead is how many bytes are reserved for everything in a message but the geometry.
+	BodyOverhead int
 
 	// Rows that cannot be read as configured belong to one aggregate, UnreadableAggregate, so the whole table waits behind the
 	// first of them. UnreadableKey is its hash.
@@ -62,14 +71,18 @@ type Outbox struct {
 	Changes *config.Table
 	Shape   *changes.Shape
 	Refused error
-	Binding *event.Binding // of Table, for its changes
-	Plain   *router.Route  // for changes that were parked without a geometry, while no Shape tells that the table has none; may be nil
+	// Binding binds Table to the changes of a published table.
+	Binding *event.Binding
+	// Plain routes changes that were parked without a geometry, while no Shape tells that the table has none. It may be nil.
+	Plain *router.Route
 
 	spec           outboxsql.Spec
 	unmappedLogged bool
-	geometry       string   // the value of tables[].geometry that was found for a table that does not set it
-	storedUnder    []string // see RecallSubjects
-	unnamedLogged  bool
+	// geometry is the value of tables[].geometry that was found for a table that does not set it.
+	geometry string
+	// storedUnder holds the subjects that the checkpoint records for the stream: see RecallSubjects.
+	storedUnder   []string
+	unnamedLogged bool
 
 	// routing is the digest of the table settings that the checkpoint has, or "".
 	routing string
@@ -145,7 +158,8 @@ func (s *Source) addFeatures(o *Outbox, c *config.Outbox) {
 	if c.Geometry == "none" {
 		return
 	}
-	o.Features, o.BodyOverhead = o.Places, bodyOverhead+tilesOf(c).MaxBytes()
+	o.Features = o.Places
+	o.BodyOverhead = bodyOverhead + tilesOf(c).MaxBytes()
 	if c.Geometry == "wal" && o.Changes == nil {
 		o.FeatureTable = s.addFeatureTable(o.Features)
 	}
@@ -221,7 +235,8 @@ func (s *Source) recordingLogins(h publish.Hooks) publish.Hooks {
 		}
 	}
 	h.Reconnected = func() {
-		if s.Config.NATSLogin(nil); back != nil {
+		s.Config.NATSLogin(nil)
+		if back != nil {
 			back()
 		}
 	}

@@ -30,7 +30,9 @@ func (s *Source) DescribeTables(ctx context.Context, q outboxsql.Querier) error 
 		if refused := (*slot.RefusedError)(nil); err != nil && !errors.As(err, &refused) {
 			return err
 		}
-		if o.Shape, o.Refused = nil, err; err == nil {
+		o.Shape = nil
+		o.Refused = err
+		if err == nil {
 			o.geometry = GeometryOf(shape)
 			if err := s.SetShape(o, shape); err != nil {
 				return err
@@ -129,11 +131,18 @@ func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 		if err != nil {
 			return err
 		}
-		o.Config, o.Table, o.Route, o.Features, o.Places, o.BodyOverhead = n.Config, n.Table, n.Route, n.Features, n.Places, n.BodyOverhead
+		o.Config = n.Config
+		o.Table = n.Table
+		o.Route = n.Route
+		o.Features = n.Features
+		o.Places = n.Places
+		o.BodyOverhead = n.BodyOverhead
 		o.Binding = n.Binding
 	}
-	if o.Shape = shape; shape.Geometry >= 0 {
-		o.Places.Geom, o.Places.ID = shape.Columns[shape.Geometry].Name, keyOf(shape)
+	o.Shape = shape
+	if shape.Geometry >= 0 {
+		o.Places.Geom = shape.Columns[shape.Geometry].Name
+		o.Places.ID = keyOf(shape)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
 	}
 	data, err := exactjson.Marshal(outboxsql.Takeover{})
 	if err == nil {
-		_, err = r.conn.Put(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), data, 0)
+		_, err = r.conn.Put(ctx, parking.TakeoverKey(r.sourceName(), o.Table.Name), data, 0)
 	}
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
@@ -37,7 +37,8 @@ func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
 func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
-	key, revision := parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name), uint64(0)
+	key := parking.TakeoverKey(r.sourceName(), o.Table.Name)
+	var revision uint64
 	stored, err := r.conn.Get(ctx, key)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
@@ -52,8 +53,12 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.
 	if data == nil {
 		return err
 	}
-	if again, err := first(); stored != nil && !again || err != nil { // another instance may have marked rows in the meantime
+	stillFirst, err := first()
+	if err != nil {
 		return err
+	}
+	if stored != nil && !stillFirst { // another instance may have marked rows in the meantime
+		return nil
 	}
 	if _, err = r.conn.Put(ctx, key, data, revision); errors.Is(err, publish.ErrChanged) { // by another instance
 		return nil
@@ -93,8 +98,8 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox, began outboxsql.Be
 
 // NeverPolled reports whether no instance has begun to poll the source.
 func (r Records) NeverPolled(ctx context.Context) (bool, error) {
-	mark, err := polledMark(ctx, r.conn, r.source.Config.Source.Name)
-	return !isPolled(mark), errorpolicy.FromNATS(err)
+	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
+	return !isPolled(record), errorpolicy.FromNATS(err)
 }
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
@@ -102,7 +107,7 @@ func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover,
 	if !o.TakesOver() && !r.source.Polls() {
 		return k, nil
 	}
-	stored, err := r.conn.Get(ctx, parking.TakeoverKey(r.source.Config.Source.Name, o.Table.Name))
+	stored, err := r.conn.Get(ctx, parking.TakeoverKey(r.sourceName(), o.Table.Name))
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return k, err
 	}
@@ -110,7 +115,9 @@ func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover,
 		if err := exactjson.Unmarshal(stored.Data, &k); err != nil {
 			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
 		}
-		if k.Recorded, k.At = true, stored.At; exactjson.WasDamaged(stored.Data) {
+		k.Recorded = true
+		k.At = stored.At
+		if exactjson.WasDamaged(stored.Data) {
 			r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
 				"table", o.Table.Name)
 		}

@@ -123,7 +123,7 @@ func (r Records) LastSent(ctx context.Context, o *Outbox) (time.Time, error) {
 
 // HasEvents reports whether a start would find an event of the source in a stream.
 func (r Records) HasEvents(ctx context.Context, stream string) (bool, error) {
-	name := r.source.Config.Source.Name
+	name := r.sourceName()
 	if !r.source.Polls() {
 		last, err := r.conn.LastEvent(ctx, stream, r.source.Subjects(stream), name)
 		return last != nil, errorpolicy.FromNATS(err)
@@ -134,7 +134,7 @@ func (r Records) HasEvents(ctx context.Context, stream string) (bool, error) {
 }
 
 func (r Records) nameOf(o *Outbox) publishedName {
-	return publishedName{r.source.Config.Source.Name, o.Table.Name}
+	return publishedName{r.sourceName(), o.Table.Name}
 }
 
 // hasRowOf reports whether events were made from rows of a table. It tries a few, because a backup lacks the newest rows. It leaves out

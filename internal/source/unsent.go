@@ -14,9 +14,11 @@ import (
 
 // UnsentColumn is a mapped column that the slot does not send.
 type UnsentColumn struct {
-	Name      string
-	Generated bool // if not, the publication's column list omits it
-	Needed    bool `db:"-"` // no row can be published without it
+	Name string
+	// Generated is set for a generated column. Any other is omitted by the publication's column list.
+	Generated bool
+	// Needed is set if no row can be published without the column.
+	Needed bool `db:"-"`
 }
 
 // Reason returns why the column is not sent.

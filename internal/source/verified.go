@@ -56,13 +56,13 @@ type Cut struct {
 
 // ReadVerified returns the record of a table. It is zero if there is none.
 func (r Records) ReadVerified(ctx context.Context, table string) (Verified, error) {
-	v, _, err := readRecord[Verified](ctx, r.conn, parking.VerifiedKey(r.source.Config.Source.Name, table))
+	v, _, err := readRecord[Verified](ctx, r.conn, parking.VerifiedKey(r.sourceName(), table))
 	return v, err
 }
 
 // ChangeVerified is ChangeBoundary for that record.
 func (r Records) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
-	return changeRecord(ctx, r.conn, parking.VerifiedKey(r.source.Config.Source.Name, table), change)
+	return changeRecord(ctx, r.conn, parking.VerifiedKey(r.sourceName(), table), change)
 }
 
 // DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
