@@ -40,7 +40,12 @@ func (g *Guard) LastContest(ctx context.Context, conn *publish.Conn) (c Contest,
 // waiting copy would take over at the owner's next restart. A server with a later timeline is a promoted standby.
 func (c *Contest) IsCopy(here *Server, cp *publish.Checkpoint) bool {
 	var owner Server
-	return cp != nil && json.Unmarshal(cp.Server, &owner) == nil && c.Rival.Is(here) && !owner.Is(here) && here.Timeline <= owner.Timeline
+	if cp == nil || json.Unmarshal(cp.Server, &owner) != nil {
+		return false
+	}
+	wasRefused := c.Rival.Is(here)
+	wasPromoted := here.Timeline > owner.Timeline
+	return wasRefused && !owner.Is(here) && !wasPromoted
 }
 
 // ContestPrefix returns the prefix of the logical message with which a source tells the reader of a slot that it was refused. They need not

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -27,7 +25,16 @@ const (
 	// clockDoubt is by how much the clocks of two bridges may differ. A claim that seems expired by less is still watched briefly.
 	clockDoubt = time.Minute
 	watchEvery = 250 * time.Millisecond
+	// shortestWatch is long enough for a running bridge to renew its claim once.
+	shortestWatch = RenewEvery * 3 / 2
 )
+
+func leaseOf(polls bool) time.Duration {
+	if polls {
+		return pollLease
+	}
+	return slotLease
+}
 
 // claim says from which server a bridge publishes a source. With a slot, it is a part of the checkpoint.
 type claim struct {
@@ -40,10 +47,12 @@ type Guard struct {
 	Source string
 	Polls  bool
 
-	mu      sync.Mutex
-	seen    []Server // to which postgres.url has led this process
+	mu sync.Mutex
+	// seen holds the servers to which postgres.url has led this process.
+	seen    []Server
 	renewAt time.Time
-	expired time.Time // when the last claim was written that Check has found expired
+	// expired is when the last claim was written that Check has found expired.
+	expired time.Time
 }
 
 // Saw records that postgres.url leads to a server. If it leads to another one later, that is a restart or a failover, and no copy.
@@ -95,17 +104,13 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 	if err != nil || g.knows(first) {
 		return nil, err
 	}
-	lease := slotLease
-	if g.Polls {
-		lease = pollLease
-	}
-	left := min(lease, lease-time.Since(first.At))
-	if left < -clockDoubt || here.Succeeds(&first.Server) {
+	watch := g.watchFor(&first.Server, here, time.Since(first.At))
+	if watch == 0 {
 		g.outlive(first)
 		return nil, nil
 	}
 	waits(&first.Server)
-	for end := time.Now().Add(max(left, RenewEvery*3/2)); time.Now().Before(end); {
+	for end := time.Now().Add(watch); time.Now().Before(end); {
 		if err := retry.Sleep(ctx, watchEvery); err != nil {
 			return nil, err
 		}
@@ -119,6 +124,22 @@ func (g *Guard) Check(ctx context.Context, conn *publish.Conn, here *Server, wai
 	}
 	g.outlive(first)
 	return nil, nil
+}
+
+// watchFor returns how long the claim of another server has to stay unchanged before a bridge at here may start. 0 means at once.
+func (g *Guard) watchFor(claimant, here *Server, age time.Duration) time.Duration {
+	lease := leaseOf(g.Polls)
+	left := min(lease, lease-age) // the age is negative if the claimant's clock is ahead
+	expiredByAnyClock := left < -clockDoubt
+	if expiredByAnyClock || here.Succeeds(claimant) {
+		return 0
+	}
+	return max(left, shortestWatch)
+}
+
+// mayReplace reports whether this process may write its claim over a stored one, which is zero if there is none.
+func (g *Guard) mayReplace(stored *claim) bool {
+	return stored.Started.IsZero() || g.knows(stored) || g.hasOutlived(stored)
 }
 
 // read returns the claim, or nil if there is none.
@@ -137,33 +158,6 @@ func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 	}
 	c.At = cp.WrittenAt
 	return c, nil
-}
-
-// PolledFrom returns the server from which a source was last polled, zero if none is recorded, and whether a bridge may still do so.
-func PolledFrom(ctx context.Context, conn *publish.Conn, source string) (server Server, running bool, err error) {
-	var c claim
-	_, err = get(ctx, conn, parking.OwnerKey(source), &c)
-	return c.Server, !c.Stopped && time.Since(c.At) < pollLease, err
-}
-
-// ReadCheckpoint is Conn.ReadCheckpoint, but answers at once if the bucket does not exist.
-func ReadCheckpoint(ctx context.Context, conn *publish.Conn, source string) (*publish.Checkpoint, error) {
-	if _, err := conn.JetStream().Stream(ctx, "KV_"+publish.Bucket); errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, nil
-	}
-	return conn.ReadCheckpoint(ctx, source)
-}
-
-// get reads a record from the bucket of parked rows into a value. One that cannot be decoded leaves the value as it is.
-func get(ctx context.Context, conn *publish.Conn, key string, into any) (*publish.Message, error) {
-	m, err := conn.Get(ctx, key)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, nil
-	}
-	if m != nil {
-		_ = json.Unmarshal(m.Data, into)
-	}
-	return m, err
 }
 
 // Due reports whether the caller is to call Renew now.
@@ -187,7 +181,7 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 		if err != nil {
 			return true, err
 		}
-		if !old.Started.IsZero() && !g.knows(&old) && !g.hasOutlived(&old) {
+		if !g.mayReplace(&old) {
 			return false, nil
 		}
 		data, err := json.Marshal(claim{Server: *here, At: time.Now()})
@@ -204,7 +198,9 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 func (g *Guard) Release(ctx context.Context, conn *publish.Conn) error {
 	var last claim
 	m, err := get(ctx, conn, parking.OwnerKey(g.Source), &last)
-	if host, _ := os.Hostname(); m == nil || last.Bridge != host || !g.Reached(&last.Server) {
+	host, _ := os.Hostname()
+	isOwn := m != nil && last.Bridge == host && g.Reached(&last.Server)
+	if !isOwn {
 		return err
 	}
 	last.Stopped = true
@@ -238,16 +234,13 @@ func revisionOf(m *publish.Message) uint64 {
 // Silence returns for how much longer a claim of the server has to stay unchanged before no bridge counts as running. After a clean stop,
 // only another instance could renew it.
 func (s *Server) Silence(claimedAt time.Time, polls bool) time.Duration {
-	lease := slotLease
-	if polls {
-		lease = pollLease
-	}
+	lease := leaseOf(polls)
 	age := max(0, time.Since(claimedAt))
 	switch {
 	case age > lease+clockDoubt:
 		return 0
 	case s.Stopped:
-		return RenewEvery * 3 / 2
+		return shortestWatch
 	}
-	return max(lease-age, RenewEvery*3/2)
+	return max(lease-age, shortestWatch)
 }

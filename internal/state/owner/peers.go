@@ -20,16 +20,19 @@ import (
 // Polled is a table with the choice of its rows.
 type Polled struct {
 	Table string
-	Only  string // outboxes[].only, in a form that is equal for equal values
-	Mark  string // the column that polling marks; "" if it deletes rows
+	// Only is outboxes[].only, in a form that is equal for equal values.
+	Only string
+	// Mark is the column that polling marks. It is "" if polling deletes rows.
+	Mark string
 }
 
 // Poller is a polling source.
 type Poller struct {
 	Source string
 	// Token tells sources of one name on different NATS servers apart. It is "" before the first start.
-	Token  string
-	Since  time.Time // of the first start
+	Token string
+	// Since is the time of the first start.
+	Since  time.Time
 	Tables []Polled
 }
 
@@ -37,8 +40,10 @@ type Poller struct {
 type Peer struct {
 	Source, Token string
 	Table         string
-	Session       string // where it is connected from
-	SameRows      bool   // it takes the same rows
+	// Session says from where the instance is connected.
+	Session string
+	// SameRows is set if it takes the same rows as this source.
+	SameRows bool
 }
 
 func (p *Peer) String() string { return fmt.Sprintf("source %q (%s)", p.Source, p.Session) }
@@ -46,7 +51,7 @@ func (p *Peer) String() string { return fmt.Sprintf("source %q (%s)", p.Source, 
 const (
 	askLock   = 0x74696465 // "tide"
 	appPrefix = "tidegate:"
-	// answerFor is how long an answer stays visible, and lookEvery how often an asking instance looks for one.
+	// answerFor is how long an answer stays visible, and readEvery how often an asking instance looks for one.
 	answerFor = 200 * time.Millisecond
 	readEvery = 40 * time.Millisecond
 	markBits  = 0xffff
@@ -70,12 +75,16 @@ func (t *Polled) rows() int32 {
 
 // compete reports whether two values of rows mean the same rows.
 func compete(a, b int32) bool {
-	return a == b || a&^markBits == b&^markBits && (a&markBits == 0 || b&markBits == 0)
+	sameFilter := a&^markBits == b&^markBits
+	sameMark := a&markBits == b&markBits
+	oneDeletes := a&markBits == 0 || b&markBits == 0
+	return sameFilter && (sameMark || oneDeletes)
 }
 
 func (p *Poller) locks() (keys, rows []int32) {
 	for i := range p.Tables {
-		keys, rows = append(keys, p.Tables[i].key()), append(rows, p.Tables[i].rows())
+		keys = append(keys, p.Tables[i].key())
+		rows = append(rows, p.Tables[i].rows())
 	}
 	return keys, rows
 }
@@ -107,7 +116,9 @@ func (p *Poller) appear(ctx context.Context, sql *pgx.Conn, asks bool, lasts tim
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, keys, rows, asks, int32(askLock))
 		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, readEvery) {
 			var decided bool
-			if peers, decided, err = p.readPeers(ctx, tx, peers); err != nil || asks && decided || time.Now().After(end) {
+			peers, decided, err = p.readPeers(ctx, tx, peers)
+			answered := asks && decided
+			if err != nil || answered || time.Now().After(end) {
 				break
 			}
 		}
@@ -138,8 +149,18 @@ func (p *Poller) readPeers(ctx context.Context, tx pgx.Tx, peers []Peer) (_ []Pe
 		if !slices.Contains(peers, peer) {
 			peers = append(peers, peer)
 		}
-		decided = decided || peer.SameRows && peer.Token != "" && (peer.Token != p.Token || len(p.Tables) == 1)
+		decided = decided || p.isDecisive(&peer)
 		return nil
 	})
 	return peers, decided, err
+}
+
+// isDecisive reports whether a peer makes further answers needless. An instance of this very source speaks only for one table.
+func (p *Poller) isDecisive(peer *Peer) bool {
+	hasPolled := peer.Token != ""
+	if !peer.SameRows || !hasPolled {
+		return false
+	}
+	isOtherSource := peer.Token != p.Token
+	return isOtherSource || len(p.Tables) == 1
 }

@@ -17,14 +17,18 @@ import (
 
 // Server is a database on a running PostgreSQL server. After a restart it is another one.
 type Server struct {
-	Started  time.Time `json:"started"`
-	OID      uint32    `json:"oid"`
-	Timeline uint32    `json:"timeline,omitempty"` // only with a slot
-	Stopped  bool      `json:"stopped,omitempty"`  // in a claim: its bridge has stopped cleanly
+	Started time.Time `json:"started"`
+	OID     uint32    `json:"oid"`
+	// Timeline is set only for a source with a slot.
+	Timeline uint32 `json:"timeline,omitempty"`
+	// Stopped is set in a claim whose bridge has stopped cleanly.
+	Stopped bool `json:"stopped,omitempty"`
 
 	Database string `json:"database"`
-	Address  string `json:"address"` // as the bridge has reached it
-	Bridge   string `json:"bridge"`  // the host name of the bridge
+	// Address is where the bridge has reached the server.
+	Address string `json:"address"`
+	// Bridge is the host name of the bridge.
+	Bridge string `json:"bridge"`
 	// Mappings lists a digest of each outbox's mapping, so that a standby can tell its own mistake from a fault that the bridge shares.
 	Mappings string `json:"mappings,omitempty"`
 }
@@ -35,7 +39,8 @@ func Read(ctx context.Context, sql *pgx.Conn) (s Server, err error) {
 	if err != nil {
 		return s, fmt.Errorf("read when the server was started: %w", err)
 	}
-	s.Started, s.Address = s.Started.UTC(), sql.PgConn().Conn().RemoteAddr().String()
+	s.Started = s.Started.UTC()
+	s.Address = sql.PgConn().Conn().RemoteAddr().String()
 	s.Bridge, _ = os.Hostname() // without it, a start waits as it does on another host
 	return s, nil
 }
@@ -43,7 +48,9 @@ func Read(ctx context.Context, sql *pgx.Conn) (s Server, err error) {
 // Succeeds reports whether a bridge at s is the one that has stopped cleanly at former, after a restart of the server. A copy of the
 // database has another address, or its bridge another host.
 func (s *Server) Succeeds(former *Server) bool {
-	return former.Stopped && s.Bridge != "" && s.Bridge == former.Bridge && s.Address == former.Address && s.OID == former.OID
+	sameHost := s.Bridge != "" && s.Bridge == former.Bridge
+	sameDatabase := s.Address == former.Address && s.OID == former.OID
+	return former.Stopped && sameHost && sameDatabase
 }
 
 // Is reports whether both are the same database of the same running server.

@@ -1,0 +1,85 @@
+package owner
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// LastClaim returns the server that a bridge has last named, in the checkpoint or else in the record of polling, and when NATS has
+// stored that. Both may be zero.
+func LastClaim(ctx context.Context, conn *publish.Conn, source string) (server Server, at time.Time, err error) {
+	checkpoint, err := lastCheckpointEntry(ctx, conn, source)
+	if err != nil {
+		return server, at, err
+	}
+	if checkpoint != nil && len(checkpoint.Data) > 0 {
+		var stored struct{ Server Server }
+		err = json.Unmarshal(checkpoint.Data, &stored)
+		return stored.Server, checkpoint.At, err
+	}
+	polled, err := conn.Next(ctx, parking.OwnerKey(source), 0)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return server, at, nil
+	}
+	if polled == nil || len(polled.Data) == 0 {
+		return server, at, err
+	}
+	err = json.Unmarshal(polled.Data, &server)
+	return server, polled.At, err
+}
+
+// lastCheckpointEntry returns the newest revision of a checkpoint, or nil. The search is bounded, because a running bridge adds revisions.
+func lastCheckpointEntry(ctx context.Context, conn *publish.Conn, source string) (last *publish.Message, err error) {
+	for range jetstream.KeyValueMaxHistory {
+		next, err := NextCheckpointEntry(ctx, conn, "$KV."+publish.Bucket+"."+source, revisionOf(last))
+		if next == nil {
+			return last, err
+		}
+		last = next
+	}
+	return last, nil
+}
+
+// NextCheckpointEntry returns the first entry of the checkpoints' bucket after a revision whose subject matches a pattern, or nil.
+// The entry of a deleted checkpoint has no data.
+func NextCheckpointEntry(ctx context.Context, conn *publish.Conn, pattern string, after uint64) (*publish.Message, error) {
+	m, err := conn.NextMessage(ctx, "KV_"+publish.Bucket, pattern, after)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	return m, err
+}
+
+// PolledFrom returns the server from which a source was last polled, zero if none is recorded, and whether a bridge may still do so.
+func PolledFrom(ctx context.Context, conn *publish.Conn, source string) (server Server, running bool, err error) {
+	var c claim
+	_, err = get(ctx, conn, parking.OwnerKey(source), &c)
+	return c.Server, !c.Stopped && time.Since(c.At) < pollLease, err
+}
+
+// ReadCheckpoint is Conn.ReadCheckpoint, but answers at once if the bucket does not exist.
+func ReadCheckpoint(ctx context.Context, conn *publish.Conn, source string) (*publish.Checkpoint, error) {
+	if _, err := conn.JetStream().Stream(ctx, "KV_"+publish.Bucket); errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	return conn.ReadCheckpoint(ctx, source)
+}
+
+// get reads a record from the bucket of parked rows into a value. One that cannot be decoded leaves the value as it is.
+func get(ctx context.Context, conn *publish.Conn, key string, into any) (*publish.Message, error) {
+	m, err := conn.Get(ctx, key)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil, nil
+	}
+	if m != nil {
+		_ = json.Unmarshal(m.Data, into)
+	}
+	return m, err
+}
