@@ -33,7 +33,8 @@ func Ask(ctx context.Context, listen string) (*Status, error) {
 	if err != nil || strings.Contains(address, "/") {
 		return nil, fmt.Errorf("%q is no address of a bridge: write it like 127.0.0.1:9464 or http://127.0.0.1:9464", listen)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	listensEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
+	if listensEverywhere {
 		host = "localhost"
 	}
 	at := net.JoinHostPort(host, port)

@@ -23,35 +23,35 @@ func (b *Relay) watchCaptures(ctx context.Context) {
 	for retry.Sleep(ctx, captureInterval) == nil {
 		why, err := b.retryCaptures(ctx)
 		if err != nil { // the session reports a server that is down
-			b.Resources.Log.Debug("capture triggers not checked", "error", err)
+			b.log.Debug("capture triggers not checked", "error", err)
 			continue
 		}
 		if why != "" && why != reported {
-			b.Resources.Log.Warn("capture needs attention", "error", why, "hint", "run tidegate doctor")
+			b.log.Warn("capture needs attention", "error", why, "hint", "run tidegate doctor")
 		}
 		reported = why
-		b.Resources.Health.Degrade(health.ProblemCapture, why)
+		b.health.Degrade(health.ProblemCapture, why)
 	}
 }
 
 // retryCaptures returns what is still wrong after the retry, or "". A standby does nothing.
 func (b *Relay) retryCaptures(ctx context.Context) (string, error) {
-	if b.Resources.Health.Readiness().Role != health.RoleActive {
+	if b.health.Readiness().Role != health.RoleActive {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
-	db, err := slot.ConnectSQL(ctx, source.SlotConfig(b.Resources.Config, b.Resources.Log), "capture")
+	db, err := slot.ConnectSQL(ctx, source.SlotConfig(b.config, b.log), "capture")
 	if err != nil {
 		return "", err
 	}
 	defer source.CloseSQL(ctx, db)
 	for written := 1; written > 0; {
 		if written, err = capture.Retry(ctx, db); err != nil { // the changes stay, and are reported below
-			b.Resources.Log.Debug("captured changes not written", "error", err)
+			b.log.Debug("captured changes not written", "error", err)
 		}
 	}
-	faults, err := capture.Faults(ctx, db, source.Layers(b.Resources.Config))
+	faults, err := capture.Faults(ctx, db, source.Layers(b.config))
 	var all []string
 	for _, f := range faults {
 		all = append(all, f.Table+": "+f.Why)

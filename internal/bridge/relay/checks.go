@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +22,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkpointMissing returns an error if the slot exists and a stream holds events of the source: then this is not a first start,
+// checkCheckpointNotLost returns an error if the slot exists and a stream holds events of the source: then this is not a first start,
 // but the checkpoint was lost. The start begins again if a second read finds it.
-func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) error {
+func (b *Relay) checkCheckpointNotLost(ctx context.Context, at *slot.State) error {
 	lost := b.checkNoEvents(ctx, at)
 	if !errorpolicy.IsCoded(lost) {
 		return lost
@@ -33,17 +32,20 @@ func (b *Relay) checkpointMissing(ctx context.Context, at *slot.State) error {
 	if err := retry.Sleep(ctx, time.Second); err != nil {
 		return err
 	}
-	cp, err := b.Resources.Conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
-	if err != nil || cp != nil {
-		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
+	cp, err := b.conn().ReadCheckpoint(ctx, b.sourceName())
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if cp != nil {
+		return errStartAgain
 	}
 	return lost
 }
 
 // checkNoEvents returns an error if a stream holds events of the source.
 func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
-	for _, sc := range b.Resources.Config.Streams {
-		last, err := b.Resources.Conn.LastEvent(ctx, sc.Name, b.Resources.Source.Subjects(sc.Name), b.Resources.Config.Source.Name)
+	for _, sc := range b.config.Streams {
+		last, err := b.conn().LastEvent(ctx, sc.Name, b.source.Subjects(sc.Name), b.sourceName())
 		if err != nil {
 			return errorpolicy.FromNATS(err)
 		}
@@ -51,8 +53,8 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 			return &exitcode.Error{
 				Code: exitcode.NATS,
 				Err: fmt.Errorf("read checkpoint of source %q: not found, but stream %s holds events of the source up to sequence %d (position %s), and slot %s is confirmed up to %s: NATS has lost the checkpoint",
-					b.Resources.Config.Source.Name, sc.Name, last.Seq, last.Position(), b.Resources.Source.Slot.Slot, at.Confirmed),
-				Hint: incident.CheckpointLost.Advice() + ". Was key " + b.Resources.Config.Source.Name + " of KV bucket " + publish.Bucket + " deleted, or restored?",
+					b.sourceName(), sc.Name, last.Seq, last.Position(), b.slotName(), at.Confirmed),
+				Hint: incident.CheckpointLost.Advice() + ". Was key " + b.sourceName() + " of KV bucket " + publish.Bucket + " deleted, or restored?",
 			}
 		}
 	}
@@ -64,7 +66,7 @@ func (b *Relay) checkNoEvents(ctx context.Context, at *slot.State) error {
 func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 	here := b.identity(srv)
 	if here.SystemID == "" {
-		stream, err := slot.Connect(ctx, b.Resources.Source.Slot)
+		stream, err := slot.Connect(ctx, b.source.Slot)
 		if err != nil {
 			return err
 		}
@@ -73,16 +75,16 @@ func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 			return err
 		}
 	}
-	return b.Resources.Source.Records(b.Resources.Conn).CheckName(ctx, here)
+	return b.records().CheckName(ctx, here)
 }
 
 // checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with
 // empty outboxes needs no such column.
 func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode) error {
 	if next == pipeline.ModeReplay {
-		return b.Resources.Source.RequireOrder(ctx, sql, b.replayOptions().Unordered)
+		return b.source.RequireOrder(ctx, sql, b.replayOptions().Unordered)
 	}
-	for _, o := range b.Resources.Source.Outboxes {
+	for _, o := range b.source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
 		if err != nil {
 			return err
@@ -112,12 +114,13 @@ func (b *Relay) checkOrder(ctx context.Context, sql *pgx.Conn, next pipeline.Sta
 func (b *Relay) countRows(ctx context.Context, sql *pgx.Conn) (int64, string, error) {
 	var total int64
 	var parts []string
-	for _, o := range b.Resources.Source.Outboxes {
+	for _, o := range b.source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
 		if err != nil {
 			return 0, "", err
 		}
-		name, from := o.Spec().Quoted(), o.Spec().From()
+		name := o.Spec().Quoted()
+		from := o.Spec().From()
 		if t != nil {
 			from += " WHERE " + t.Unpublished()
 		}

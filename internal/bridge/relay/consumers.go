@@ -13,13 +13,13 @@ import (
 
 const (
 	consumersInterval = 30 * time.Second
-	// consumersShare: a short max_age shortens the interval to this part of it, unless reading would then take more than this part of the time.
+	// consumersShare is how many readings fit into a short max_age. Up to consumersInterval, a pause also lasts that many times as long as a reading.
 	consumersShare = 20
 )
 
 // watchConsumers exports how far the consumers are, while this instance is active and until ctx ends. It affects nothing else.
 func (b *Relay) watchConsumers(ctx context.Context) {
-	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
+	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
 	if err != nil {
 		return
 	}
@@ -27,9 +27,9 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 	logged := map[string]bool{}
 	for pause := 2 * time.Second; retry.Sleep(ctx, pause) == nil; {
 		conn := b.unsent.conn.Load()
-		active := b.Resources.Health.Readiness().Role == health.RoleActive
+		active := b.health.Readiness().Role == health.RoleActive
 		if !active || conn == nil || !conn.Connected() {
-			b.Resources.Metrics.Consumers.Set(nil)
+			b.metrics.Consumers.Set(nil)
 			pause = time.Second
 			continue
 		}
@@ -37,11 +37,11 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 		round, cancel := context.WithTimeout(ctx, time.Minute)
 		report := reader.Read(round, conn)
 		cancel()
-		b.Resources.Metrics.Consumers.Set(report)
+		b.metrics.Consumers.Set(report)
 		for _, u := range report.Unseen {
 			if u.Hint != "" && !logged[u.Hint] { // the session reports a server that is down
 				logged[u.Hint] = true
-				b.Resources.Log.Info("some consumers have no metrics", "reason", u.What, "hint", "tidegate consumers shows what to do")
+				b.log.Info("some consumers have no metrics", "reason", u.What, "hint", "tidegate consumers shows what to do")
 			}
 		}
 		pause = max(cmp.Or(report.MaxAge/consumersShare, consumersInterval), time.Since(began)*consumersShare, time.Second)

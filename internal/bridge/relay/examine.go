@@ -21,9 +21,9 @@ import (
 
 // ReviewStream returns what Run would find out about a configured stream.
 func (b *Relay) ReviewStream(ctx context.Context, conn *publish.Conn, stream string, cp *publish.Checkpoint) (*publish.Review, error) {
-	for _, sc := range b.Resources.Config.Streams {
+	for _, sc := range b.config.Streams {
 		if sc.Name == stream {
-			return conn.ReviewStream(ctx, source.StreamConfig(sc), b.Resources.Source.Subjects(stream), cp.Records(stream))
+			return conn.ReviewStream(ctx, source.StreamConfig(sc), b.source.Subjects(stream), cp.Records(stream))
 		}
 	}
 	return nil, fmt.Errorf("review stream %s: it is not configured", stream)
@@ -54,7 +54,7 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 	if cp == nil || cp.Catalog == nil || cp.Phase != "" {
 		return nil
 	}
-	if err := drift.New(b.Resources.Source).Begin(ctx, sql, srv, cp); errorpolicy.IsDrift(err) && errorpolicy.IsCoded(err) { // without an exit code it only concerns new outboxes
+	if err := drift.New(b.source).Begin(ctx, sql, srv, cp); errorpolicy.IsDrift(err) && errorpolicy.IsCoded(err) { // without an exit code it only concerns new outboxes
 		return err
 	}
 	return nil
@@ -63,11 +63,20 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 // OwnerError returns the error for a source that is published from another server, or for a slot that another source has read. It does
 // not look for other pollers, because they would report that as a contest.
 func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, srv *slot.Server) error {
-	if err := b.Resources.Source.Records(conn).CheckOwner(ctx, sql); err != nil || b.Resources.Source.Polls() || srv.Slot == nil || srv.Slot.Lost() || srv.Slot.Database != srv.Database {
+	if err := b.source.Records(conn).CheckOwner(ctx, sql); err != nil {
 		return err
 	}
-	probe := &Relay{Resources: &instance.Resources{Source: b.Resources.Source, Config: b.Resources.Config, Log: b.Resources.Log, Conn: conn, Guard: b.Resources.Source.NewGuard()}, oneShot: true}
-	if err := probe.readHistory(ctx, srv); err != nil || probe.hasHistory {
+	if b.source.Polls() {
+		return nil
+	}
+	slotIsUsable := srv.Slot != nil && !srv.Slot.Lost() && srv.Slot.Database == srv.Database
+	if !slotIsUsable {
+		return nil
+	}
+	// The checks remember what they find, so they run on a relay of their own.
+	probe := withResources(&instance.Resources{Source: b.source, Config: b.config, Log: b.log, Conn: conn, Guard: b.source.NewGuard()})
+	probe.oneShot = true
+	if err := probe.readSlotOwnership(ctx, srv); err != nil || probe.ownsSlot {
 		return err
 	}
 	if srv.Slot.ActivePID != 0 {

@@ -45,9 +45,9 @@ func (b *Relay) endLostHistory(ctx context.Context, sql *pgx.Conn, mode pipeline
 	if err := end.End(ctx, sql); err != nil {
 		return err
 	}
-	return b.Resources.Source.Records(b.Resources.Conn).RecordGap(ctx, end)
+	return b.records().RecordGap(ctx, end)
 }
 
 func (b *Relay) doubtRows(ctx context.Context, sql *pgx.Conn) error {
-	return (&unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql}).Doubt(ctx, b.Resources.Source.Kept())
+	return (&unsent.Recorder{Source: b.source, NATS: b.conn(), SQL: sql}).Doubt(ctx, b.source.Kept())
 }

@@ -36,7 +36,8 @@ func (b *Relay) dialNATS(ctx context.Context) error {
 		retire()
 		return errorpolicy.FromNATS(err)
 	}
-	r.Conn, b.retireConn = conn, retire
+	r.Conn = conn
+	b.retireConn = retire
 	r.Link.Back()
 	return nil
 }

@@ -1,9 +1,7 @@
 package relay
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -24,8 +22,8 @@ import (
 
 // findServer records the server that postgres.url leads to.
 func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
-	if b.Resources.Server, err = b.Resources.Source.ReadServer(ctx, sql); err == nil {
-		b.Resources.Guard.Saw(&b.Resources.Server)
+	if b.Resources.Server, err = b.source.ReadServer(ctx, sql); err == nil {
+		b.guard.Saw(&b.Resources.Server)
 	}
 	return err
 }
@@ -33,32 +31,34 @@ func (b *Relay) findServer(ctx context.Context, sql *pgx.Conn) (err error) {
 // checkServer returns an error if the source is published from another server. If this one could go on from the checkpoint, the bridge waits
 // instead, and the error is errStartAgain: during a failover the former primary may still be running. srv is nil with polling.
 func (b *Relay) checkServer(ctx context.Context, srv *slot.Server) error {
-	rival, err := b.Resources.Source.Records(b.Resources.Conn).FindRival(ctx, b.Resources.Guard, &b.Resources.Server)
+	rival, err := b.records().FindRival(ctx, b.guard, &b.Resources.Server)
 	if rival == nil {
-		b.Resources.Health.Clear(health.ProblemOwner)
+		b.health.Clear(health.ProblemOwner)
 		return err
 	}
-	if b.oneShot || b.replay != nil {
+	if b.isCommand() {
 		return rival.Exit()
 	}
-	if err := b.Resources.Guard.Contest(ctx, b.Resources.Conn, rival); err != nil {
-		b.Resources.Log.Warn("cannot tell the owner of the source about this bridge", "error", err)
+	if err := b.guard.Contest(ctx, b.conn(), rival); err != nil {
+		b.log.Warn("cannot tell the owner of the source about this bridge", "error", err)
 	}
 	if srv == nil || srv.Slot == nil || srv.Slot.Lost() {
 		return rival.Exit()
 	}
-	if cp, err := b.Resources.Conn.ReadCheckpoint(ctx, rival.Source); err != nil {
+	cp, err := b.conn().ReadCheckpoint(ctx, rival.Source)
+	if err != nil {
 		return errorpolicy.FromNATS(err)
-	} else if history.Relate(cp, history.Named(srv, b.Resources.Source.Slot.Slot)).Foreign() {
+	}
+	if history.Relate(cp, history.Named(srv, b.slotName())).Foreign() {
 		return rival.Exit()
 	}
 	if b.refused.At.IsZero() {
-		b.Resources.Log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
+		b.log.Error("standing by: the source has another owner", "reason", rival.Error(), "hint", rival.Hint())
 	}
 	b.refused = owner.Contest{Owner: rival.Owner, Rival: rival.Here, At: time.Now()}
-	b.Resources.Health.Clear(health.ProblemSession)
-	b.Resources.Health.SetRole(health.RoleStandby, rival.Owner.String())
-	b.Resources.Health.Report(health.ProblemOwner, rival.Error()+"; "+rival.Hint())
+	b.health.Clear(health.ProblemSession)
+	b.health.SetRole(health.RoleStandby, rival.Owner.String())
+	b.health.Report(health.ProblemOwner, rival.Error()+"; "+rival.Hint())
 	return errStartAgain
 }
 
@@ -70,16 +70,19 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	if note.At.IsZero() {
 		var err error
-		if note, err = b.Resources.Guard.LastContest(ctx, b.Resources.Conn); err != nil {
+		if note, err = b.guard.LastContest(ctx, b.conn()); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}
-	if !note.IsCopy(&b.Resources.Server, cp) || b.Resources.Guard.Reached(&note.Owner) { // the second: this process has followed a failover
+	if !note.IsCopy(&b.Resources.Server, cp) {
+		return nil
+	}
+	if b.guard.Reached(&note.Owner) { // this process has followed a failover
 		return nil
 	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
-		Err:  fmt.Errorf("start source %q: it was published from %s while this server was running too, so this is a copy", b.Resources.Config.Source.Name, &note.Owner),
+		Err:  fmt.Errorf("start source %q: it was published from %s while this server was running too, so this is a copy", b.sourceName(), &note.Owner),
 		Hint: "if this is another environment, " + owner.Separate + ". If it is to replace the other server, " + incident.OtherDatabase.Advice(),
 	}
 }
@@ -90,7 +93,8 @@ const savedWithin = 3 * time.Second
 // checkHolder returns an error if a bridge of another source holds the slot. If NATS does not answer, checkUnread decides when the slot is free.
 func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
 	held := srv.Slot
-	if b.hasHistory || held.Confirmed == 0 { // the second: it is being created
+	isBeingCreated := held.Confirmed == 0
+	if b.ownsSlot || isBeingCreated {
 		return nil
 	}
 	var app, from string
@@ -106,68 +110,81 @@ func (b *Relay) checkHolder(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		if b.readHistory(ctx, srv) != nil || b.hasHistory || app != slot.AppName(b.Resources.Source.Slot.Slot) {
+		if err := b.readSlotOwnership(ctx, srv); err != nil {
 			return nil //nolint:nilerr // the checks of a standby report it
+		}
+		heldByBridge := app == slot.AppName(b.slotName())
+		if b.ownsSlot || !heldByBridge {
+			return nil
 		}
 	}
 	return b.refuseSlot(ctx, sql, "a bridge holds it: "+b.slotReader)
 }
 
-// readHistory sets hasHistory if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
-func (b *Relay) readHistory(ctx context.Context, srv *slot.Server) error {
+// readSlotOwnership sets ownsSlot if NATS has a checkpoint that names the slot or, without any checkpoint, an event of the source.
+func (b *Relay) readSlotOwnership(ctx context.Context, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	if err := b.dialNATS(ctx); err != nil {
 		return err
 	}
-	cp, err := owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name)
+	cp, err := owner.ReadCheckpoint(ctx, b.conn(), b.sourceName())
 	if err == nil && cp == nil {
 		err = b.checkNoEvents(ctx, &slot.State{})
 	}
-	if b.hasHistory = b.namesSlot(cp, srv) || errorpolicy.IsCoded(err); b.hasHistory {
+	foundEvents := errorpolicy.IsCoded(err) // that is how checkNoEvents reports them
+	b.ownsSlot = b.namesSlot(cp, srv) || foundEvents
+	if b.ownsSlot {
 		return nil
 	}
 	return err
 }
 
 func (b *Relay) namesSlot(cp *publish.Checkpoint, srv *slot.Server) bool {
-	return history.Relate(cp, history.Named(srv, b.Resources.Source.Slot.Slot)).OfSlot()
+	return history.Relate(cp, history.Named(srv, b.slotName())).OfSlot()
 }
 
-// isUnproven reports whether nothing shows that a slot is this source's. The checkpoint of a first start names no slot until that is
+// slotMayBeForeign reports whether nothing shows that a slot is this source's. The checkpoint of a first start names no slot until that is
 // taken, but it names the server.
-func (b *Relay) isUnproven(cp *publish.Checkpoint) bool {
-	var begunOn owner.Server
-	return cp == nil || cp.Identity.DatabaseOID == 0 && json.Unmarshal(cp.Server, &begunOn) == nil && !begunOn.Is(&b.Resources.Server)
+func (b *Relay) slotMayBeForeign(cp *publish.Checkpoint) bool {
+	if cp == nil {
+		return true
+	}
+	namesNoSlot := cp.Identity.DatabaseOID == 0
+	return namesNoSlot && b.Resources.Server.Differs(cp)
 }
 
 // checkUnread returns an error if a free slot that is not proven to be this source's has been read by something else. One that an
 // administrator has created for this source has not.
 func (b *Relay) checkUnread(ctx context.Context, sql *pgx.Conn, srv *slot.Server) error {
-	if b.slotReader != "" && !b.hasHistory {
+	if b.slotReader != "" && !b.ownsSlot {
 		return b.refuseSlot(ctx, sql, "it was held by "+b.slotReader)
 	}
 	if srv.Version < 140000 { // it has no statistics of slots
 		return nil
 	}
 	var sent int64
-	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.Resources.Source.Slot.Slot).Scan(&sent); err != nil || sent == 0 {
+	if err := sql.QueryRow(ctx, "SELECT coalesce(sum(total_txns), 0)::bigint FROM pg_stat_replication_slots WHERE slot_name = $1", b.slotName()).Scan(&sent); err != nil || sent == 0 {
 		return err
 	}
-	if cp, err := owner.ReadCheckpoint(ctx, b.Resources.Conn, b.Resources.Config.Source.Name); err != nil || !b.isUnproven(cp) { // another instance has just taken it
-		return cmp.Or(errorpolicy.FromNATS(err), errStartAgain)
+	cp, err := owner.ReadCheckpoint(ctx, b.conn(), b.sourceName())
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	if !b.slotMayBeForeign(cp) { // another instance has just taken the slot
+		return errStartAgain
 	}
 	return b.refuseSlot(ctx, sql, fmt.Sprintf("it has sent %d transactions to another reader, or to this source before NATS lost its data", sent))
 }
 
 // refuseSlot returns the error for the slot of another source, and tells that source if the role may.
 func (b *Relay) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) error {
-	if !b.oneShot && b.replay == nil {
-		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.Resources.Source.Slot.Slot), b.Resources.Config.Source.Name)
+	if !b.isCommand() {
+		_, _ = sql.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2::text)", owner.ContestPrefix(b.slotName()), b.sourceName())
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage,
-		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.Resources.Source.Slot.Slot, b.Resources.Config.Source.Name, why),
+		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", b.slotName(), b.sourceName(), why),
 		Hint: "if the slot is another environment's, set another slot.name, or correct postgres.url: see docs/environments.md. " + wipedHint +
 			". After a move to other NATS servers, stop the slot's reader, and run tidegate recover --yes --dismiss",
 	}

@@ -28,27 +28,33 @@ func (b *Relay) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err = b.ensureStreams(ctx, cp); err == nil {
-		err = b.recordPolledTakeovers(ctx)
-	}
-	if err == nil {
-		err = b.Resources.ShowGap(ctx)
-	}
-	if err == nil {
-		stopChecks := b.checkPoller(ctx)
-		err = poller.Run(ctx, b.Resources, &b.polled)
-		stopChecks()
-	}
+	err = b.runPoller(ctx, cp)
 	if wiped := b.checkWipedAfter(ctx, err); wiped != nil {
 		return wiped
 	}
 	b.polled.Save(ctx, b.Resources, err)
-	if errors.Is(err, context.Canceled) && b.Resources.Link.State().Up {
+	if errors.Is(err, context.Canceled) && b.link.State().Up {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = b.Resources.Guard.Release(ctx, b.Resources.Conn) // otherwise the next start may wait for some seconds
+		_ = b.guard.Release(ctx, b.conn()) // otherwise the next start may wait for some seconds
 	}
 	return err
+}
+
+// runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this poller can be taken for another relay's.
+func (b *Relay) runPoller(ctx context.Context, cp *publish.Checkpoint) error {
+	if _, err := b.ensureStreams(ctx, cp); err != nil {
+		return err
+	}
+	if err := b.recordPolledTakeovers(ctx); err != nil {
+		return err
+	}
+	if err := b.Resources.ShowGap(ctx); err != nil {
+		return err
+	}
+	stopChecks := b.checkPoller(ctx)
+	defer stopChecks()
+	return poller.Run(ctx, b.Resources, &b.polled)
 }
 
 // checkWipedAfter returns an error if a session has ended with a loss that must not be recorded: NATS has lost everything, or does not
@@ -64,7 +70,7 @@ func (b *Relay) checkWipedAfter(ctx context.Context, cause error) error {
 
 // checkPolling finds, before anything is written, whether the source or its rows have another owner.
 func (b *Relay) checkPolling(ctx context.Context) error {
-	sql, err := slot.ConnectSQL(ctx, b.Resources.Source.Slot, "poll")
+	sql, err := slot.ConnectSQL(ctx, b.source.Slot, "poll")
 	if err != nil {
 		return err
 	}
@@ -75,12 +81,12 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := b.checkServer(ctx, nil); err != nil {
 		return err
 	}
-	if err := b.Resources.Source.Records(b.Resources.Conn).CheckKind(ctx); err != nil {
+	if err := b.records().CheckKind(ctx); err != nil {
 		return err
 	}
 	// This is asked each time, because this instance does not answer other pollers between two sessions.
-	if err := poller.CheckAlone(ctx, b.Resources.Source, sql, b.Resources.Conn); err != nil {
+	if err := poller.CheckAlone(ctx, b.source, sql, b.conn()); err != nil {
 		return err
 	}
-	return b.Resources.Source.Records(b.Resources.Conn).CheckIDs(ctx, sql)
+	return b.records().CheckIDs(ctx, sql)
 }

@@ -37,19 +37,23 @@ type standbyCheck struct {
 	sql    source.LazySQL
 	server *slot.Server
 
-	unfit error     // the result of the last check of the configuration
-	due   time.Time // of the next one
+	// unfit is the result of the last check of the configuration.
+	unfit error
+	// due is when the configuration is checked again.
+	due time.Time
 
-	progress string // of the active bridge, as its checkpoint shows it
+	// progress is how far the checkpoint shows the active bridge to be, and movedAt is when it last moved or had nothing to do.
+	progress string
 	movedAt  time.Time
-	walEnd   decoder.LSN // at the previous check
+	// walEnd is where the WAL ended at the previous check.
+	walEnd decoder.LSN
 }
 
 // checkStandby reports whether this instance could take over, and whether the active one makes progress, until ctx ends. Meanwhile no
 // other goroutine may use the connection to NATS.
 func (b *Relay) checkStandby(ctx context.Context, srv *slot.Server) {
-	h := b.Resources.Health
-	c := standbyCheck{relay: b, sql: b.Resources.Source.LazySQL("standby check"), server: srv}
+	h := b.health
+	c := standbyCheck{relay: b, sql: b.source.LazySQL("standby check"), server: srv}
 	defer c.sql.Close(ctx)
 	defer h.Carry(health.ProblemSetup)
 	defer h.Degrade(health.ProblemActive, "")
@@ -102,7 +106,11 @@ func (c *standbyCheck) run(ctx context.Context) error {
 	if began := time.Now(); began.After(c.due) {
 		shared, err := b.fitness.Standby(ctx, sql, r.Conn, cp)
 		r.Health.Degrade(health.ProblemShared, strings.Join(shared, "; "))
-		c.unfit, c.due = cmp.Or(b.checkOutboxesKept(cp), err), began.Add(3*time.Since(began))
+		c.unfit = b.checkOutboxesKept(cp)
+		if c.unfit == nil {
+			c.unfit = err
+		}
+		c.due = began.Add(3 * time.Since(began)) // slow checks take at most a third of the time
 		if c.unfit == nil {
 			c.due = c.due.Add(recheckAfter)
 		}
@@ -123,7 +131,7 @@ func (c *standbyCheck) watchActive(ctx context.Context, sql *pgx.Conn, cp *publi
 	if time.Since(c.movedAt) >= stalledAfter {
 		why = "it has saved no progress since " + c.movedAt.UTC().Format(time.RFC3339) + ", although the database has changed"
 	}
-	c.relay.Resources.Health.Degrade(health.ProblemActive, why)
+	c.relay.health.Degrade(health.ProblemActive, why)
 	var end string
 	err := sql.QueryRow(ctx, "SELECT pg_current_wal_flush_lsn()::text").Scan(&end)
 	if err == nil {
@@ -137,11 +145,12 @@ func (c *standbyCheck) watchActive(ctx context.Context, sql *pgx.Conn, cp *publi
 func (b *Relay) checkPoller(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := func() bool {
-		err := b.fitness.FirstRow(ctx, b.Resources.Conn)
+		err := b.fitness.FirstRow(ctx, b.conn())
 		return ctx.Err() != nil || b.showFitness(err)
 	}
 	var checking sync.WaitGroup
-	if !b.oneShot && !b.Resources.Health.WasReady() && !done() {
+	needsCheck := !b.oneShot && !b.health.WasReady()
+	if needsCheck && !done() {
 		checking.Go(func() {
 			for retry.Sleep(ctx, checkEvery) == nil {
 				if done() {
@@ -158,13 +167,13 @@ func (b *Relay) checkPoller(ctx context.Context) (stop func()) {
 
 // showFitness reports the result of a check, and returns whether it has passed.
 func (b *Relay) showFitness(err error) bool {
-	h := b.Resources.Health
+	h := b.health
 	if err == nil {
 		h.Clear(health.ProblemSetup)
 		return true
 	}
 	if !h.Reported(health.ProblemSetup) {
-		b.Resources.Log.Warn("this instance could not publish; checking again", "error", err, "hint", fitness.Hint(err))
+		b.log.Warn("this instance could not publish; checking again", "error", err, "hint", fitness.Hint(err))
 	}
 	h.Report(health.ProblemSetup, err.Error())
 	return false

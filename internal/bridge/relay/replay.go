@@ -19,13 +19,13 @@ import (
 )
 
 // SetReplay has the relay replace a slot that was lost or dropped. It creates a slot of the same name, publishes from its
-// snapshot the rows that the streams lack, marked Tidegate-Late: replay, and continues from there, or returns nil. Until all of
+// snapshot the rows that the streams lack, with Tidegate-Late: replay, and continues from there, or returns nil. Until all of
 // these rows are stored no other instance takes over the source, even if this process ends.
 func (b *Relay) SetReplay(r *oldrows.ReplayOptions) { b.replay = r }
 
 // mayReplaceSlot reports whether a lost slot is to be replaced. An interrupted replay is then continued.
 func (b *Relay) mayReplaceSlot() bool {
-	return b.replay != nil || b.Resources.Config.Slot.OnLost == "replay"
+	return b.replay != nil || b.config.Slot.OnLost == "replay"
 }
 
 func (b *Relay) replayOnly() bool { return b.replay != nil && !b.replay.Follow }
@@ -46,14 +46,14 @@ func (b *Relay) countGap(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpo
 	ctx, cancel := context.WithTimeout(ctx, gapTimeout)
 	defer cancel()
 	var parts []string
-	for _, o := range b.Resources.Source.Outboxes {
+	for _, o := range b.source.Outboxes {
 		if n, known := madeSince(ctx, sql, o, cp.CommittedAt); known {
 			parts = append(parts, fmt.Sprintf("%s: %d rows created since", o.Table.Name, n))
 		} else {
 			parts = append(parts, o.Table.Name+": unknown")
 		}
 	}
-	for _, name := range b.Resources.Source.TableNames() {
+	for _, name := range b.source.TableNames() {
 		parts = append(parts, name+": unknown")
 	}
 	return strings.Join(parts, ", ")
@@ -75,10 +75,10 @@ func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, since time.
 // replay from or no outbox keeps its rows. Errors are *exitcode.Error.
 func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
-	if err := b.Resources.Source.RequireKeptRows("replay"); err != nil && len(b.Resources.Source.Tables) == 0 {
+	if err := b.source.RequireKeptRows("replay"); err != nil && len(b.source.Tables) == 0 {
 		return false, err
 	}
-	if b.Resources.Source.Polls() { // there is no slot to replace
+	if b.source.Polls() { // there is no slot to replace
 		return false, nil
 	}
 	sql, srv, err := b.inspect(ctx)
@@ -90,13 +90,13 @@ func (b *Relay) ReplayNeeded(ctx context.Context) (needed bool, err error) {
 	if err := b.dialNATS(ctx); err != nil {
 		return false, err
 	}
-	cp, err := b.Resources.Conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
+	cp, err := b.conn().ReadCheckpoint(ctx, b.sourceName())
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
 	if cp == nil {
 		return false, &exitcode.Error{
-			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.Resources.Config.Source.Name),
+			Code: exitcode.Usage, Err: fmt.Errorf("replay source %s: no checkpoint: the source was never started, or NATS has lost it", b.sourceName()),
 			Hint: "start a new source with tidegate run; otherwise " + incident.CheckpointLost.Advice(),
 		}
 	}

@@ -28,11 +28,11 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		return err
 	}
 	var exists bool
-	if err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", b.Resources.Source.Slot.Publication).Scan(&exists); err != nil {
+	if err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", b.source.Slot.Publication).Scan(&exists); err != nil {
 		return err
 	}
-	if exists || !b.Resources.Config.Slot.Create {
-		if err := b.Resources.Source.EnsurePublication(ctx, sql, b.Resources.Source.Slot.Tables, false); err != nil {
+	if exists || !b.config.Slot.Create {
+		if err := b.source.EnsurePublication(ctx, sql, b.source.Slot.Tables, false); err != nil {
 			return err
 		}
 	}
@@ -41,7 +41,7 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 		return err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	for _, out := range b.Resources.Source.Kept() {
+	for _, out := range b.source.Kept() {
 		side := missing.TableAndStream{Table: out.Spec(), Replay: true}
 		if i := slices.IndexFunc(streams, func(st *publish.Stream) bool { return st.Name == out.StreamName }); i >= 0 {
 			side.Stream = streams[i]
@@ -55,19 +55,19 @@ func (b *Relay) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server
 
 // intactStreams opens the streams that exist, and the bucket. It returns an error if one has lost what the checkpoint records.
 func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (streams []*publish.Stream, err error) {
-	b.Resources.Source.RecallSubjects(cp)
+	b.source.RecallSubjects(cp)
 	names := []string{publish.ParkedStream}
-	for _, sc := range b.Resources.Config.Streams {
-		if len(b.Resources.Source.Subjects(sc.Name)) > 0 {
+	for _, sc := range b.config.Streams {
+		if len(b.source.Subjects(sc.Name)) > 0 {
 			names = append(names, sc.Name)
 		}
 	}
 	for _, name := range names {
 		var st *publish.Stream
 		if name == publish.ParkedStream {
-			st, err = b.Resources.Conn.OpenParkedBucket(ctx, parking.Prefixes(cp.Source)...)
+			st, err = b.conn().OpenParkedBucket(ctx, parking.Prefixes(cp.Source)...)
 		} else {
-			st, err = b.Resources.Conn.OpenStream(ctx, name, b.Resources.Source.Subjects(name))
+			st, err = b.conn().OpenStream(ctx, name, b.source.Subjects(name))
 		}
 		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
 			if !cp.Records(name) {
@@ -90,11 +90,11 @@ func (b *Relay) intactStreams(ctx context.Context, cp *publish.Checkpoint) (stre
 func (b *Relay) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.Checkpoint, streams []*publish.Stream) error {
 	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(asking, b.Resources.Source.Slot)
+	stream, err := slot.Connect(asking, b.source.Slot)
 	if err != nil {
 		return err
 	}
-	server, err := history.ServerOf(asking, stream, srv, b.Resources.Source.Slot.Slot)
+	server, err := history.ServerOf(asking, stream, srv, b.slotName())
 	if err := errors.Join(err, stream.Close()); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (b *Relay) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.
 	}
 	parted := server.Diverged(cp)
 	if parted.Events, err = server.LackedEvents(ctx, cp.Source, streams); err != nil {
-		b.Resources.Log.Warn("cannot list the events that the database does not have", "error", err)
+		b.log.Warn("cannot list the events that the database does not have", "error", err)
 	}
 	return parted
 }

@@ -8,12 +8,16 @@ import (
 
 // rounds lets a request for /status start the next round of a background check early, and wait for it.
 type rounds struct {
-	again chan struct{} // requests a round; has room for one request
+	// again requests a round. It has room for one request.
+	again chan struct{}
 
-	mu   sync.Mutex
-	at   time.Time     // when the last round ended
-	slow bool          // the present round has outlasted a refresh, so no request waits for it
-	next chan struct{} // closed when the next one ends
+	mu sync.Mutex
+	// at is when the last round ended.
+	at time.Time
+	// slow is set if the present round has outlasted a refresh, so that no request waits for it.
+	slow bool
+	// next is closed when the next round ends.
+	next chan struct{}
 }
 
 func newRounds() rounds { return rounds{next: make(chan struct{}), again: make(chan struct{}, 1)} }
@@ -24,7 +28,8 @@ const refreshAfter = time.Second
 // refresh requests a new round if the last one is old, and waits for it.
 func (r *rounds) refresh(ctx context.Context) {
 	r.mu.Lock()
-	next, old := r.next, time.Since(r.at) >= refreshAfter && !r.slow
+	next := r.next
+	old := time.Since(r.at) >= refreshAfter && !r.slow
 	r.mu.Unlock()
 	if !old {
 		return
@@ -63,7 +68,8 @@ func (r *rounds) await(ctx context.Context, interval time.Duration) bool {
 func (r *rounds) finish() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.at, r.slow = time.Now(), false
+	r.at = time.Now()
+	r.slow = false
 	close(r.next)
 	r.next = make(chan struct{})
 }

@@ -38,7 +38,7 @@ const (
 var errSessionEnded = errors.New("the session has ended")
 
 func (b *Relay) verifies() bool {
-	src := b.Resources.Source
+	src := b.source
 	return !src.Polls() && src.Config.Slot.VerifyInterval > 0 && len(src.Kept()) > 0
 }
 
@@ -49,12 +49,12 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, beginFor)
 	defer cancel()
-	sql, err := connectToVerify(ctx, b.Resources.Source)
+	sql, err := connectToVerify(ctx, b.source)
 	if err != nil {
 		return // the first round takes them
 	}
 	defer source.CloseSQL(ctx, sql)
-	round := selfcheck.Round{Source: b.Resources.Source, SQL: sql, NATS: b.Resources.Conn}
+	round := selfcheck.Round{Source: b.source, SQL: sql, NATS: b.conn()}
 	round.Begin(ctx, cp)
 }
 
@@ -66,7 +66,7 @@ func connectToVerify(ctx context.Context, src *source.Source) (*pgx.Conn, error)
 
 // watchOwnWork compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
 func (b *Relay) watchOwnWork(ctx context.Context) {
-	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
+	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
 	if err != nil {
 		return
 	}
@@ -95,7 +95,7 @@ func (b *Relay) watchOwnWork(ctx context.Context) {
 }
 
 func (b *Relay) isPublishing() bool {
-	h := b.Resources.Health
+	h := b.health
 	return b.unsent.conn.Load() != nil && h.Readiness().Role == health.RoleActive && !h.Reported(health.ProblemSession)
 }
 

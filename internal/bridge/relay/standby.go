@@ -22,24 +22,24 @@ var errStartAgain = errors.New("start again")
 // standBy waits until the slot is free, and returns errStartAgain. There is no leader election: the slot is the lock, and only
 // the instance that holds it publishes.
 func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
-	b.Resources.Metrics.Active.Set(0)
+	b.metrics.Active.Set(0)
 	b.began.Store(true)
 	last := 0
 	var checking sync.WaitGroup
 	checks, stopChecks := context.WithCancel(ctx)
 	startChecks := sync.OnceFunc(func() { checking.Go(func() { b.checkStandby(checks, srv) }) })
-	err := slot.WaitFree(ctx, b.Resources.Source.Slot, func(h slot.Holder) {
-		b.Resources.Health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
+	err := slot.WaitFree(ctx, b.source.Slot, func(h slot.Holder) {
+		b.health.SetRole(health.RoleStandby, fmt.Sprintf("pid %d (%s)", h.PID, h.Application))
 		startChecks()
 		if last != 0 { // the server may have been restarted
-			if sql, err := slot.ConnectSQL(ctx, b.Resources.Source.Slot, "setup"); err == nil {
+			if sql, err := slot.ConnectSQL(ctx, b.source.Slot, "setup"); err == nil {
 				_ = b.findServer(ctx, sql) // otherwise a takeover may have to wait
 				source.CloseSQL(ctx, sql)
 			}
 		}
 		if h.PID != last {
 			last = h.PID
-			b.Resources.Log.Info("standing by: another instance holds the slot", "slot", b.Resources.Source.Slot.Slot, "pid", h.PID, "application", h.Application)
+			b.log.Info("standing by: another instance holds the slot", "slot", b.slotName(), "pid", h.PID, "application", h.Application)
 		}
 	})
 	stopChecks()
@@ -51,7 +51,7 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 	if err != nil {
 		return err
 	}
-	b.Resources.Log.Info("the slot is free; taking over", "slot", b.Resources.Source.Slot.Slot)
+	b.log.Info("the slot is free; taking over", "slot", b.slotName())
 	return errStartAgain
 }
 
@@ -59,13 +59,13 @@ const replayPoll = time.Second
 
 // standbyForReplay waits for replayPoll while another instance may be replaying what a lost slot has not delivered.
 func (b *Relay) standbyForReplay(ctx context.Context, why *replayingError) error {
-	b.Resources.Metrics.Active.Set(0)
+	b.metrics.Active.Set(0)
 	b.Resources.Copying.Store(true)
-	b.Resources.Health.Report(health.ProblemSession, why.Error()) // no process holds the slot, so nothing is published
-	b.Resources.Health.SetRole(health.RoleStandby, why.Error())
+	b.health.Report(health.ProblemSession, why.Error()) // no process holds the slot, so nothing is published
+	b.health.SetRole(health.RoleStandby, why.Error())
 	if b.replaySeenAt != why.since {
 		b.replaySeenAt = why.since
-		b.Resources.Log.Warn("standing by", "reason", why.Error())
+		b.log.Warn("standing by", "reason", why.Error())
 	}
 	if err := retry.Sleep(ctx, replayPoll); err != nil {
 		return err
@@ -88,11 +88,11 @@ func (b *Relay) terminateOrphan(ctx context.Context, sql *pgx.Conn, held *slot.S
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	ended, err := slot.TerminateOrphan(ctx, sql, b.Resources.Source.Slot, b.walsender)
+	ended, err := slot.TerminateOrphan(ctx, sql, b.source.Slot, b.walsender)
 	switch {
 	case err != nil: // standBy then waits until the walsender ends
-		b.Resources.Log.Warn("cannot terminate the orphaned walsender of the last session", "slot", b.Resources.Source.Slot.Slot, "pid", b.walsender.PID, "error", err)
+		b.log.Warn("cannot terminate the orphaned walsender of the last session", "slot", b.slotName(), "pid", b.walsender.PID, "error", err)
 	case ended:
-		b.Resources.Log.Info("terminated the orphaned walsender of the last session", "slot", b.Resources.Source.Slot.Slot, "pid", b.walsender.PID)
+		b.log.Info("terminated the orphaned walsender of the last session", "slot", b.slotName(), "pid", b.walsender.PID)
 	}
 }

@@ -19,13 +19,19 @@ type startState struct {
 	slot       *slot.State
 	checkpoint *publish.Checkpoint
 	// here identifies the slot, whether it exists or not. SystemID is empty if the role cannot read it.
-	here     publish.Identity
-	create   bool   // slot.create
-	snapshot string // slot.snapshot
-	isReplay bool   // this is a replay: replace a slot that was lost or dropped
-	onLost   bool   // slot.on_lost is replay: replace a slot that was lost, and continue an unfinished replay
-	deletes  bool   // the application deletes the rows of an outbox (rows: deleted): only the slot still has their events
-	lost     error  // why the slot is lost; nil if it is not
+	here publish.Identity
+	// create is the value of slot.create.
+	create bool
+	// snapshot is the value of slot.snapshot.
+	snapshot string
+	// isReplay is set if an operator has asked for a replay, which replaces a slot that was lost or dropped.
+	isReplay bool
+	// onLost is set if slot.on_lost is replay, which replaces a lost slot and continues an unfinished replay.
+	onLost bool
+	// deletes is set if the application deletes the rows of an outbox, so that only the slot still has their events.
+	deletes bool
+	// lost says why the slot is lost. It is nil if it is not.
+	lost error
 	// gap describes the rows that may be missing since the checkpoint. It is called only if there is a gap.
 	gap func() string
 	// rows counts the rows in the outboxes. It is called only if no checkpoint shows whether they were published.
@@ -55,26 +61,42 @@ func (s startState) decide() (pipeline.StartMode, error) {
 // publishes existing rows only if slot.snapshot is publish.
 func (s startState) choose() (pipeline.StartMode, error) {
 	cp := s.checkpoint
+	if cp == nil {
+		if s.isLost() {
+			return 0, s.slotLost()
+		}
+		return s.beginAnew()
+	}
+	hasSlot := s.slot != nil
+	wasStreaming := cp.Phase == ""
+	copyIsOwed := cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip"
+	onlySlotHasEvents := hasSlot && s.deletes
 	switch {
-	case cp != nil && s.isForeign():
+	case s.isForeign():
 		return 0, history.OfAnother(cp, s.here)
-	case cp != nil && cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip" && (s.slot == nil || !s.deletes):
+	case copyIsOwed && !onlySlotHasEvents:
 		return pipeline.ModeCopy, nil
-	case cp != nil && s.replaces():
+	case s.replaces():
 		return pipeline.ModeReplay, nil
-	case cp != nil && cp.Phase == pipeline.PhaseReplay:
+	case cp.Phase == pipeline.PhaseReplay:
 		return 0, &replayingError{since: cp.WrittenAt}
 	case s.isLost():
 		return 0, s.slotLost()
-	case cp != nil && cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip":
+	case copyIsOwed:
 		return s.keepSlot()
-	case cp != nil && cp.Phase != "" && s.slot != nil:
-		return pipeline.ModeAdopt, nil
-	case cp != nil && cp.Phase == "" && s.slot == nil:
-		return 0, s.dropped()
-	case cp != nil && cp.Phase == "":
+	case wasStreaming && hasSlot:
 		return pipeline.ModeResume, nil
-	case s.slot == nil && !s.create:
+	case wasStreaming:
+		return 0, s.dropped()
+	case hasSlot: // a first start was interrupted, and has nothing to copy
+		return pipeline.ModeAdopt, nil
+	}
+	return s.beginAnew()
+}
+
+// beginAnew returns how to start a source that has no progress to continue from.
+func (s startState) beginAnew() (pipeline.StartMode, error) {
+	if s.slot == nil && !s.create {
 		return 0, &exitcode.Error{Code: exitcode.SlotLost, Err: &slot.MissingSlotError{Slot: s.slotName}, Hint: fmt.Sprintf(
 			"slot.create is false: create the publication, then run SELECT pg_create_logical_replication_slot('%s', '%s')", s.slotName, slot.Plugin)}
 	}

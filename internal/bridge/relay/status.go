@@ -18,14 +18,18 @@ import (
 
 // Status is the response of /status: the state of the bridge, and the last report of the slot monitor.
 type Status struct {
-	Bridge      slotmonitor.Bridge  `json:"bridge"`
-	Slot        *slotmonitor.Report `json:"slot"` // nil before the first report, and after a failed one
+	Bridge slotmonitor.Bridge `json:"bridge"`
+	// Slot is nil before the first report, and after a failed one.
+	Slot        *slotmonitor.Report `json:"slot"`
 	SlotUnknown string              `json:"slot_unknown,omitempty"`
 	// Backlog is set by a polling source, which has no slot.
 	Backlog *slotmonitor.Backlog `json:"backlog,omitempty"`
-	Tables  []changes.Status     `json:"tables,omitempty"`  // only while the bridge is active
-	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`  // likewise
-	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // see unsent.Counter
+	// Tables is set only while the bridge is active.
+	Tables []changes.Status `json:"tables,omitempty"`
+	// Unsent counts the rows that nothing will publish. It is set only while the bridge is active.
+	Unsent []slotmonitor.Unsent `json:"unsent,omitempty"`
+	// Skipped is the last value of unsent.Counter.Skipped.
+	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"`
 	// Verified is set while the bridge is active with a slot.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 }
@@ -52,13 +56,14 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 
 // Status returns the status of the bridge. It is safe for concurrent use.
 func (b *Relay) Status() Status {
-	s := Status{Bridge: b.own(), Backlog: b.Resources.Metrics.Slot.Polled(), Tables: b.Resources.Metrics.Tables.Get(), Unsent: b.Resources.Metrics.Unsent.Get()}
-	s.Verified = b.Resources.Metrics.Verified.Get()
+	s := Status{Bridge: b.own(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
+	s.Verified = b.metrics.Verified.Get()
 	if skipped := b.unsent.skipped.Load(); skipped != nil {
 		s.Skipped = *skipped
 	}
 	if last := b.lastReport.last.Load(); last != nil {
-		if s.Slot = last.report; last.err != nil {
+		s.Slot = last.report
+		if last.err != nil {
 			s.SlotUnknown = last.err.Error()
 		}
 	}
@@ -71,45 +76,53 @@ func (b *Relay) Status() Status {
 // own returns the bridge's part of the status.
 func (b *Relay) own() slotmonitor.Bridge {
 	g := b.Resources.Stats.Bridge()
-	r := b.Resources.Health.Readiness()
-	g.Source, g.Slot, g.Role, g.Holder = b.Resources.Config.Source.Name, b.Resources.Source.Slot.Slot, string(r.Role), r.Holder
+	r := b.health.Readiness()
+	g.Source = b.sourceName()
+	g.Slot = b.slotName()
+	g.Role = string(r.Role)
+	g.Holder = r.Holder
 	g.Ready = r.Ready
-	if b.Resources.Source.Polls() {
+	if b.source.Polls() {
 		g.Slot = ""
 	}
-	g.Problems, g.Degraded, g.Budget = r.Problems, r.Degraded, b.Resources.Config.Publish.MaxInFlightBytes
-	if l := b.Resources.Link.State(); !l.Up {
+	g.Problems = r.Problems
+	g.Degraded = r.Degraded
+	g.Budget = b.config.Publish.MaxInFlightBytes
+	if l := b.link.State(); !l.Up {
 		g.NATSDown = l.Why
 	}
 	parked := b.Resources.Parked.Load()
-	g.Parked, g.Waiting, g.ParkedAge = parked.Rows, parked.Rows-parked.Parked, slotmonitor.Number(0)
+	g.Parked = parked.Rows
+	g.Waiting = parked.Rows - parked.Parked
+	g.ParkedAge = slotmonitor.Number(0)
 	if !parked.Oldest.IsZero() {
 		g.ParkedAge = slotmonitor.Number(time.Since(parked.Oldest).Seconds())
 	}
 	g.CheckpointAge = slotmonitor.Unknown()
-	if b.Resources.Metrics.Checkpoint.Load() != 0 {
-		g.CheckpointAge = slotmonitor.Number(b.Resources.Metrics.CheckpointAge())
+	if b.metrics.Checkpoint.Load() != 0 {
+		g.CheckpointAge = slotmonitor.Number(b.metrics.CheckpointAge())
 	}
-	g.Heartbeat = b.Resources.Metrics.Heartbeat.Seconds(time.Now())
+	g.Heartbeat = b.metrics.Heartbeat.Seconds(time.Now())
 	return g
 }
 
 // watchSlot runs the slot monitor until ctx ends, whether or not a session is running.
 func (b *Relay) watchSlot(ctx context.Context) {
-	o := MonitorOptions(b.Resources.Config, b.Resources.Log)
+	o := MonitorOptions(b.config, b.log)
 	o.Bridge = func(context.Context) *slotmonitor.Bridge {
 		own := b.own()
 		return &own
 	}
 	o.Connect = func(ctx context.Context) (*pgx.Conn, error) {
-		return slot.ConnectSQL(ctx, source.SlotConfig(b.Resources.Config, b.Resources.Log), b.Resources.Source.GuardPurpose())
+		return slot.ConnectSQL(ctx, source.SlotConfig(b.config, b.log), b.source.GuardPurpose())
 	}
 	o.Again = b.lastReport.again
-	o.Heartbeat, o.HeartbeatInterval = b.Resources.Metrics.Heartbeat, b.Resources.Config.Slot.HeartbeatInterval
-	o.Beats = func() bool { return b.Resources.Health.Readiness().Role == health.RoleActive }
-	o.HeartbeatFailed = func(error) { b.Resources.Metrics.HeartbeatFailures.Inc() }
+	o.Heartbeat = b.metrics.Heartbeat
+	o.HeartbeatInterval = b.config.Slot.HeartbeatInterval
+	o.Beats = func() bool { return b.health.Readiness().Role == health.RoleActive }
+	o.HeartbeatFailed = func(error) { b.metrics.HeartbeatFailures.Inc() }
 	o.Seen = func(reports []slotmonitor.Report, err error) {
-		b.Resources.Metrics.Slot.Show(reports, err)
+		b.metrics.Slot.Show(reports, err)
 		b.lastReport.set(reports, err)
 	}
 	slotmonitor.Watch(ctx, o)
@@ -118,7 +131,8 @@ func (b *Relay) watchSlot(ctx context.Context) {
 // MonitorOptions returns the options for monitoring the configured slot. The bridge uses them, and so do commands that run
 // without one.
 func MonitorOptions(cfg *config.Config, log *slog.Logger) slotmonitor.Options {
-	m, at := cfg.Monitor, source.SlotConfig(cfg, log)
+	m := cfg.Monitor
+	at := source.SlotConfig(cfg, log)
 	o := slotmonitor.Options{
 		Log:     log,
 		Connect: func(ctx context.Context) (*pgx.Conn, error) { return slot.ConnectSQL(ctx, at, "guard") },

@@ -28,7 +28,7 @@ func isFirst(mode pipeline.StartMode) bool {
 func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
 	var known slot.Catalog
 	listed := cp != nil && json.Unmarshal(cp.Catalog, &known) == nil && len(known.Names()) > 0
-	if b.Resources.Config.Outboxes != nil || !listed {
+	if b.config.Outboxes != nil || !listed {
 		return nil
 	}
 	return &exitcode.Error{
@@ -39,7 +39,7 @@ func (b *Relay) checkOutboxesKept(cp *publish.Checkpoint) error {
 
 // checkFirstTables returns an error if a first start finds a table refused, or with rows while slot.snapshot is not set.
 func (b *Relay) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
-	for _, o := range b.Resources.Source.Tables {
+	for _, o := range b.source.Tables {
 		if o.Refused != nil {
 			return o.Refused
 		}
@@ -56,8 +56,8 @@ func (b *Relay) checkFirstTables(ctx context.Context, sql *pgx.Conn) error {
 
 // undecidedTables returns the tables that have rows, unless slot.snapshot is set.
 func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []string, err error) {
-	for _, o := range b.Resources.Source.Tables {
-		if b.Resources.Config.Slot.Snapshot != "" || o.Shape == nil {
+	for _, o := range b.source.Tables {
+		if b.config.Slot.Snapshot != "" || o.Shape == nil {
 			continue
 		}
 		n, err := source.CountAll(ctx, sql, "SELECT count(*) FROM (SELECT FROM "+o.Spec().Quoted()+" LIMIT 1) AS one")
@@ -74,8 +74,11 @@ func (b *Relay) undecidedTables(ctx context.Context, sql *pgx.Conn) (filled []st
 // planTables sets o.Tables once the slot exists. The reading must be older than a slot that this start has created.
 func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, reading changes.Reading, lostHistory bool) (err error) {
 	p := &o.Tables
-	if p.Reading = reading; o.Created == nil {
-		p.Confirmed, p.Dropped, p.Skip = o.Found.Confirmed, b.tablesAbsent, b.allAbsent
+	p.Reading = reading
+	if o.Created == nil {
+		p.Confirmed = o.Found.Confirmed
+		p.Dropped = b.tablesAbsent
+		p.Skip = b.allAbsent
 	}
 	switch o.Mode {
 	case pipeline.ModeResume:
@@ -88,7 +91,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		}
 	case pipeline.ModeReplay:
 		p.Ledger = changes.NewLedger(reading, func(table string) string {
-			b.Resources.Log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
+			b.log.Warn("changes of a table since the checkpoint are not replayed; its present rows are copied", "table", table, "since", cp.CommittedAt)
 			return "the slot was lost"
 		})
 	default:
@@ -100,12 +103,12 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 			if lostHistory {
 				return source.HistoryLost
 			}
-			if b.Resources.Config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
+			if b.config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"
 			}
 			return ""
 		})
-		if o.Created == nil && b.TableWatcher.Extended { // the slot is older than that, so the tables are added like later ones
+		if o.Created == nil && b.TableWatcher.Extended { // the tables have joined the publication after the slot was created, so they count as added later
 			p.Ledger = changes.Ledger{}
 		}
 	}

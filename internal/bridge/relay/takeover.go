@@ -16,9 +16,9 @@ import (
 // lost is not made again, because it would hide missing rows from the repair.
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
-	for _, o := range b.Resources.Source.Outboxes {
+	for _, o := range b.source.Outboxes {
 		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
-			if err := b.Resources.Source.Records(b.Resources.Conn).RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
+			if err := b.records().RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
 				return err
 			}
 		}
@@ -28,7 +28,7 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 
 // recordPolledTakeovers does the same for a polling source. If NATS has lost the records of an earlier life, it opens a gap.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
-	records := b.Resources.Source.Records(b.Resources.Conn)
+	records := b.records()
 	neverPolled := func() (bool, error) { return records.NeverPolled(ctx) }
 	first, err := neverPolled()
 	var lives map[*source.Outbox]source.PolledLife
@@ -46,7 +46,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range b.Resources.Source.Outboxes {
+	for _, o := range b.source.Outboxes {
 		was, err := records.PolledWith(ctx, o.Table.Name)
 		if err != nil {
 			return err
@@ -54,6 +54,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		past := lives[o]
 		namesMark := o.Spec().Published.Column != ""
 		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
+		ownEventsLost := streamLost && (!gap.IsFromMarks() || !past.TakesOver)
 		switch {
 		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
 			if namesMark {
@@ -61,7 +62,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 			}
 		case past.Life == earlier.Published && past.TakesOver:
 			err = records.RecordTakeover(ctx, o, past.Began, neverPolled)
-		case past.Life == earlier.Published, streamLost && (!gap.IsFromMarks() || !past.TakesOver): // the marks are our own
+		case past.Life == earlier.Published, ownEventsLost: // the marks are our own
 			err = records.RecordNoTakeover(ctx, o)
 		case namesMark || past.TakesOver: // the record also tells new rows with an unknown status from old ones
 			err = records.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)

@@ -27,10 +27,13 @@ const (
 // unsentWatch is what the sessions and the count of unsent rows tell each other.
 type unsentWatch struct {
 	rounds
-	conn       atomic.Pointer[publish.Conn] // of the last session
-	skipped    atomic.Pointer[[]slotmonitor.Unsent]
-	began      atomic.Uint64 // the LSN at which the walsender of the last session has begun
-	staleUntil atomic.Uint64 // see unsent.Counter
+	// conn is the connection of the last session.
+	conn    atomic.Pointer[publish.Conn]
+	skipped atomic.Pointer[[]slotmonitor.Unsent]
+	// began is the LSN at which the walsender of the last session has begun.
+	began atomic.Uint64
+	// staleUntil is the last value of unsent.Counter.StaleUntil.
+	staleUntil atomic.Uint64
 }
 
 // restartAfter returns the LSN after whose confirmation the session has to be restarted, or 0.
@@ -43,14 +46,15 @@ func (w *unsentWatch) restartAfter() decoder.LSN {
 
 // prepareBoundaries tells the count of unsent rows where a session begins, and returns the recorder of its boundaries.
 func (b *Relay) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) *unsent.Recorder {
-	start := &unsent.Recorder{Source: b.Resources.Source, NATS: b.Resources.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
+	start := &unsent.Recorder{Source: b.source, NATS: b.conn(), SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
 		start.Checkpoint = nil
 	}
 	if o.Mode == pipeline.ModeCopy {
 		start.Snapshot = o.Created.Snapshot
 	}
-	if o.RestartAfter = b.unsent.restartAfter; o.Created != nil {
+	o.RestartAfter = b.unsent.restartAfter
+	if o.Created != nil {
 		b.unsent.began.Store(uint64(o.Created.ConsistentPoint))
 	} else {
 		b.unsent.began.Store(uint64(o.Found.Confirmed))
@@ -60,7 +64,7 @@ func (b *Relay) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publis
 
 // watchUnsent counts and reports the rows that nothing will publish, while this instance is active and until ctx ends.
 func (b *Relay) watchUnsent(ctx context.Context) {
-	src, err := source.New(b.Resources.Config, b.Resources.Log) // a session changes its own
+	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
 	if err != nil {
 		return
 	}
@@ -69,20 +73,21 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	var warned time.Time
 	for b.unsent.await(ctx, unsentInterval) {
 		before := found
-		if b.Resources.Health.Readiness().Role != health.RoleActive || !counter.HasWork() {
+		if b.health.Readiness().Role != health.RoleActive || !counter.HasWork() {
 			found = nil
 			counter.Verified = nil
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
-			if found, err = counter.Count(ctx, sql, b.unsent.conn.Load()); err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
+			found, err = counter.Count(ctx, sql, b.unsent.conn.Load())
+			if err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
 				warned = time.Now()
-				b.Resources.Log.Warn("cannot count the rows that are not published; retrying", "error", err)
+				b.log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}
 			source.CloseSQL(ctx, sql)
 			b.unsent.skipped.Store(new(counter.Skipped))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
-		b.Resources.Metrics.Verified.Set(b.selfCheck.complete(counter.Verified))
+		b.metrics.Verified.Set(b.selfCheck.complete(counter.Verified))
 		b.showUnsent(before, found)
 		b.unsent.finish()
 	}
@@ -93,9 +98,9 @@ func (b *Relay) showUnsent(before, found []slotmonitor.Unsent) {
 	for _, u := range found {
 		all = append(all, u.String())
 		if !slices.ContainsFunc(before, func(was slotmonitor.Unsent) bool { return was.Table == u.Table && was.Reason == u.Reason }) {
-			b.Resources.Log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
+			b.log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
 		}
 	}
-	b.Resources.Metrics.Unsent.Set(found)
-	b.Resources.Health.Degrade(health.ProblemUnsent, strings.Join(all, "; "))
+	b.metrics.Unsent.Set(found)
+	b.health.Degrade(health.ProblemUnsent, strings.Join(all, "; "))
 }

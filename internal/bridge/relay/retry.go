@@ -1,0 +1,115 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+)
+
+// retrySessions runs sessions one after another until ctx ends or an error is permanent.
+func (b *Relay) retrySessions(ctx context.Context) error {
+	defer b.Resources.Close()
+	delay := retryMin
+	var judge errorpolicy.Policy
+	for {
+		began := time.Now()
+		err := b.start(ctx)
+		if ctx.Err() != nil {
+			return stopped(err)
+		}
+		wasRunning := b.began.Swap(false)
+		if wasRunning && !b.isCommand() { // a command reports its errors at once
+			judge.Running()
+		}
+		if b.health.WasReady() {
+			judge.Ready()
+		}
+		if errors.Is(err, pipeline.ErrReplayed) {
+			if b.replay.Missing == 0 {
+				return nil
+			}
+			return errorpolicy.ToExit(b.replay.CountParked(ctx, b.Resources))
+		}
+		if startsAgainAtOnce(err) {
+			delay = retryMin
+			continue
+		}
+		// If NATS has refused something, the session may only have seen a timeout. A loss or drift matters more than both.
+		refused := b.link.State().Fatal
+		if refused != nil && !errorpolicy.IsLost(err) && !errorpolicy.IsDrift(err) {
+			err = errorpolicy.Closed(refused)
+			b.closeRefused()
+		}
+		// The next start waits for the primary, and it reports or replays the gap that a lost slot leaves.
+		slotJustLost := source.LostSlot(err) != nil && !errorpolicy.IsCoded(err)
+		retryable := b.awaitsPromotion(err) || slotJustLost
+		if fatal := judge.Fatal(err); fatal != nil && !retryable {
+			return fatal
+		}
+		side, reason := errorpolicy.Reason(err)
+		b.metrics.Reconnects.WithLabelValues(side, reason).Inc()
+		if side == string(errorpolicy.SideNATS) && b.conn() == nil {
+			b.link.Unreached(err)
+		}
+		if time.Since(began) > retryReset {
+			delay = retryMin
+		}
+		b.reportRetry(err, delay)
+		if retry.Sleep(ctx, delay/2+rand.N(delay/2+1)) != nil {
+			return nil
+		}
+		delay = min(delay*2, retryMax)
+	}
+}
+
+// startsAgainAtOnce reports whether a session has ended only to look at the servers anew, which is no failure.
+func startsAgainAtOnce(err error) bool {
+	if errors.Is(err, errStartAgain) {
+		return true
+	}
+	setupChanged := errors.Is(err, instance.ErrStreamChanged) || errors.Is(err, pipeline.ErrTablesChanged)
+	return setupChanged && stopped(err) == nil
+}
+
+// reportRetry shows the error of a session in the health report and in the log.
+func (b *Relay) reportRetry(err error, delay time.Duration) {
+	if link := b.link.State(); b.conn() != nil && !link.Up {
+		err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
+	}
+	b.health.Report(health.ProblemSession, errorpolicy.Describe(err))
+	if errors.Is(err, errorpolicy.ErrWiped) {
+		b.health.Disprove()
+	}
+	log := b.log
+	if hint := errorpolicy.WaitingHint(err); hint != "" {
+		log = log.With("hint", hint)
+	}
+	log.Warn("session failed; retrying", "error", err, "retry_in", delay.Round(time.Millisecond).String())
+}
+
+const (
+	retryMin   = 50 * time.Millisecond
+	retryMax   = 3 * time.Second
+	retryReset = 10 * time.Second // a session that lasted this long resets the backoff
+)
+
+// stopped returns the result of a requested stop: nil, unless drift, a loss or another permanent error was found during the
+// shutdown.
+func stopped(err error) error {
+	if errorpolicy.IsCoded(err) {
+		return err
+	}
+	if errorpolicy.IsDrift(err) || errorpolicy.IsLost(err) {
+		return errorpolicy.Fatal(err)
+	}
+	return nil
+}
