@@ -22,9 +22,11 @@ const (
 
 // Account adds up the streams that are to be created in a NATS account.
 type Account struct {
-	Info *jetstream.AccountInfo // nil if it is not known: then everything fits
+	// Info is nil if the limits are not known. Then everything fits.
+	Info *jetstream.AccountInfo
 
-	streams  map[string]int // by tier
+	// streams and reserved hold the number and the bytes of the new streams, by tier.
+	streams  map[string]int
 	reserved map[string]int64
 }
 
@@ -46,7 +48,8 @@ func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string)
 		return NoLimit, ""
 	}
 	if a.streams == nil {
-		a.streams, a.reserved = map[string]int{}, map[string]int64{}
+		a.streams = map[string]int{}
+		a.reserved = map[string]int64{}
 	}
 	name, tier := a.Tier(replicas)
 	a.streams[name]++
@@ -56,7 +59,8 @@ func (a *Account) Reserve(replicas int, size int64) (exceeded Limit, why string)
 	}
 	limits := tier.Limits
 	free := limits.MaxStore - int64(tier.ReservedStore)
-	tooLarge := a.reserved[name] > free || a.reserved[name] == free && size == 0
+	noRoomToGrow := size == 0 && a.reserved[name] == free
+	tooLarge := a.reserved[name] > free || noRoomToGrow
 	switch {
 	case name == "" && len(a.Info.Tiers) > 0:
 		return Replicas, fmt.Sprintf("the account allows no streams with replicas: %d", replicas)

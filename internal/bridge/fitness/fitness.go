@@ -21,8 +21,10 @@ type Checker struct {
 	config *config.Config
 	link   *liveness.Link
 
-	denied     map[string]bool // optional requests that NATS has denied
-	replicates bool            // a replication connection has worked
+	// denied holds the optional requests that NATS has denied.
+	denied map[string]bool
+	// replicates is set once a replication connection has worked.
+	replicates bool
 }
 
 // New returns a Checker. link belongs to the connections that are passed to its methods.
@@ -66,7 +68,10 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := c.checkStreams(ctx, src, conn, cp); err != nil {
 		return shared, errorpolicy.FromNATS(err)
 	}
-	return shared, cmp.Or(c.checkReplication(ctx, src), c.checkGrants(ctx, src, conn), checkLookups(ctx, src))
+	if err := c.checkReplication(ctx, src); err != nil {
+		return shared, err
+	}
+	return shared, c.checkFirstRow(ctx, src, conn)
 }
 
 // FirstRow returns a fault that a session does not notice while there is nothing to publish.
@@ -75,7 +80,14 @@ func (c *Checker) FirstRow(ctx context.Context, conn *publish.Conn) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(c.checkGrants(ctx, src, conn), checkLookups(ctx, src))
+	return c.checkFirstRow(ctx, src, conn)
+}
+
+func (c *Checker) checkFirstRow(ctx context.Context, src *source.Source, conn *publish.Conn) error {
+	if err := c.checkGrants(ctx, src, conn); err != nil {
+		return err
+	}
+	return checkLookups(ctx, src)
 }
 
 // Hint returns what to do about the error of a check.

@@ -1,7 +1,6 @@
 package fitness
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +49,10 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 		case review.Refused != nil:
 			err = review.Refused
 		case !review.Exists:
-			err = cmp.Or(checkRoom(conn, &account, sc), c.checkChange(ctx, conn, "CREATE", sc.Name, review.Subjects))
+			err = checkRoom(conn, &account, sc)
+			if err == nil {
+				err = c.checkChange(ctx, conn, "CREATE", sc.Name, review.Subjects)
+			}
 		case !slices.Equal(review.Subjects, review.Config.Subjects):
 			err = c.checkChange(ctx, conn, "UPDATE", sc.Name, review.Subjects)
 		}
@@ -63,7 +65,7 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 
 // checkRoom checks that the servers and the account have room for a new stream.
 func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
-	servers := 0 // at most; 0 if that is not known
+	servers := 0 // an upper bound, or 0 if none is known
 	switch nc := conn.JetStream().Conn(); {
 	case conn.BehindLeaf():
 	case conn.StandsAlone():
@@ -124,10 +126,7 @@ func (c *Checker) checkGrants(ctx context.Context, src *source.Source, conn *pub
 		}
 	}
 	if !src.Polls() {
-		key := "$KV." + publish.Bucket + "." + c.config.Source.Name
-		if source.API(conn) != source.LocalAPI {
-			key = source.API(conn) + key
-		}
+		key := source.CheckpointSubject(conn, c.config.Source.Name)
 		subjects = append(subjects, key, source.API(conn)+"STREAM.INFO."+publish.ParkedStream)
 	}
 	return c.mayPublish(ctx, conn, subjects...)
@@ -153,5 +152,8 @@ func (c *Checker) mayPublish(ctx context.Context, conn *publish.Conn, patterns .
 
 func deniesAll(g publish.Grant, pattern string) bool {
 	within := func(list []string) []string { return event.IntersectSubjects([]string{pattern}, list) }
-	return slices.Contains(within(g.Deny), pattern) || !g.Everything && len(within(g.Allow)) == 0
+	if slices.Contains(within(g.Deny), pattern) {
+		return true
+	}
+	return !g.Everything && len(within(g.Allow)) == 0
 }
