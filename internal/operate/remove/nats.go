@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -15,8 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
-
-// The KV client of nats.go needs permissions that a bridge's user lacks, so these functions call the API of JetStream.
 
 func (r *Removal) api() string { return source.API(r.conn) }
 
@@ -38,7 +35,9 @@ func (r *Removal) command(words ...string) string {
 	return "nats " + strings.Join(words, " ")
 }
 
-func (r *Removal) call(ctx context.Context, subject string, request, answer any) error {
+// requestPurge sends a purge request itself. Conn.Purge knows only the bucket of parked rows, and the KV client of nats.go needs
+// permissions that a bridge's user lacks.
+func (r *Removal) requestPurge(ctx context.Context, subject string, request jetstream.StreamPurgeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	body, err := json.Marshal(request)
@@ -49,32 +48,14 @@ func (r *Removal) call(ctx context.Context, subject string, request, answer any)
 	if err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("call %s: %w", subject, err))
 	}
-	var refused struct{ Error *jetstream.APIError }
-	if json.Unmarshal(m.Data, &refused) == nil && refused.Error != nil {
-		return errorpolicy.FromNATS(refused.Error)
+	var answer struct{ Error *jetstream.APIError }
+	if err := json.Unmarshal(m.Data, &answer); err != nil {
+		return errorpolicy.FromNATS(err)
 	}
-	return errorpolicy.FromNATS(json.Unmarshal(m.Data, answer))
-}
-
-// entry is a revision of a checkpoint. That of a deleted one has no data.
-type entry struct {
-	Seq  uint64
-	Data []byte
-	Time time.Time
-}
-
-// checkpointEntry returns the last entry of a key or, for the pattern ">", the first entry after a revision. It is nil if there is none.
-func (r *Removal) checkpointEntry(ctx context.Context, key string, after uint64) (*entry, error) {
-	request := map[string]any{"last_by_subj": "$KV." + publish.Bucket + "." + key}
-	if key == ">" {
-		request = map[string]any{"next_by_subj": key, "seq": after + 1}
+	if answer.Error != nil {
+		return errorpolicy.FromNATS(answer.Error)
 	}
-	var answer struct{ Message *entry }
-	err := r.call(ctx, "STREAM.MSG.GET."+checkpoints, request, &answer)
-	if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
-		return nil, nil
-	}
-	return answer.Message, err
+	return nil
 }
 
 // nextRecord is Conn.Next for a bucket that may not exist.

@@ -1,9 +1,7 @@
 package remove
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // readOwner reads whose the source is. Only the start time of the running server tells a database from its copies.
@@ -27,8 +24,8 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	if r.checkpoint, err = r.conn.ReadCheckpoint(ctx, r.Source); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if r.last, r.claimedAt, err = r.readClaim(ctx); err != nil {
-		return err
+	if r.last, r.claimedAt, err = owner.LastClaim(ctx, r.conn, r.Source); err != nil {
+		return errorpolicy.FromNATS(err)
 	}
 	const unknown = ". A database that was reset, restarted or restored cannot be told from a copy of production"
 	switch relation := history.Relate(r.checkpoint, history.Named(r.server, r.source.Slot.Slot)); {
@@ -41,35 +38,16 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 		if r.last.Started.Equal(r.here.Started) {
 			differs = "which is a new or second database of that server"
 		}
-		r.unproven = fmt.Sprintf("source %s belongs to %s, which last used it at %s. This is database %q at %q, %s%s", r.Source, &r.last,
+		r.ownerDoubt = fmt.Sprintf("source %s belongs to %s, which last used it at %s. This is database %q at %q, %s%s", r.Source, &r.last,
 			r.claimedAt.UTC().Format(time.RFC3339), r.here.Database, r.here.Address, differs, unknown)
 	case r.checkpoint != nil:
-		r.unproven = fmt.Sprintf("source %s belongs to %s, on a server that an earlier release has not recorded%s", r.Source, r.checkpoint.Identity, unknown)
+		r.ownerDoubt = fmt.Sprintf("source %s belongs to %s, on a server that an earlier release has not recorded%s", r.Source, r.checkpoint.Identity, unknown)
 	default:
-		r.unproven = fmt.Sprintf("NATS has no record that source %s belongs to database %q at %q. Unless NATS was reset, these things may be another environment's",
+		r.ownerDoubt = fmt.Sprintf("NATS has no record that source %s belongs to database %q at %q. Unless NATS was reset, these things may be another environment's",
 			r.Source, r.here.Database, r.here.Address)
 	}
 	r.others, err = r.readOthers(ctx)
 	return err
-}
-
-// readClaim returns the server that a bridge has last named in the checkpoint or in the record of polling, and when. Both may be zero.
-func (r *Removal) readClaim(ctx context.Context) (server owner.Server, at time.Time, err error) {
-	checkpoint, err := r.checkpointEntry(ctx, r.Source, 0)
-	if err != nil {
-		return server, at, err
-	}
-	if checkpoint != nil && len(checkpoint.Data) > 0 {
-		var stored struct{ Server owner.Server }
-		err = json.Unmarshal(checkpoint.Data, &stored)
-		return stored.Server, checkpoint.Time, err
-	}
-	claim, err := r.nextRecord(ctx, parking.OwnerKey(r.Source), 0)
-	if claim == nil || len(claim.Data) == 0 {
-		return server, at, err
-	}
-	err = json.Unmarshal(claim.Data, &server)
-	return server, claim.At, err
 }
 
 // refuseRunning looks for a bridge in every way, because one that has lost a server shows only on the other one, or at its port.
@@ -85,12 +63,15 @@ func (r *Removal) refuseRunning(ctx context.Context) error {
 			return err
 		}
 	}
-	slotIsFree := r.checkpoint != nil && r.unproven == ""
+	slotIsFree := r.checkpoint != nil && r.ownerDoubt == ""
 	if slotIsFree {
 		return nil
 	}
 	for end := time.Now().Add(r.last.Silence(r.claimedAt, r.checkpoint == nil)); time.Now().Before(end); {
-		if err := cmp.Or(retry.Sleep(ctx, owner.RenewEvery/8), r.refuseRenewed(ctx)); err != nil {
+		if err := retry.Sleep(ctx, owner.RenewEvery/8); err != nil {
+			return err
+		}
+		if err := r.refuseRenewed(ctx); err != nil {
 			return err
 		}
 	}
@@ -112,11 +93,11 @@ func (r *Removal) refusePollers(ctx context.Context) error {
 }
 
 func (r *Removal) refuseRenewed(ctx context.Context) error {
-	server, at, err := r.readClaim(ctx)
+	server, at, err := owner.LastClaim(ctx, r.conn, r.Source)
 	if err == nil && at.After(r.claimedAt) {
 		return r.running("it publishes from %s", &server)
 	}
-	return err
+	return errorpolicy.FromNATS(err)
 }
 
 func (r *Removal) running(format string, args ...any) error {

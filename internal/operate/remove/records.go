@@ -18,8 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-const checkpoints = "KV_" + publish.Bucket
-
 // planRecords plans the removal of the source's keys from both buckets.
 func (r *Removal) planRecords(ctx context.Context) error {
 	if err := r.judgeRecords(ctx); err != nil {
@@ -63,17 +61,14 @@ func (r *Removal) purge(what, bucket, keys string) Step {
 	return Step{
 		What: what, ByHand: !r.may(r.api() + call), Command: r.command("stream", "purge", "KV_"+bucket, "--subject", subject),
 		run: func(ctx context.Context) error {
-			return r.call(ctx, call, jetstream.StreamPurgeRequest{Subject: subject}, &struct{}{})
+			return r.requestPurge(ctx, call, jetstream.StreamPurgeRequest{Subject: subject})
 		},
 	}
 }
 
 // deleteCheckpoint writes the marker of a deleted key, which is all that a bridge's user may do. Others also purge the marker.
 func (r *Removal) deleteCheckpoint() Step {
-	marker := &nats.Msg{Subject: "$KV." + publish.Bucket + "." + r.Source, Header: nats.Header{"KV-Operation": {"DEL"}}}
-	if r.api() != source.LocalAPI {
-		marker.Subject = r.api() + marker.Subject
-	}
+	marker := &nats.Msg{Subject: source.CheckpointSubject(r.conn, r.Source), Header: nats.Header{"KV-Operation": {"DEL"}}}
 	purge := r.purge("", publish.Bucket, r.Source)
 	return Step{
 		What: "the source's checkpoint in NATS", ByHand: !r.may(marker.Subject), Command: r.command("kv", "del", publish.Bucket, r.Source),
@@ -101,15 +96,15 @@ func (o *other) mayRead(database uint32) bool {
 }
 
 func (r *Removal) readOthers(ctx context.Context) (all []other, err error) {
-	e, err := r.checkpointEntry(ctx, ">", 0)
-	for ; e != nil; e, err = r.checkpointEntry(ctx, ">", e.Seq) {
+	e, err := owner.NextCheckpointEntry(ctx, r.conn, ">", 0)
+	for ; e != nil; e, err = owner.NextCheckpointEntry(ctx, r.conn, ">", e.Seq) {
 		var o other
 		if json.Unmarshal(e.Data, &o) == nil && o.Source != r.Source {
 			all = append(all, o)
 		}
 	}
 	if err != nil {
-		return nil, err
+		return nil, errorpolicy.FromNATS(err)
 	}
 	polled, err := r.othersWith(ctx, parking.PolledKey("*"))
 	for _, name := range polled {

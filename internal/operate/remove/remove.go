@@ -64,7 +64,7 @@ type Removal struct {
 	others     []other      // the other sources in this NATS account
 	otherSlot  string       // a logical slot of the database that stays
 	streams    []string     // to delete
-	unproven   string       // why slot and records may be another environment's; "" if they are this server's
+	ownerDoubt string       // why slot and records may be another environment's; "" if they are this server's
 
 	// patroni is set if Patroni manages the server.
 	patroni bool
@@ -87,8 +87,8 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 			return nil, r.adviseWithoutNATS(errorpolicy.ToExit(err))
 		}
 	}
-	if r.unproven != "" && r.needsProof() {
-		r.Risks = slices.Insert(r.Risks, 0, r.unproven)
+	if r.ownerDoubt != "" && r.needsProof() {
+		r.Risks = slices.Insert(r.Risks, 0, r.ownerDoubt)
 	}
 	return r, nil
 }

@@ -42,7 +42,7 @@ func (r *Removal) planRoles(ctx context.Context) error {
 	for outbox, layer := range source.Layers(r.source.Config) {
 		tables = append(tables, outbox, layer)
 	}
-	shared := r.unproven != "" || r.otherSlot != "" || slices.ContainsFunc(r.others, func(o other) bool { return o.mayRead(r.here.OID) })
+	shared := r.ownerDoubt != "" || r.otherSlot != "" || slices.ContainsFunc(r.others, func(o other) bool { return o.mayRead(r.here.OID) })
 	for _, name := range []string{role, role + "_maintain"} {
 		var statements []string
 		if err := r.sql.QueryRow(ctx, dropRole, name, tables).Scan(&statements); err != nil {

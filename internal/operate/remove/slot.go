@@ -25,7 +25,7 @@ func (r *Removal) slotsSource() string {
 	here := history.Named(r.server, r.source.Slot.Slot)
 	named := history.Relate(r.checkpoint, here).OfSlot()
 	for _, o := range r.others {
-		outranks := !named || r.unproven != "" && o.Server.Is(&r.here) // the source of a clone names the same slot
+		outranks := !named || r.ownerDoubt != "" && o.Server.Is(&r.here) // the source of a clone names the same slot
 		if outranks && history.Relate(&publish.Checkpoint{Identity: o.Identity}, here).OfSlot() {
 			return o.Source
 		}
@@ -131,7 +131,7 @@ func (r *Removal) addSQL(what, sql string, may bool) {
 
 // judgeUnread says what becomes of the changes that the slot has not delivered.
 func (r *Removal) judgeUnread(ctx context.Context, publications []publication) {
-	if r.unproven == "" && r.isDrained(ctx, publications) { // another environment's slot is not even read
+	if r.ownerDoubt == "" && r.isDrained(ctx, publications) { // another environment's slot is not even read
 		return
 	}
 	fleeting := slices.Concat(r.source.LeftOut(), r.source.TableNames())
