@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -34,15 +35,12 @@ type Permissions struct {
 // NATS returns the permissions that the bridge needs for a configuration. It fails only on an invalid subject template, which
 // config.Load refuses.
 func NATS(c *config.Config) (*Permissions, error) {
-	api := localAPI
+	api := source.LocalAPI
 	if d := c.NATS.JetStreamDomain; d != "" {
 		api = "$JS." + d + ".API."
 	}
 	return NATSAt(c, api)
 }
-
-// localAPI begins the subjects of JetStream's API without a domain.
-const localAPI = "$JS.API."
 
 // NATSAt is NATS for the prefix of JetStream's API that a connection uses.
 func NATSAt(c *config.Config, api string) (*Permissions, error) {
@@ -101,7 +99,7 @@ func operator(c *config.Config, api string) User {
 // through the API's prefix.
 func parkedKey(api, prefix string) string {
 	key := "$KV." + publish.ParkedBucket + "." + prefix + ".>"
-	if api != localAPI {
+	if api != source.LocalAPI {
 		key = api + key
 	}
 	return key
@@ -119,8 +117,8 @@ func (p *Permissions) denyOthers(c *config.Config, api string) {
 			deny(s.Name, s.For)
 		}
 	}
-	apis := []string{localAPI}
-	if api != localAPI {
+	apis := []string{source.LocalAPI}
+	if api != source.LocalAPI {
 		apis = append(apis, api)
 		deny(apis[1]+"$KV."+publish.Bucket+".>", "checkpoints")
 		deny(apis[1]+"$KV."+publish.ParkedBucket+".>", "parked rows and requests about them")
@@ -187,7 +185,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 func (p *Permissions) checkpoint(c *config.Config, api string) {
 	const stream = "KV_" + publish.Bucket
 	key := "$KV." + publish.Bucket + "." + c.Source.Name
-	if api != localAPI {
+	if api != source.LocalAPI {
 		key = api + key
 	}
 	p.publish(key, "writes the checkpoint")
