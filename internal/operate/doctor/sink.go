@@ -89,7 +89,7 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 }
 
 func (f *Facts) inDomain() string {
-	if d := f.config.NATS.JetStreamDomain; d != "" {
+	if d := f.nats.JetStream().Options().Domain; d != "" {
 		return " in domain " + d
 	}
 	return ""

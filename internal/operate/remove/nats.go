@@ -23,7 +23,7 @@ func (r *Removal) may(subject string) bool {
 
 // command returns a call of the program nats.
 func (r *Removal) command(words ...string) string {
-	if domain := r.source.Config.NATS.JetStreamDomain; domain != "" {
+	if domain := r.conn.JetStream().Options().Domain; domain != "" {
 		words = append(words, "--js-domain", domain)
 	}
 	if name := r.source.Config.NATS.Context; name != "" {
