@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -90,11 +88,11 @@ func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, 
 	for _, subject := range subjects {
 		other := ""
 		c.optional(ctx, "streams", func(ctx context.Context) (err error) {
-			other, err = otherStream(ctx, conn, stream, subject)
+			other, err = OtherStream(ctx, conn, stream, subject)
 			return err
 		})
 		switch {
-		case strings.HasPrefix(subject, "*.") || subject == ">":
+		case BeginsWithWildcard(subject) || subject == ">":
 			return &publish.StreamError{Stream: stream, Reason: "subject " + subject + " begins with a wildcard", Fix: "list the stream's subjects in streams[].subjects"}
 		case other != "":
 			return &publish.StreamError{
@@ -104,17 +102,6 @@ func (c *Checker) checkChange(ctx context.Context, conn *publish.Conn, request, 
 		}
 	}
 	return c.mayPublish(ctx, conn, source.API(conn)+"STREAM."+request+"."+stream)
-}
-
-// otherStream returns a stream other than own that takes messages of a subject, or "".
-func otherStream(ctx context.Context, conn *publish.Conn, own, subject string) (other string, err error) {
-	names := conn.JetStream().StreamNames(ctx, jetstream.WithStreamListSubject(subject))
-	for name := range names.Name() {
-		if name != own {
-			other = name
-		}
-	}
-	return other, names.Err()
 }
 
 // checkGrants checks that the user may publish events, check them, and save its progress.

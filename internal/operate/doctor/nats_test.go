@@ -29,6 +29,17 @@ func TestProposedFixesResolveStreamProblems(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "c", true, streamCases())
 }
 
+func TestOverlapIsFoundBesideTheStreamsOwnSubjects(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	s := newSetup(t, pg, testkit.NATS(t), "beside", pg.PlainDatabase(t))
+	s.createStream(func(c *jetstream.StreamConfig) { c.Subjects = []string{"beside.order.*"} })
+	s.createStream(func(c *jetstream.StreamConfig) {
+		c.Name += "_OTHER"
+		c.Subjects = []string{"beside.user.*"}
+	})
+	s.find(s.runDoctor(), expected{check: "stream", level: doctor.Fail, seen: "_OTHER has overlapping subjects"})
+}
+
 func streamCases() []fixCase {
 	with := func(change func(*jetstream.StreamConfig)) func(*setup) {
 		return func(s *setup) { s.createStream(change) }

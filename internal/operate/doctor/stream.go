@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -80,7 +81,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 // lacksSubjects reports whether the stream would need a new subject that begins with a wildcard. That overlaps the server's own
 // subjects, which only older servers allow.
 func (f *Facts) lacksSubjects(s *stream) bool {
-	wild := slices.ContainsFunc(s.subjects, func(subject string) bool { return strings.HasPrefix(subject, "*.") })
+	wild := slices.ContainsFunc(s.subjects, fitness.BeginsWithWildcard)
 	return wild && (!s.review.Exists || !s.covers()) && !f.nats.OlderThan(2, 11, 0)
 }
 
@@ -108,10 +109,10 @@ func (f *Facts) taken(ctx context.Context, s *stream) (other string) {
 	}
 	for _, subject := range s.subjects {
 		err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-			other, err = f.nats.Overlaps(ctx, subject)
+			other, err = fitness.OtherStream(ctx, f.nats, s.name, subject)
 			return err
 		})
-		if err == nil && other != "" && other != s.name {
+		if err == nil && other != "" {
 			return other
 		}
 	}
