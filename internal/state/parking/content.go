@@ -30,8 +30,8 @@ func (c *Content) Incomplete() string {
 	return ""
 }
 
-// MarkIncomplete records why the values of a change must not be published.
-func (c *Content) MarkIncomplete(why string) {
+// SetIncomplete records why the values of a change must not be published.
+func (c *Content) SetIncomplete(why string) {
 	c.Columns = append(slices.Clip(c.Columns), event.Column{Name: IncompleteColumn, TypeOID: pgtype.TextOID})
 	c.Values = append(slices.Clip(c.Values), decoder.Value{Kind: decoder.ValueText, Data: []byte(why)})
 }
@@ -44,10 +44,11 @@ type storedContent struct {
 }
 
 type storedColumn struct {
-	Name  string  `json:"name"`
-	Type  uint32  `json:"type"`
-	Text  *string `json:"text,omitempty"`
-	Bytes []byte  `json:"bytes,omitempty"` // instead of text
+	Name string  `json:"name"`
+	Type uint32  `json:"type"`
+	Text *string `json:"text,omitempty"`
+	// Bytes holds a value that is not stored as Text. If both are nil, the value is NULL.
+	Bytes []byte `json:"bytes,omitempty"`
 }
 
 // alwaysText is the length in bytes up to which UTF-8 is stored as text.
@@ -57,14 +58,19 @@ const alwaysText = 64 << 10
 // from its table later. It allocates once, because the values may be large.
 func (c *Content) encode() []byte {
 	frame := encode(storedContent{CommittedAt: c.CommittedAt})
-	if len(c.Values) == 0 || slices.ContainsFunc(c.Values, func(v decoder.Value) bool { return v.Kind != decoder.ValueNull && v.Kind != decoder.ValueText }) {
+	isUnknown := func(v decoder.Value) bool { return v.Kind != decoder.ValueNull && v.Kind != decoder.ValueText }
+	if len(c.Values) == 0 || slices.ContainsFunc(c.Values, isUnknown) {
 		return frame
 	}
-	heads, asBytes, size := make([][]byte, len(c.Values)), make([]bool, len(c.Values)), len(`"columns":[],`)+len(frame)
+	heads := make([][]byte, len(c.Values))
+	asBytes := make([]bool, len(c.Values))
+	size := len(`"columns":[],`) + len(frame)
 	for i, v := range c.Values {
 		heads[i] = encode(storedColumn{Name: c.Columns[i].Name, Type: c.Columns[i].TypeOID})
-		length, encoded := pgjson.Type{}.Size(v.Data), len(`""`)+base64.StdEncoding.EncodedLen(len(v.Data))
-		if asBytes[i] = !utf8.Valid(v.Data) || length > max(encoded, alwaysText); asBytes[i] {
+		length := pgjson.Type{}.Size(v.Data)
+		encoded := len(`""`) + base64.StdEncoding.EncodedLen(len(v.Data))
+		asBytes[i] = !utf8.Valid(v.Data) || length > max(encoded, alwaysText)
+		if asBytes[i] {
 			length = encoded
 		}
 		size += len(heads[i]) + len(`,"bytes":,`) + length
@@ -81,7 +87,8 @@ func (c *Content) encode() []byte {
 		}
 		data = append(data, "},"...)
 	}
-	if data[len(data)-1] = ']'; !c.CommittedAt.IsZero() {
+	data[len(data)-1] = ']' // This replaces the comma after the last column.
+	if !c.CommittedAt.IsZero() {
 		data = append(data, ',')
 	}
 	return append(data, frame[len("{"):]...)
@@ -137,7 +144,7 @@ func LoadWithin(ctx context.Context, c *publish.Conn, source, name string, longe
 		}
 	}
 	if all.dropped && r.Content.Incomplete() == "" {
-		r.Content.MarkIncomplete("the parked values are larger than publish.max_row")
+		r.Content.SetIncomplete("the parked values are larger than publish.max_row")
 	}
 	return r, nil
 }

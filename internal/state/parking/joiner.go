@@ -10,11 +10,15 @@ import (
 
 // joiner joins the parts of a storedContent. It replaces a string above a length with changes.Unknown, without ever holding it.
 type joiner struct {
-	longest int // in bytes; 0: no limit
+	// longest is that length in bytes, or 0 for no limit.
+	longest int
 	data    []byte
+	// dropped is set once a string was replaced.
 	dropped bool
 
-	begin             int // in data, of the content of the current string; 0 outside a string
+	// begin is the index in data at which the content of the current string begins. It is 0 outside a string.
+	begin int
+	// escaped is set after a backslash, and skipping in the rest of a string that was replaced.
 	escaped, skipping bool
 }
 
@@ -44,7 +48,8 @@ func (j *joiner) add(part []byte, left int) {
 		if j.skipping {
 			continue
 		}
-		if j.data = append(j.data, c); j.begin > 0 && len(j.data)-j.begin > j.longest {
+		j.data = append(j.data, c)
+		if j.begin > 0 && len(j.data)-j.begin > j.longest {
 			j.drop()
 		}
 	}
@@ -56,5 +61,7 @@ func (j *joiner) drop() {
 	if asBytes {
 		before = append(before, `"text":"`...)
 	}
-	j.data, j.skipping, j.dropped = slices.Concat(before, []byte(changes.Unknown)), true, true
+	j.data = slices.Concat(before, []byte(changes.Unknown))
+	j.skipping = true
+	j.dropped = true
 }

@@ -48,6 +48,7 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 			return nil, err
 		}
 		rows = append(rows, r)
+		// The checkpoint may have counted a row that was parked before it, and was not resolved until after it.
 		if r.Queue <= cp.Parked.Upto && (r.State.Unresolved() || r.Revision > cp.Parked.Upto) {
 			known++
 		}
@@ -73,7 +74,8 @@ func latestEntries(ctx context.Context, c *publish.Conn, bucket *publish.Stream,
 		if err != nil {
 			return nil, err
 		}
-		all, last = append(all, e), e.Seq
+		all = append(all, e)
+		last = e.Seq
 	}
 	for range mostMoved {
 		e, err := c.Next(ctx, pattern, last)
@@ -81,7 +83,9 @@ func latestEntries(ctx context.Context, c *publish.Conn, bucket *publish.Stream,
 			return all, err
 		}
 		all = slices.DeleteFunc(all, func(old *publish.Message) bool { return old.Subject == e.Subject })
-		all, last, e.Data = append(all, e), e.Seq, nil
+		e.Data = nil
+		all = append(all, e)
+		last = e.Seq
 	}
 	return all, nil
 }
@@ -108,7 +112,7 @@ func Newer(key, unknown string) error {
 func Find(rows []*Row, ref string) (*Row, error) {
 	var found []*Row
 	for _, r := range rows {
-		if r.Name == ref || fmt.Sprint(r.Queue) == ref || strings.HasPrefix(ref, r.Table+":") && short(ref[len(r.Table)+1:]) == r.ID {
+		if r.isNamedBy(ref) {
 			found = append(found, r)
 		}
 	}
@@ -124,17 +128,33 @@ func Find(rows []*Row, ref string) (*Row, error) {
 	return found[0], nil
 }
 
+func (r *Row) isNamedBy(ref string) bool {
+	if r.Name == ref || fmt.Sprint(r.Queue) == ref {
+		return true
+	}
+	id, ofTable := strings.CutPrefix(ref, r.Table+":")
+	return ofTable && short(id) == r.ID
+}
+
 // ErrAmbiguous means that a reference names several rows.
 var ErrAmbiguous = errors.New("several parked rows have this id")
 
 // Blocker returns the number (Queue) of the first parked row that r waits behind; 0 if there is none.
 func Blocker(rows []*Row, r *Row) uint64 {
+	if !r.State.Unresolved() {
+		return 0
+	}
+	// A marker, and every row behind one, waits for all earlier rows of its table.
 	atMarker := slices.ContainsFunc(rows, func(m *Row) bool {
-		return m.Marker && m.State.Unresolved() && m.Table == r.Table && m.Queue <= r.Queue
+		isOpenMarker := m.Marker && m.State.Unresolved()
+		return isOpenMarker && m.Table == r.Table && m.Queue <= r.Queue
 	})
 	for _, other := range rows {
-		related := r.Aggregate != "" && other.Aggregate == r.Aggregate || atMarker && other.Table == r.Table
-		if r.State.Unresolved() && related && other.State == Parked && other.Queue < r.Queue {
+		if other.State != Parked || other.Queue >= r.Queue {
+			continue
+		}
+		sameAggregate := r.Aggregate != "" && other.Aggregate == r.Aggregate
+		if sameAggregate || (atMarker && other.Table == r.Table) {
 			return other.Queue
 		}
 	}

@@ -1,7 +1,6 @@
 package parking
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +39,14 @@ type Request struct {
 	// checkpoint has reached After.
 	Table string   `json:"table,omitempty"`
 	Keys  []string `json:"keys,omitempty"`
-	After string   `json:"after,omitempty"` // an LSN
-	Late  string   `json:"late,omitempty"`  // the value of Tidegate-Late
-	Run   string   `json:"run,omitempty"`   // names a deliberate redelivery
-	More  bool     `json:"more,omitempty"`  // the command has more rows to publish; no other command may begin before them
+	// After is an LSN.
+	After string `json:"after,omitempty"`
+	// Late is the value of the header Tidegate-Late.
+	Late string `json:"late,omitempty"`
+	// Run names a deliberate redelivery.
+	Run string `json:"run,omitempty"`
+	// More is set if the command has more rows to publish. No other command may begin before them.
+	More bool `json:"more,omitempty"`
 
 	// For Copy: Table, Run, and optionally west, south, east and north. A refusal has index 0.
 	Box []float64 `json:"bbox,omitempty"`
@@ -51,9 +54,11 @@ type Request struct {
 
 // Answer is the progress of the bridge with a request. Its key contains the revision of the request.
 type Answer struct {
-	Finished int            `json:"finished,omitempty"` // number of rows, from the first of the request
-	Refused  map[int]string `json:"refused,omitempty"`  // why rows were refused, by index in Rows or Keys
-	Done     bool           `json:"done,omitempty"`
+	// Finished is the number of rows that have a result, counted from the first of the request.
+	Finished int `json:"finished,omitempty"`
+	// Refused holds why rows were refused, by their index in Rows or Keys.
+	Refused map[int]string `json:"refused,omitempty"`
+	Done    bool           `json:"done,omitempty"`
 	// From is set by a polling source while it publishes the next rows: their messages are stored from this stream sequence on.
 	From uint64 `json:"from,omitempty"`
 }
@@ -69,7 +74,11 @@ func (r *Row) Ref() Ref { return Ref{Name: r.Name, Revision: r.Revision} }
 
 // IsAsSeen reports whether the row is as an operator saw it at ref.
 func (r *Row) IsAsSeen(ref Ref) bool {
-	return r.Revision == ref.Revision || r.Remapped != 0 && r.Remapped <= ref.Revision && ref.Revision < r.Revision
+	if r.Revision == ref.Revision {
+		return true
+	}
+	// A new mapping rewrites the entry, but changes nothing that an operator sees.
+	return r.Remapped != 0 && r.Remapped <= ref.Revision && ref.Revision < r.Revision
 }
 
 // Requests returns the pattern of the keys of a source's requests.
@@ -98,10 +107,22 @@ func ReadRequest(e *publish.Message) (*Request, error) {
 	if err := exactjson.Unmarshal(e.Data, &r); err != nil {
 		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
 	}
-	if r.Action != Retry && r.Action != Discard && r.Action != Forget && r.Action != Publish && (r.Action != Copy || r.Run == "" || r.Box != nil && len(r.Box) != 4) {
+	if !r.isUnderstood() {
 		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
 	}
 	return &r, nil
+}
+
+// isUnderstood reports whether this program knows the request's action in this form.
+func (r *Request) isUnderstood() bool {
+	switch r.Action {
+	case Retry, Discard, Forget, Publish:
+		return true
+	case Copy:
+		return r.Run != "" && (r.Box == nil || len(r.Box) == 4)
+	default:
+		return false
+	}
 }
 
 // ReadAnswer returns the answer to the request with a revision, and the answer's own revision, which is 0 if there is none yet.
@@ -129,7 +150,8 @@ func storedAnswer(ctx context.Context, c *publish.Conn, source string, request u
 // Fill turns m into the message that writes the answer to a subject.
 func (a *Answer) Fill(m *event.Message, source, subject string) {
 	for i, why := range a.Refused { // the answer has to fit into a message, as the request did
-		if a.Refused[i] = short(why); len(a.Refused) > RowsOfRequest && i >= RowsOfRequest {
+		a.Refused[i] = short(why)
+		if len(a.Refused) > RowsOfRequest && i >= RowsOfRequest {
 			a.Refused[i] = "refused"
 		}
 	}
@@ -150,7 +172,7 @@ func encode(v any) []byte {
 	return data
 }
 
-// answered marks an answer that is Done, in the header headerState.
+// answered is the value of the header headerState in an answer that is Done.
 const answered = "answered"
 
 // IsDone reports whether an entry is the last answer to its request. It needs only the headers.
@@ -162,8 +184,8 @@ type Asked struct {
 	Answer
 	conn        *publish.Conn
 	source, key string
-	revision    uint64 // of the request
-	answer      uint64 // of the answer
+	// revision is that of the request in the bucket, and answer that of the answer.
+	revision, answer uint64
 }
 
 // RowsOfRequest is the most rows that one request may name. The request has to fit into a message, and so does an answer that
@@ -253,7 +275,8 @@ func (a *Asked) write(ctx context.Context, r Request) error {
 		return ErrBusy
 	}
 	if err == nil {
-		a.Request, a.revision, a.Answer, a.answer = r, revision, Answer{}, 0
+		a.Request, a.revision = r, revision
+		a.Answer, a.answer = Answer{}, 0
 	}
 	return err
 }
@@ -278,8 +301,12 @@ func (a *Asked) Wait(ctx context.Context, progress func()) error {
 			return nil
 		}
 		if a.answer == 0 && time.Since(began) > 5*askEvery { // the request may be large, so it is not read while an answer is likely
-			if e, err := a.conn.Get(ctx, a.key); err != nil || e == nil {
-				return cmp.Or(err, fmt.Errorf("wait for request %s: %w", a.key, errGone))
+			e, err := a.conn.Get(ctx, a.key)
+			if err != nil {
+				return err
+			}
+			if e == nil {
+				return fmt.Errorf("wait for request %s: %w", a.key, errGone)
 			}
 		}
 		select {

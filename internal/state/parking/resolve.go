@@ -10,8 +10,10 @@ import (
 
 // Outcome is the result of a request to retry, discard or forget rows.
 type Outcome struct {
-	Answered bool              // false if no bridge has finished the request yet; the running or the next one will
-	Refused  map[uint64]string // why rows were refused, by their number (Queue)
+	// Answered is false if no bridge has finished the request yet. The running or the next one will.
+	Answered bool
+	// Refused holds why rows were refused, by their number (Row.Queue).
+	Refused map[uint64]string
 }
 
 // Resolve asks the bridge to retry, discard or forget rows, and waits at most timeout for its answer.

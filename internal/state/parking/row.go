@@ -36,29 +36,40 @@ func (s State) Unresolved() bool { return s == Parked || s == Waiting }
 // Row is an outbox row in the bucket.
 type Row struct {
 	Source, Table string
-	Key           string         // from event.AppendKey; empty if the row has no id
-	Position      event.Position // zero if the row was read from its table
-	Run           string         // names a deliberate redelivery
-	Late          string         // the value of Tidegate-Late when it is published
-	State         State
-	Reason        string // why it cannot be published
-	Aggregate     string // from AggregateOf; empty if unknown: then the row waits for no other, and no other waits for it
-	Marker        bool   // it concerns a whole published table, and waits for all earlier rows of that
+	// Key comes from event.AppendKey. It is empty if the row has no id.
+	Key string
+	// Position is zero if the row was read from its table.
+	Position event.Position
+	// Run names a deliberate redelivery.
+	Run string
+	// Late is the value of the header Tidegate-Late with which the row will be published.
+	Late  string
+	State State
+	// Reason is why the row cannot be published.
+	Reason string
+	// Aggregate comes from AggregateOf. It is empty if unknown: the row then waits for no other, and no other waits for it.
+	Aggregate string
+	// Marker is set if the row concerns a whole published table, and so waits for all earlier rows of that table.
+	Marker bool
 	// Hash and RowIdentity are set by a polling source: see outboxsql.ColAggregate and outboxsql.ColRowIdentity.
 	Hash, RowIdentity int64
-	Remapped          uint64 // the revision since which only Hash and RowIdentity have changed; 0: none
-	HasLeft           bool   // the message for the previous place is stored
+	// Remapped is the revision since which only Hash and RowIdentity have changed, or 0.
+	Remapped uint64
+	// HasLeft is set if the row is a moved feature, and the message for its previous place is stored.
+	HasLeft bool
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
 	Name, ID, AggregateType, AggregateID, EventType string
 
 	// Queue orders the rows of an aggregate. It is the revision at which the row was first written.
-	Queue     uint64
-	Revision  uint64
-	ParkedAt  time.Time
-	ChangedAt time.Time // when the entry was written; set by Read
+	Queue    uint64
+	Revision uint64
+	ParkedAt time.Time
+	// ChangedAt is when the entry was written. Read sets it.
+	ChangedAt time.Time
 	Content   Content
-	Parts     int // number of separate entries with the content, if that is too large for one message; otherwise 0
+	// Parts is the number of separate entries that hold the content if that is too large for one message, and otherwise 0.
+	Parts int
 }
 
 // Content is the row as the database sent it. It has no columns if the row was larger than publish.max_row. The row is then read

@@ -16,8 +16,9 @@ import (
 // as parked, a finished request without its answer. Settled identifies such revived entries. It is saved before entries are purged,
 // and its own key is never purged.
 type Settled struct {
-	Upto uint64   `json:"upto"`
-	Open []uint64 `json:"open,omitempty"` // unresolved rows and unfinished requests, in ascending order
+	Upto uint64 `json:"upto"`
+	// Open holds the revisions of unresolved rows and unfinished requests, in ascending order.
+	Open []uint64 `json:"open,omitempty"`
 
 	revision uint64
 }
@@ -63,7 +64,9 @@ func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, l
 	if most := max(0, c.MaxEntry()-perEntry) / bytesOfRevision; len(open) > most {
 		next.Upto, next.Open = min(last, next.Open[most]-1), next.Open[:most]
 	}
-	if next.Upto < s.Upto || last == s.revision && last == s.Upto+1 { // it would cover less, or nothing was written since
+	coversLess := next.Upto < s.Upto
+	nothingWrittenSince := last == s.revision && last == s.Upto+1
+	if coversLess || nothingWrittenSince {
 		return nil
 	}
 	if next.revision, err = c.Put(ctx, settledKey(source), encode(next), s.revision); err == nil {

@@ -263,7 +263,7 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
 		_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
 		if p.Content.Columns, p.Content.Values = r.Content(); large || hasStray && r.Outbox.Changes != nil {
-			p.Content.MarkIncomplete(r.Unpublishable.Error())
+			p.Content.SetIncomplete(r.Unpublishable.Error())
 		}
 	}
 	return p
