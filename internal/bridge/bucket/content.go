@@ -39,14 +39,15 @@ func IsUnpublishable(err error) bool {
 // Reader turns parked and requested rows into rows that can be published. It connects to PostgreSQL only when a row has to be read from
 // its table, which is rare. One goroutine may use it at a time.
 type Reader struct {
-	Resources *instance.Resources
-	SQL       source.LazySQL
-	tables    map[*event.Table]*event.Binding // bound to the columns in the catalog
+	res *instance.Resources
+	SQL source.LazySQL
+	// tables holds the bindings to the columns that the catalog has now.
+	tables map[*event.Table]*event.Binding
 }
 
 // NewReader returns a Reader. The caller closes its SQL.
 func NewReader(r *instance.Resources) *Reader {
-	return &Reader{Resources: r, SQL: r.Source.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
+	return &Reader{res: r, SQL: r.Source.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
 }
 
 // missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would
@@ -86,7 +87,7 @@ func (b *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 
 // Parked turns a parked row into one that can be published, with the current configuration.
 func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
-	o := b.Resources.Source.Outbox(p.Table)
+	o := b.res.Source.Outbox(p.Table)
 	if o == nil {
 		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
 	}
@@ -94,11 +95,12 @@ func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, err
 	if err != nil {
 		return nil, err
 	}
-	r := b.Resources.Pool.Row(inflight.Record{
+	r := b.res.Pool.Row(inflight.Record{
 		Outbox: o, Binding: binding, Values: values,
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})
-	r.Pub.OutOfOrder, r.Pub.Missing = true, p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
+	r.Pub.OutOfOrder = true
+	r.Pub.Missing = p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
 	if p.Late != event.LateReplay && mayBeOvertaken(r, p) {
 		r.Event.Late = event.LateRepair
 	}
@@ -182,8 +184,10 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		_ = binding.Fill(&found, values) // errors are found again when it is published
 	}
 	// The key identifies the row unless the mapping of id or created_at has changed. Then the values have to.
-	sameKey := values != nil && isOf(&found, p) && (p.Content.Columns == nil || parked.ID != nil)
-	if unchanged := restore(binding.Columns(), values, &p.Content); !sameKey && !unchanged {
+	idMappedAnew := p.Content.Columns != nil && parked.ID == nil
+	sameKey := values != nil && isOf(&found, p) && !idMappedAnew
+	unchanged := restore(binding.Columns(), values, &p.Content)
+	if !sameKey && !unchanged {
 		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
 	}
 	return binding, values, b.checkRow(o, row)
@@ -195,7 +199,7 @@ func (b *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
 	for _, v := range row.Values {
 		size += len(v.Data)
 	}
-	switch most := b.Resources.Config.Publish.MaxRow; {
+	switch most := b.res.Config.Publish.MaxRow; {
 	case !row.Binding.Selects(row.Values): // it may have been updated, so an operator decides
 		return &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
 	case row.NotBefore != "":
@@ -215,7 +219,8 @@ func restore(columns []event.Column, values decoder.Tuple, parked *parking.Conte
 			continue
 		}
 		values[i] = parked.Values[at]
-		if common++; v.Kind == values[i].Kind && bytes.Equal(v.Data, values[i].Data) {
+		common++
+		if v.Kind == values[i].Kind && bytes.Equal(v.Data, values[i].Data) {
 			equal++
 		}
 	}
@@ -225,6 +230,9 @@ func restore(columns []event.Column, values decoder.Tuple, parked *parking.Conte
 // isOf reports whether an event that was read from its table is that of a parked row. If the row was larger than publish.max_row,
 // its created_at may be unknown. Another row that uses the id again is then recognized by a created_at after the commit.
 func isOf(found *event.Event, p *parking.Row) bool {
+	if string(found.Key) == p.Key {
+		return true
+	}
 	undated := string(event.AppendKey(nil, found.ID, event.Undated))
-	return string(found.Key) == p.Key || undated == p.Key && !found.CreatedAt.After(p.Content.CommittedAt)
+	return undated == p.Key && !found.CreatedAt.After(p.Content.CommittedAt)
 }

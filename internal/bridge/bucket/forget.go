@@ -16,8 +16,11 @@ const forgetPasses = 3
 // why other rows stay. A row that is gone already counts as forgotten, so Forget may be repeated. With polling, the caller must refuse
 // rows that are unpublished in their tables. progress is called after each entry.
 func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, refs []parking.Ref, refused map[int]string, progress func()) error {
-	source, left := b.Config.Source.Name, map[uint64]int{} // indexes in refs, by revision
-	youngest := map[string]time.Time{}                     // the last commit of these rows, by table
+	source := b.Config.Source.Name
+	// left maps the revision of each row that is still to be removed to its index in refs.
+	left := map[uint64]int{}
+	// youngest holds the time of the last commit of these rows, by table.
+	youngest := map[string]time.Time{}
 	for i, ref := range refs {
 		if refused[i] != "" {
 			continue
@@ -26,7 +29,8 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 		if err != nil {
 			return err
 		}
-		if progress(); e == nil {
+		progress()
+		if e == nil {
 			continue
 		}
 		if r, ok := parking.Read(source, e); ok {
@@ -44,7 +48,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 		return err
 	}
 	for pass := 0; pass < forgetPasses && len(left) > 0; pass++ {
-		s := sweep{Resources: b, saved: saved, now: time.Now(), forget: left, progress: progress}
+		s := sweep{res: b, saved: saved, now: time.Now(), forget: left, progress: progress}
 		if err := s.run(ctx); err != nil {
 			return err
 		}
@@ -72,7 +76,7 @@ func whyNeeded(r *parking.Row, ref parking.Ref, saved *publish.Checkpoint, polls
 	case r.State != parking.Discarded:
 		return "it is " + string(r.State) + ", not discarded"
 	case r.Revision != ref.Revision:
-		return "it has changed since the request was made; check it again"
+		return parking.RefusedChanged
 	case polls:
 		return ""
 	case saved.Phase != "":

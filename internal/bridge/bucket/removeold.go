@@ -19,22 +19,28 @@ const answeredFor = time.Hour
 // of rows that are resolved, old requests with their answers, and revived entries (see parking.Settled). If it is interrupted, the
 // next session removes the rest.
 func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkpoint, now time.Time) error {
-	s := sweep{Resources: b, saved: saved, now: now, progress: func() {}}
+	s := sweep{res: b, saved: saved, now: now, progress: func() {}}
 	return s.run(ctx)
 }
 
 func (s *sweep) run(ctx context.Context) (err error) {
-	s.source, s.unresolved, s.answered = s.Resources.Config.Source.Name, map[string]bool{}, map[uint64]time.Time{}
-	if s.settled, err = parking.ReadSettled(ctx, s.Resources.Conn, s.source); err != nil {
+	s.source = s.res.Config.Source.Name
+	s.unresolved = map[string]bool{}
+	s.answered = map[uint64]time.Time{}
+	if s.settled, err = parking.ReadSettled(ctx, s.res.Conn, s.source); err != nil {
 		return err
 	}
-	state, err := s.Resources.Bucket.Info(ctx)
+	state, err := s.res.Bucket.Info(ctx)
 	if err != nil {
 		return err
 	}
 	old, err := s.findOld(ctx)
-	if err != nil || len(old) == 0 && state.Messages == state.Last { // nothing was ever removed, so nothing can be revived
+	if err != nil {
 		return err
+	}
+	if len(old) == 0 && state.Messages == state.Last {
+		// Nothing was ever removed, so nothing can be revived, and no record is needed.
+		return nil
 	}
 	// Entries after the checkpoint may still be in use, and the newest one is needed to recognize the bucket.
 	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= s.saved.Parked.Upto })
@@ -57,7 +63,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 }
 
 func (s *sweep) purge(ctx context.Context, e *publish.Message) error {
-	if err := s.Resources.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
+	if err := s.res.Conn.Purge(ctx, e.Key(), e.Seq); err != nil {
 		return err
 	}
 	delete(s.forget, e.Seq)
@@ -85,16 +91,19 @@ func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
 // needed. Rows come last in old: only they do harm if NATS crashes and revives them before the record is saved. Discarded rows
 // are never purged before a record covers them.
 func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message) error {
-	err := s.settled.Advance(ctx, s.Resources.Conn, s.source, last, s.open)
+	err := s.settled.Advance(ctx, s.res.Conn, s.source, last, s.open)
 	for _, e := range old {
 		if !isFull(err) {
 			break
 		}
-		if _, discarded := s.forget[e.Seq]; e.Seq >= last || discarded && !s.settled.Covers(e.Seq) {
+		if e.Seq >= last {
+			continue
+		}
+		if _, discarded := s.forget[e.Seq]; discarded && !s.settled.Covers(e.Seq) {
 			continue
 		}
 		if err = s.purge(ctx, e); err == nil {
-			err = s.settled.Advance(ctx, s.Resources.Conn, s.source, last, s.open)
+			err = s.settled.Advance(ctx, s.res.Conn, s.source, last, s.open)
 		}
 	}
 	return err
@@ -107,19 +116,25 @@ func isFull(err error) bool {
 
 // sweep is one pass over the entries of a source.
 type sweep struct {
-	Resources *instance.Resources
-	source    string
-	saved     *publish.Checkpoint
-	settled   *parking.Settled
-	now       time.Time
+	res     *instance.Resources
+	source  string
+	saved   *publish.Checkpoint
+	settled *parking.Settled
+	now     time.Time
 
-	forget   map[uint64]int // has the revisions of discarded rows to remove, until they are removed
-	progress func()         // called for each removed entry
+	// forget has the revisions of the discarded rows that are still to be removed.
+	forget map[uint64]int
+	// progress is called for each removed entry.
+	progress func()
 
-	open       []uint64             // revisions of unresolved rows and unfinished requests
-	unresolved map[string]bool      // by the name of the row
-	answered   map[uint64]time.Time // when a request was finished, by its revision
-	newer      error                // set if a row is of a newer format: then nothing is changed
+	// open holds the revisions of unresolved rows and unfinished requests.
+	open []uint64
+	// unresolved holds the names of the unresolved rows.
+	unresolved map[string]bool
+	// answered holds when each request was finished, by its revision.
+	answered map[uint64]time.Time
+	// newer is set if a row is of a newer format. Nothing is changed then.
+	newer error
 }
 
 // findOld returns the entries that are not needed any more, with only their keys and sequences.
@@ -133,7 +148,7 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 		{parking.Answers(s.source), s.visitAnswer},
 		{parking.Requests(s.source), s.visitRequest},
 	} {
-		for e, err := range s.Resources.Bucket.ReadKeys(ctx, kind.pattern) {
+		for e, err := range s.res.Bucket.ReadKeys(ctx, kind.pattern) {
 			if err != nil {
 				return nil, err
 			}
@@ -156,10 +171,17 @@ func (s *sweep) visitRow(e *publish.Message) (old bool) {
 	case r.CheckState() != nil:
 		s.newer = r.CheckState()
 	case r.State.Unresolved():
-		s.unresolved[r.Name], s.open = true, append(s.open, e.Seq)
+		s.unresolved[r.Name] = true
+		s.open = append(s.open, e.Seq)
 	}
-	_, forget := s.forget[e.Seq]
-	return forget || r.State == parking.Released && IsPassed(r, s.saved) && (!s.Resources.Source.Polls() || s.now.Sub(e.At) > answeredFor)
+	if _, forget := s.forget[e.Seq]; forget {
+		return true
+	}
+	if r.State != parking.Released || !IsPassed(r, s.saved) {
+		return false
+	}
+	// Polling instances learn of a release from this entry, so it stays for a while.
+	return !s.res.Source.Polls() || s.now.Sub(e.At) > answeredFor
 }
 
 // visitPart reads the part's row again, because the pass misses a row that is overwritten during it. If that fails, the part stays.
@@ -168,7 +190,7 @@ func (s *sweep) visitPart(ctx context.Context, e *publish.Message) (old bool) {
 	if s.unresolved[name] {
 		return false
 	}
-	row, err := s.Resources.Conn.Get(ctx, parking.BucketKey(s.source, name))
+	row, err := s.res.Conn.Get(ctx, parking.BucketKey(s.source, name))
 	if row != nil {
 		s.visitRow(row)
 	}

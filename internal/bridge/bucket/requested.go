@@ -25,11 +25,11 @@ const RequestedRows = 2500
 // ReadRequested reads rows from their table, until ctx expires or they exceed ReadBytes: at least one, and not always all. If a row is
 // nil, refused has the reason.
 func (b *Reader) ReadRequested(ctx context.Context, a *parking.Request, keys []string) (rows []*inflight.Row, refused []string, err error) {
-	r := requested{Reader: b, request: a, outbox: b.Resources.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
+	r := requested{Reader: b, request: a, outbox: b.res.Source.Outbox(a.Table), keys: keys, rows: make([]*inflight.Row, len(keys))}
 	refused = make([]string, len(keys))
 	if r.outbox == nil {
 		for i := range refused {
-			refused[i] = "not configured as an outbox: table " + a.Table
+			refused[i] = parking.RefusedUnconfigured(a.Table)
 		}
 		return r.rows, refused, nil
 	}
@@ -61,8 +61,9 @@ type requested struct {
 	request *parking.Request
 	outbox  *source.Outbox
 	keys    []string
-	rows    []*inflight.Row // by key; nil while it is not read
-	size    int
+	// rows has an element for each key, which is nil until the row is read.
+	rows []*inflight.Row
+	size int
 }
 
 // firstBatch is the number of rows in the first statement. Later ones have as many as fit by the largest row so far, because the server sends
@@ -87,13 +88,16 @@ func (r *requested) readTogether(ctx context.Context) (read int, err error) {
 				ids = append(ids, event.KeyID(key))
 			}
 			err = reader.Read(ctx, ids, func(i int, row outboxsql.Row) {
-				if i += first; full || r.rows[i] != nil {
+				i += first
+				if full || r.rows[i] != nil {
 					return
 				}
 				_ = row.Binding.Fill(&found, row.Values) // errors are found again when it is published
 				if string(found.Key) == r.keys[i] && r.checkRow(r.outbox, row) == nil {
 					r.add(i, row.Binding, row.Values)
-					read, largest, full = i+1, max(largest, r.rows[i].Event.Size()), r.size > ReadBytes
+					read = i + 1
+					largest = max(largest, r.rows[i].Event.Size())
+					full = r.size > ReadBytes
 				}
 			})
 			if !full {
@@ -122,7 +126,9 @@ func (r *requested) readAlone(ctx context.Context, i int) error {
 }
 
 func (r *requested) add(i int, binding *event.Binding, values decoder.Tuple) {
-	row := r.Resources.Pool.Row(inflight.Record{Outbox: r.outbox, Binding: binding, Values: values, Origin: inflight.Origin{Late: r.request.Late, Run: r.request.Run}})
-	row.Pub.OutOfOrder, row.Pub.Missing = true, r.request.Run == ""
-	r.rows[i], r.size = row, r.size+row.Event.Size()
+	row := r.res.Pool.Row(inflight.Record{Outbox: r.outbox, Binding: binding, Values: values, Origin: inflight.Origin{Late: r.request.Late, Run: r.request.Run}})
+	row.Pub.OutOfOrder = true
+	row.Pub.Missing = r.request.Run == ""
+	r.rows[i] = row
+	r.size += row.Event.Size()
 }

@@ -74,7 +74,8 @@ func (r *Room) Refresh(ctx context.Context, res *instance.Resources, sweep func(
 	}
 	info := bucket.CachedInfo()
 	r.used.Add(int64(info.State.Bytes) - before)
-	if r.limit.Store(info.Config.MaxBytes); info.Config.MaxBytes <= 0 {
+	r.limit.Store(info.Config.MaxBytes)
+	if info.Config.MaxBytes <= 0 {
 		r.readAt = now.Add(readUnlimited)
 	}
 }
