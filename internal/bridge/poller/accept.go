@@ -20,10 +20,12 @@ import (
 
 // LostRecords holds the batch records and stream records whose stream has lost messages since. They keep their rows from being published.
 type LostRecords struct {
-	Streams       []*publish.LostError
-	keys          map[string]savedRecord // all batch records, as they are to be if their stream has lost messages
+	Streams []*publish.LostError
+	// keys holds all batch records by their keys, as they are to be written if their stream has lost messages.
+	keys          map[string]savedRecord
 	streamRecords []lostStreamRecord
-	parked        []*parking.Row // the unresolved rows of these streams
+	// parked holds the unresolved rows that belong to Streams.
+	parked []*parking.Row
 }
 
 // lostStreamRecord is a stored stream record, and the last sequence that its stream has now.
@@ -62,7 +64,8 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 				}
 				ends[n.Stream] = end
 			}
-			recent := uint64(2 * partitions * src.Config.Poll.Batch) // messages of all batches that can run at once, with departures
+			// All batches that can run at once send at most this many messages: a row has two if it has a departure.
+			recent := uint64(2 * partitions * src.Config.Poll.Batch)
 			found.keys[m.Key()] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), revision: m.Seq}
 			if n.After <= end {
 				continue
@@ -111,7 +114,9 @@ func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) erro
 // at lower sequences than the batch record has.
 func (n *batchRecord) rewound(to uint64) batchRecord {
 	next := *n
-	next.After, next.Former, next.Recent = min(n.After, to), min(n.Former, to), min(n.Recent, to)
+	next.After = min(n.After, to)
+	next.Former = min(n.Former, to)
+	next.Recent = min(n.Recent, to)
 	if i := n.Interrupted; i != nil {
 		next.Interrupted = &span{min(i.After, to), i.First, i.Last}
 	}

@@ -32,8 +32,10 @@ func (p *Poller) allowAtomic(allowed bool) {
 // atomicSender counts the messages of refused atomic batches. To the publisher, they stay in flight.
 type atomicSender struct {
 	ordered.Sender
-	staged  int            // messages since the last one with a reply subject, which ends a batch
-	sizes   map[string]int // of the unanswered batches, by that subject
+	// staged counts the messages since the last one with a reply subject. Such a message ends an atomic batch.
+	staged int
+	// sizes holds the number of messages in each unanswered atomic batch, by its reply subject.
+	sizes   map[string]int
 	refused int
 }
 
@@ -41,7 +43,8 @@ func (s *atomicSender) PublishMsg(m *nats.Msg) error {
 	if m.Reply == "" {
 		s.staged++
 	} else if s.staged > 0 {
-		s.sizes[m.Reply], s.staged = s.staged+1, 0
+		s.sizes[m.Reply] = s.staged + 1
+		s.staged = 0
 	}
 	return s.Sender.PublishMsg(m)
 }

@@ -60,7 +60,8 @@ func (p *Poller) countNotDue(ctx context.Context, all *slotmonitor.Backlog) erro
 		if err := p.byIndex(ctx, t.sql.CountNotDue(), most+1, &rows); err != nil {
 			return err
 		}
-		if all.NotDue += rows; all.NotDue > most {
+		all.NotDue += rows
+		if all.NotDue > most {
 			all.NotDue, all.MoreNotDue = most, true
 		}
 	}
@@ -115,7 +116,8 @@ func (p *Poller) byIndex(ctx context.Context, count string, limit int, results .
 
 // timeBehind stands in for the age of a backlog that is not counted: for how many seconds rows of the table have been left unpublished.
 func (p *Poller) timeBehind(t *table) slotmonitor.Number {
-	if t.progress == nil { // a command
+	// A command runs no batches, so it cannot know.
+	if t.progress == nil {
 		return slotmonitor.Unknown()
 	}
 	var longest time.Duration

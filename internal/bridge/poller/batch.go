@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,20 +31,27 @@ const (
 // batch holds the rows of one transaction.
 type batch struct {
 	*table
-	rows  []*row
-	items []inflight.Item // the same rows, for the Preparer
-	read  map[int32]*unpublished
-	more  bool // there may be more rows in these partitions
+	rows []*row
+	// items holds the same rows in the form that the Preparer takes.
+	items []inflight.Item
+	// read describes the rows by partition, for the batch records.
+	read map[int32]*unpublished
+	// more is set if the locked partitions may have rows that were not read.
+	more bool
 
 	// The following fields describe the search for messages of an interrupted batch. At the time lookedUp the stream ended at the
 	// sequence readUpTo, and it was read up to there.
-	lookedUp   time.Time
-	readUpTo   uint64
-	quietSince time.Time     // lookedUp of the first search, or of the last one that found more
-	tail       *publish.Tail // what was found, nil if the stream was not read
+	lookedUp time.Time
+	readUpTo uint64
+	// quietSince is lookedUp of the first search, or of the last one that found further messages.
+	quietSince time.Time
+	// tail holds the messages that were found. It is nil if the stream was not read, or replaces messages.
+	tail *publish.Tail
 
-	newest    map[aggregateName]*publish.Message // the last message that was found of each aggregate, or nil
-	replacing map[int64]bool                     // by aggregate: see skipStored
+	// newest holds the last message that was found of each aggregate in the batch, or nil.
+	newest map[aggregateName]*publish.Message
+	// replacing holds the aggregates whose stored rows must be sent again: see skipStored.
+	replacing map[int64]bool
 }
 
 func (b *batch) isFinished() bool {
@@ -67,32 +73,44 @@ func (b *batch) noteProgress() {
 // row is an unpublished row of the table.
 type row struct {
 	*inflight.Row
-	relation         int64 // the OID of its table or partition
-	ctid             string
-	xmin             int64
-	part             int32        // its polling partition
-	orderValue       int64        // see outboxsql.ColOrderValue
-	secondOrderValue int64        // see outboxsql.ColSecondOrderValue
-	rowIdentity      int64        // see outboxsql.ColRowIdentity
-	aggregate        int64        // a hash of its aggregate, computed in SQL
-	id               int64        // a hash of its id, computed in SQL
-	parked           *parking.Row // its entry in the bucket, nil if there is none
-	finished         bool         // its message is stored, or it was discarded
-	begun            bool         // a copy of Pub.Begun, made when Row is freed
-	requested        bool         // a command has requested it, so it is not parked
+	// relation is the OID of the row's table or table partition. With ctid and xmin, it identifies the version that was read.
+	relation int64
+	ctid     string
+	xmin     int64
+	// part is the row's polling partition.
+	part int32
+	// These three are explained at outboxsql.ColOrderValue, ColSecondOrderValue and ColRowIdentity.
+	orderValue, secondOrderValue, rowIdentity int64
+	// aggregate and id are hashes of the row's aggregate and of its id.
+	aggregate, id int64
+	// parked is the row's entry in the bucket, or nil.
+	parked *parking.Row
+	// finished is set once the row may be marked or deleted: its message is stored, or it was discarded.
+	finished bool
+	// begun keeps the value of Pub.Begun after Row is freed.
+	begun bool
+	// requested is set if a command has asked for the row. Such a row is refused instead of being parked.
+	requested bool
 
 	// message and departure are the row's messages that an interrupted batch has stored, or nil. departure is the additional message of
 	// a moved feature, for the place that it has left.
 	message, departure *publish.Message
-	removed            bool // its message was stored, and the stream has removed it
-	reused             bool // another event has its id
+	// removed is set if the row's message was stored, and the stream has removed it since.
+	removed bool
+	// reused is set if the stream has another event under the row's id.
+	reused bool
 
-	releasedAt uint64 // the bucket revision of the retry or discard that unblocked it, or 0
+	// releasedAt is the bucket's revision of the retry or discard that has unblocked the row, or 0.
+	releasedAt uint64
 
-	digest  uint64 // see digestOf
-	version int64  // a hash that changes with the row, if the statement computes one
-	rank    int    // its number in a paged read: see outboxsql.SkipPages
-	sum     int64  // the running sum of version in that read
+	// digest shows whether an updated row still holds the event that was published: see digestOf.
+	digest uint64
+	// version is a hash that changes with the row. Not every statement computes it.
+	version int64
+	// rank is the row's number in a paged read: see outboxsql.SkipPages.
+	rank int
+	// sum is the running sum of version in that read.
+	sum int64
 }
 
 type aggregateName struct{ typ, id string }
@@ -105,7 +123,13 @@ func (r *row) hasAggregate() bool { return r.Event.AggregateType != nil && r.Eve
 
 // hasLeft reports whether the message for the row's previous place is stored.
 func (r *row) hasLeft() bool {
-	return r.begun || r.Row != nil && r.Pub.Begun || r.departure != nil || r.parked != nil && r.parked.HasLeft
+	if r.begun || r.departure != nil {
+		return true
+	}
+	if r.Row != nil && r.Pub.Begun {
+		return true
+	}
+	return r.parked != nil && r.parked.HasLeft
 }
 
 // ownerOf returns the row of the table, or of a request, that a row was made for.
@@ -117,13 +141,13 @@ func ownerOf(in *inflight.Row) *row {
 	return r
 }
 
-// publishBatch publishes the next rows of an outbox. It returns how many it has marked or deleted, and whether there may be
-// more.
+// publishBatch publishes the next rows of an outbox. It returns how many it has marked or deleted, and whether the next batch
+// is to follow at once (see outcome.pollAgainAtOnce).
 //
 // Everything happens in one transaction: partitions are locked, their unpublished rows are read, published, and marked or deleted. The
 // commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
 // messages cannot show them later. The others are published by a later batch, unless the stream has them.
-func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, err error) {
+func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
 	t.releaseUnkept()
@@ -175,26 +199,42 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, more bool, 
 	if publish.IsLoss(failed) {
 		return 0, false, failed
 	}
-	full := errors.Is(failed, errStreamFull)
-	refused, timeIsUp := errors.Is(failed, errAtomicRefused), errors.Is(failed, errTimeIsUp)
-	if refused {
-		failed, t.refusedAt = nil, time.Now()
-	} else if full || timeIsUp || failed == nil {
+	result := outcome{
+		read:           len(b.rows),
+		moreRows:       b.more,
+		morePartitions: len(parts) == most,
+		released:       released,
+		streamFull:     errors.Is(failed, errStreamFull),
+		atomicRefused:  errors.Is(failed, errAtomicRefused),
+		timeIsUp:       errors.Is(failed, errTimeIsUp),
+	}
+	switch {
+	case result.atomicRefused:
+		// Some of the messages may be stored, so the batch records must go on listing all rows.
+		failed = nil
+		t.refusedAt = time.Now()
+	case result.streamFull || result.timeIsUp || failed == nil:
+		// Every message was answered, so it is known which rows are not stored.
 		failed = p.narrowRecords(ctx, b)
 	}
 	p.shareRecords(t, parts)
 	if len(parts) > 0 && t.agreed {
 		b.noteProgress()
 	}
-	// 3. Mark the rows that are stored.
-	n, err = p.commit(ctx, b)
-	if err = cmp.Or(failed, err); err != nil {
+	// 3. Mark the rows that are stored, also after a failure.
+	result.finished, err = p.commit(ctx, b)
+	if failed != nil {
+		return 0, false, failed
+	}
+	if err != nil {
 		return 0, false, err
 	}
-	if p.full.record(t, n, full); full { // read little more next time than the stream has taken
-		t.limit = min(t.limit, 2*max(n, batchPartitions))
+	p.full.record(t, result.finished, result.streamFull)
+	if result.streamFull {
+		// The next batch reads little more than the stream has taken.
+		t.limit = min(t.limit, 2*max(result.finished, batchPartitions))
 	}
-	return n, refused || timeIsUp || released || b.more && len(b.rows) == 0 || n > 0 && !full && (len(parts) == most || b.more), nil
+	return result.finished, result.pollAgainAtOnce(), nil
 }
 
 // outlast returns a context that ends grace after ctx does, or grace from now if ctx has already ended.
@@ -213,8 +253,9 @@ func (p *Poller) commit(ctx context.Context, b *batch) (int, error) {
 	defer cancel()
 	n, err := p.finish(longer, b)
 	if err == nil || errors.Is(err, errUpdated) {
-		_, failed := p.sql.Exec(longer, "commit")
-		err = cmp.Or(failed, err)
+		if _, failed := p.sql.Exec(longer, "commit"); failed != nil {
+			err = failed
+		}
 	}
 	if err != nil && longer.Err() != nil {
 		err = fmt.Errorf("mark published rows: %w", ctx.Err())
@@ -227,7 +268,8 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 	if b.sql.ByID { // a batch record must have room for all ids
 		b.limit = min(b.limit, max(len(parts), p.res.Conn.MaxPayload()/100))
 	}
-	b.rows, b.items = make([]*row, 0, b.lastRows), make([]inflight.Item, 0, b.lastRows)
+	b.rows = make([]*row, 0, b.lastRows)
+	b.items = make([]inflight.Item, 0, b.lastRows)
 	released := map[int64]uint64{} // by aggregate
 	take := func(r *row) bool {
 		if entry := p.parked.find(r); entry != nil {
@@ -241,7 +283,8 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		r.digest = b.digestOf(r)
 		r.Pub.Size = r.Memory()
 		p.budget.Add(r.Pub.Size)
-		b.rows, b.items = append(b.rows, r), append(b.items, inflight.Item{Row: r.Row})
+		b.rows = append(b.rows, r)
+		b.items = append(b.items, inflight.Item{Row: r.Row})
 		read := b.read[r.part]
 		if read == nil {
 			read = &unpublished{}
@@ -259,13 +302,16 @@ func (p *Poller) fill(ctx context.Context, b *batch, parts []int32, blocked bloc
 		return err
 	}
 	b.lastRows = len(b.rows)
-	full := p.budget.Full()
-	cut := full || b.more || len(b.rows) == b.limit
+	memoryFull := p.budget.Full()
+	cutShort := memoryFull || b.more || len(b.rows) == b.limit
 	for _, read := range b.read {
-		read.full = cut || !b.sql.Whole && len(read.orderValues) == b.limit/len(parts)
+		usedItsShare := !b.sql.Whole && len(read.orderValues) == b.limit/len(parts)
+		read.full = cutShort || usedItsShare
 		b.more = b.more || read.full
 	}
-	if b.limit = min(2*b.limit, p.res.Config.Poll.Batch); full && len(b.rows) > 0 { // the rows are large: read no more next time than the memory allows
+	b.limit = min(2*b.limit, p.res.Config.Poll.Batch)
+	if memoryFull && len(b.rows) > 0 {
+		// The rows are large. The next batch reads no more of them than the memory has held.
 		b.limit = len(b.rows)
 	}
 	p.budget.AddInLoop(b.items)
@@ -283,15 +329,23 @@ func (p *Poller) publish(ctx context.Context, b *batch) error {
 	}
 	p.batch = b
 	defer func() { p.batch = nil }()
-	sent := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
-	released := p.release(ctx, b)
-	if sent != nil && !endsEarly(sent) {
-		return sent
+	sendErr := p.whileLocked(ctx, b.Stream, func(ctx context.Context) error { return p.sendRows(ctx, b) })
+	// The stored rows are marked even after a failure, so their entries must be released in any case.
+	releaseErr := p.release(ctx, b)
+	if sendErr != nil && !endsEarly(sendErr) {
+		return sendErr
 	}
 	if b.tail != nil && b.tail.Count > 0 {
 		stream.acknowledged(b.tail.Mark())
 	}
-	return cmp.Or(stream.check(ctx, b.Stream, false), released, sent)
+	// No row may be marked if the stream has lost what it has just acknowledged, so this error comes first.
+	if err := stream.check(ctx, b.Stream, false); err != nil {
+		return err
+	}
+	if releaseErr != nil {
+		return releaseErr
+	}
+	return sendErr
 }
 
 // release records which parked rows are stored. If that fails, they stay unpublished with the later rows of their aggregates, and
@@ -310,7 +364,8 @@ func (p *Poller) release(ctx context.Context, b *batch) error {
 	waiting := map[int64]bool{}
 	for _, r := range b.rows {
 		if isReleased(r) || waiting[r.aggregate] {
-			waiting[r.aggregate], r.finished = true, false
+			waiting[r.aggregate] = true
+			r.finished = false
 		}
 	}
 	if errors.Is(err, errStreamFull) {
@@ -329,7 +384,8 @@ func (p *Poller) sendRows(ctx context.Context, b *batch) error {
 		if err := p.enqueue(ctx, b, begin, begin+n); err != nil {
 			return err
 		}
-		if begin += n; p.budget.Full() {
+		begin += n
+		if p.budget.Full() {
 			if err := p.send(ctx); err != nil {
 				return err
 			}
@@ -359,6 +415,7 @@ func (p *Poller) enqueue(ctx context.Context, b *batch, from, to int) error {
 			p.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
 			r.finished = true
 		case p.waiting[r.aggregate]:
+			// An earlier row of its aggregate stays unpublished, and this one must not overtake it.
 		case r.Unpublishable != nil:
 			p.waiting[r.aggregate] = true
 			p.park(r, now)

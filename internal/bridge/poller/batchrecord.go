@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -52,7 +51,7 @@ type batchRecord struct {
 	IDs []byte `json:"ids,omitempty"`
 	// Interrupted spans the rows of all interrupted batches. It is carried from record to record until a batch has got past those rows.
 	Interrupted *span `json:"interrupted,omitempty"`
-	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See markOvertaken.
+	// Seen holds the IDs of the interrupted batches, each once, in the order in which they were first read. See judgeOvertaken.
 	Seen []byte `json:"seen,omitempty"`
 	// Rows and Open are used only if rows are recognized by id (outboxsql.Polling.ByID). They hold all eight bytes of the hash of each
 	// id: Rows for the rows of this batch, and Open for the rows of interrupted batches that were still due.
@@ -71,7 +70,8 @@ const lostCommits = time.Minute
 
 // span describes the rows of one or more batches by their lowest and highest order value, and tells where their messages begin.
 type span struct {
-	After uint64 `json:"after"` // their messages, if any, are stored after this stream sequence
+	// After is a stream sequence. The messages of the rows, if there are any, are stored after it.
+	After uint64 `json:"after"`
 	First int64  `json:"first"`
 	Last  int64  `json:"last"`
 }
@@ -90,9 +90,11 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 	}
 	switch {
 	case n.At.IsZero():
-		next.Former, next.Recent, next.At = end, end, now
+		next.Former = end
+		next.Recent, next.At = end, now
 	case now.Sub(n.At) >= lostCommits:
-		next.Former, next.Recent, next.At = n.Recent, end, now
+		next.Former = n.Recent
+		next.Recent, next.At = end, now
 	}
 	if interrupted {
 		all := n.span
@@ -124,7 +126,10 @@ func (n *batchRecord) follow(rows *unpublished, end uint64, interrupted bool, no
 // cover makes the batch record describe a batch with these rows, whose messages are stored after a stream sequence.
 func (n *batchRecord) cover(after uint64, rows *unpublished) {
 	n.span = span{after, rows.orderValues[0], rows.orderValues[len(rows.orderValues)-1]}
-	n.FirstID, n.LastSecondOrderValue, n.Whole, n.IDs = rows.ids[0], rows.secondOrderValues[len(rows.secondOrderValues)-1], !rows.full, nil
+	n.FirstID = rows.ids[0]
+	n.LastSecondOrderValue = rows.secondOrderValues[len(rows.secondOrderValues)-1]
+	n.Whole = !rows.full
+	n.IDs = nil
 	for _, id := range rows.ids {
 		n.IDs = binary.BigEndian.AppendUint32(n.IDs, uint32(id))
 	}
@@ -227,11 +232,13 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 		}
 		key := p.recordKey(b.table, part)
 		saved := p.batchRecords[key]
-		if was := saved.replaced; len(stored.ids) == 0 {
-			saved.span, saved.FirstID, saved.IDs, saved.Rows, saved.Whole = was.span, was.FirstID, was.IDs, was.Rows, false
-			saved.LastSecondOrderValue = was.LastSecondOrderValue
-		} else if saved.cover(saved.After, stored); b.sql.ByID {
-			saved.Rows = pack(stored.ids)
+		if len(stored.ids) == 0 {
+			saved.coverPreviousBatch()
+		} else {
+			saved.cover(saved.After, stored)
+			if b.sql.ByID {
+				saved.Rows = pack(stored.ids)
+			}
 		}
 		var err error
 		if saved.revision, err = p.putRecord(ctx, key, saved.batchRecord, saved.revision); err != nil {
@@ -246,7 +253,18 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 type savedRecord struct {
 	batchRecord
 	revision uint64
-	replaced batchRecord // the previous record, for narrowRecords
+	// replaced is the partition's previous record.
+	replaced batchRecord
+}
+
+// coverPreviousBatch makes the record describe the rows of the previous batch again, because its own batch has stored nothing.
+func (n *savedRecord) coverPreviousBatch() {
+	n.span = n.replaced.span
+	n.FirstID = n.replaced.FirstID
+	n.LastSecondOrderValue = n.replaced.LastSecondOrderValue
+	n.IDs = n.replaced.IDs
+	n.Rows = n.replaced.Rows
+	n.Whole = false
 }
 
 // shareRecords exchanges the newest batch records of locked partitions with the other pollers of the session, which saves reading
@@ -285,7 +303,8 @@ func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 				errs = append(errs, err)
 				return
 			}
-			p.batchRecords[key], after = saved, min(after, from)
+			p.batchRecords[key] = saved
+			after = min(after, from)
 		})
 	}
 	all.Wait()
@@ -295,28 +314,38 @@ func (p *Poller) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 // unpublished describes the rows that a batch has read from one partition. Each slice has one element for each row, in the table's
 // order. full means that the read was cut short, so the partition may have more.
 type unpublished struct {
-	orderValues       []int64
-	ids               []int64  // hashes
-	released          []uint64 // see row.releasedAt
+	orderValues []int64
+	// ids holds row.id, which is a hash.
+	ids []int64
+	// released holds row.releasedAt.
+	released          []uint64
 	secondOrderValues []int64
 	full              bool
 }
 
 func (u *unpublished) add(r *row) {
-	u.orderValues, u.ids, u.released = append(u.orderValues, r.orderValue), append(u.ids, r.id), append(u.released, r.releasedAt)
+	u.orderValues = append(u.orderValues, r.orderValue)
+	u.ids = append(u.ids, r.id)
+	u.released = append(u.released, r.releasedAt)
 	u.secondOrderValues = append(u.secondOrderValues, r.secondOrderValue)
 }
 
 // endsAfter reports whether the last row comes after all rows of a batch record's batch.
 func (u *unpublished) endsAfter(n *batchRecord) bool {
-	return cmp.Or(cmp.Compare(u.orderValues[len(u.orderValues)-1], n.Last), cmp.Compare(u.secondOrderValues[len(u.secondOrderValues)-1], n.LastSecondOrderValue)) > 0
+	last := len(u.orderValues) - 1
+	if u.orderValues[last] != n.Last {
+		return u.orderValues[last] > n.Last
+	}
+	return u.secondOrderValues[last] > n.LastSecondOrderValue
 }
 
 // earliest returns the lowest order value of a row that may have been marked before, by a commit that the database has lost. It
 // skips rows that were released from parking after revision, which is that of the partition's batch record: they were never marked.
 func (u *unpublished) earliest(revision uint64) int64 {
 	for i, orderValue := range u.orderValues {
-		if u.released[i] < revision || u.full && i == len(u.orderValues)-1 {
+		// If the read was cut short, its last row stands for those that were not read.
+		precedesUnread := u.full && i == len(u.orderValues)-1
+		if u.released[i] < revision || precedesUnread {
 			return orderValue
 		}
 	}
@@ -326,7 +355,8 @@ func (u *unpublished) earliest(revision uint64) int64 {
 // isUnpublished reports whether the first row of a partition's previous batch is unpublished.
 func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
 	i, found := slices.BinarySearch(rows.orderValues, before.First)
-	if !found && (!rows.full || i < len(rows.orderValues)) && !p.parked.isParked(t, before.First) {
+	mayBeUnread := rows.full && i == len(rows.orderValues)
+	if !found && !mayBeUnread && !p.parked.isParked(t, before.First) {
 		return false, nil
 	}
 	err = p.ask(ctx, func() error {
@@ -338,7 +368,9 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 // writeRecord writes the batch record of one partition. known is the last one that this session has written. It is assumed to be
 // current, and the bucket is read only if the write shows that it is not. after is as for follow.
 func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
-	stream, fresh := t.Stream.Name, known.revision == 0
+	stream := t.Stream.Name
+	// Before the first batch that this session has of the partition, the database may have lost commits.
+	fresh := known.revision == 0
 	for {
 		before, interrupted := known.batchRecord, false
 		switch {
@@ -354,7 +386,9 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 				return known, 0, err
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
-			interrupted = interrupted || fresh && rows.earliest(known.revision) <= before.Last
+			if !interrupted && fresh {
+				interrupted = rows.earliest(known.revision) <= before.Last
+			}
 		}
 		next, after := before.follow(rows, end, interrupted, time.Now())
 		revision, err := p.putRecord(ctx, key, next, known.revision)

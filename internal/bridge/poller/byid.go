@@ -43,8 +43,10 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	}
 	after = noneSent
 	for part, n := range records {
-		next, from := n.followByID(b.read[part], due, p.batchRecords[p.recordKey(b.table, part)].revision == 0, end)
-		records[part], after = savedRecord{next, n.revision, n.batchRecord}, min(after, from)
+		fresh := p.batchRecords[p.recordKey(b.table, part)].revision == 0
+		next, from := n.followByID(b.read[part], due, fresh, end)
+		records[part] = savedRecord{batchRecord: next, revision: n.revision, replaced: n.batchRecord}
+		after = min(after, from)
 	}
 	if err := p.putRecords(ctx, b.table, records); err != nil {
 		return 0, err
@@ -62,18 +64,20 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
 			if orderValue, is := due[id]; is { // the application may have changed the order value
-				ids, s.First, s.Last = append(ids, id), min(s.First, orderValue), max(s.Last, orderValue)
+				ids = append(ids, id)
+				s.First = min(s.First, orderValue)
+				s.Last = max(s.Last, orderValue)
 			}
 		}
 		return ids
 	}
 	before := n.batchRecord
 	open := stillDue(n.Rows, &before.span)
-	earliest := rows.earliest(n.revision)
-	interrupted := len(open) > 0 || fresh && len(n.Rows) > 0 && (earliest < n.First || earliest == n.First && rows.secondOrderValues[0] < n.TopSecondOrderValue)
+	interrupted := len(open) > 0 || (fresh && n.suggestsLostCommits(rows))
 	if n.Interrupted != nil {
 		earlier := *n.Interrupted
-		open, before.Interrupted = append(open, stillDue(n.Open, &earlier)...), &earlier
+		open = append(open, stillDue(n.Open, &earlier)...)
+		before.Interrupted = &earlier
 		if !interrupted && len(open) == 0 && rows.orderValues[0] >= earlier.Last {
 			before.Interrupted, before.Seen = nil, nil
 		}
@@ -84,13 +88,27 @@ func (n *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	next, after = before.follow(rows, end, interrupted, time.Now())
 	slices.Sort(open)
 	next.Rows, next.Open = pack(rows.ids), pack(slices.Compact(open))
-	if next.TopSecondOrderValue = max(n.TopSecondOrderValue, slices.Max(rows.secondOrderValues)); interrupted {
+	next.TopSecondOrderValue = max(n.TopSecondOrderValue, slices.Max(rows.secondOrderValues))
+	if interrupted {
 		next.InterruptedSecondOrderValue = n.TopSecondOrderValue
 	}
 	if after != noneSent && next.areNew(rows) {
 		after = noneSent
 	}
 	return next, after
+}
+
+// suggestsLostCommits reports whether the rows begin before those of n's batch. An earlier batch may then have published them,
+// whose marks the database has lost.
+func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
+	if len(n.Rows) == 0 {
+		return false
+	}
+	earliest := rows.earliest(n.revision)
+	if earliest != n.First {
+		return earliest < n.First
+	}
+	return rows.secondOrderValues[0] < n.TopSecondOrderValue
 }
 
 // areNew reports whether the second order values prove that none of the rows was in an interrupted batch, or in a batch before it.
@@ -128,7 +146,8 @@ func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[
 	if err != nil {
 		return nil, err
 	}
-	return records, p.confirmLocks(ctx, time.Now().Add(maxLease)) // else these may be the batch records of a later batch
+	// If the locks are lost, these may be the batch records of a later batch.
+	return records, p.confirmLocks(ctx, time.Now().Add(maxLease))
 }
 
 // putRecords writes batch records that readRecords has returned, and updates their revisions.

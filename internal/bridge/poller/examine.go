@@ -19,12 +19,16 @@ import (
 
 // Problem is a reason why an outbox cannot be polled, or, if Mild is set, only slowly or out of order.
 type Problem struct {
-	Seen    string
-	SQL     []string // fixes it; run by the table's owner, or by a superuser for ALTER ROLE
-	Or      string   // another fix, "" if there is none
-	OrderBy string   // as YAML, what outboxes[].order_by must be set to after the SQL; "": it stays
+	Seen string
+	// SQL fixes the problem. The table's owner runs it, or a superuser if it is ALTER ROLE.
+	SQL []string
+	// Or is another fix, or "".
+	Or string
+	// OrderBy is what outboxes[].order_by must be set to after the SQL, as YAML. It is "" if the setting stays.
+	OrderBy string
 	Mild    bool
-	denied  bool // a grant fixes it
+	// denied is set if a grant fixes the problem.
+	denied bool
 }
 
 func (p *Problem) hint() string {
@@ -58,10 +62,11 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 	}
 	var altered *Problem // the last one that adds a column. The index is created after it.
 	order, unordered := t.Order()
-	if unordered != nil || len(t.OrderBy) == 0 && !t.Numbered() {
+	if unordered != nil || (len(t.OrderBy) == 0 && !t.Numbered()) {
 		var added string
 		altered, added = unnumbered(t)
-		if order.Columns = []string{added}; t.Due != "" {
+		order.Columns = []string{added}
+		if t.Due != "" {
 			order.Columns = []string{t.Due, added}
 		}
 		found = append(found, altered)
@@ -120,7 +125,8 @@ func unnumbered(t *outboxsql.Table) (p *Problem, added string) {
 		Or: "set outboxes[].order_by to a column that increases with every insert, such as its time",
 	}
 	if added != outboxsql.Seq {
-		if p.OrderBy = config.InlineYAML(added); t.Due != "" {
+		p.OrderBy = config.InlineYAML(added)
+		if t.Due != "" {
 			p.OrderBy = config.InlineYAML([]string{t.Due, added})
 		}
 	}

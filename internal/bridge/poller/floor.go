@@ -15,14 +15,18 @@ import (
 // partition is always read from its beginning, and the search ignores the floor as often as it can afford to. That is nearly always,
 // unless there are many dead entries.
 type floor struct {
-	mu         sync.Mutex
-	orderValue int64     // of the oldest due row in the partitions that were locked last, or newest if the outbox is quiet
-	until      time.Time // when the next search ignores it
+	mu sync.Mutex
+	// orderValue is that of the oldest due row in the partitions that were locked last, or newest if the outbox is quiet.
+	orderValue int64
+	// until is the time from which the next search ignores the floor.
+	until time.Time
 
-	newest int64 // the highest order value that was read since the outbox was last quiet
+	// newest is the highest order value that was read since the outbox was last quiet.
+	newest int64
 	readAt time.Time
 
-	quickest, lastFull time.Duration // of all searches, and of the last one without the floor
+	// quickest is how long the quickest of all searches took, and lastFull how long the last one without the floor took.
+	quickest, lastFull time.Duration
 }
 
 const (
@@ -60,7 +64,8 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 		f.orderValue = heads[0]
 	} else if quiet >= quietAfter {
 		dead := min(took, f.lastFull) - 3*f.quickest // one slow search may only have waited for a core
-		f.orderValue, pause = f.newest, max(pause, min(quietFactor*dead, quiet/2))
+		f.orderValue = f.newest
+		pause = max(pause, min(quietFactor*dead, quiet/2))
 	}
 	if applied {
 		return

@@ -21,7 +21,7 @@ func (p *Poller) forget(ctx context.Context, r *request) (done bool, err error) 
 		if t := p.tableOf(entry); t != nil {
 			entries[t] = append(entries[t], entry)
 		} else {
-			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
+			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
 		}
 	}
 	reused := map[string]bool{}

@@ -39,11 +39,13 @@ func (p *Poller) findStored(ctx context.Context, b *batch) error {
 	}
 	for _, r := range b.rows {
 		// A missing row that is rejected as a duplicate of a removed message waits for the end of the duplicate window.
-		if r.Pub.Missing = b.replaces(); !b.replaces() && !b.isQuiet() { // the server may still store messages of an instance that was killed
+		r.Pub.Missing = b.replaces()
+		// The server may still store messages of an instance that was killed, so what was looked up holds only for a while.
+		if !b.replaces() && !b.isQuiet() {
 			r.Pub.SetLookedUp(b.lookedUp)
 		}
 	}
-	return p.markOvertaken(ctx, b)
+	return p.judgeOvertaken(ctx, b)
 }
 
 // lookUp returns the state of the stream, and records when that was.
@@ -63,7 +65,8 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 	source, ids := p.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // not freed yet
-			ids[string(r.Event.ID)], b.newest[r.aggregateName()] = true, nil
+			ids[string(r.Event.ID)] = true
+			b.newest[r.aggregateName()] = nil
 		}
 	}
 	tail := cmp.Or(b.tail, publish.NewTail(b.Stream, source, after, state)) // rows that are sent later need all that was found

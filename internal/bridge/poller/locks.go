@@ -43,7 +43,8 @@ func (p *Poller) confirmLocks(ctx context.Context, deadline time.Time) error {
 // whileLocked calls send, which publishes to a stream and may use p.sql only through ask. If the locks are in doubt, it drops what NATS has not
 // received, and cancels send. When it returns, no message is in flight and the publisher is idle.
 func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(context.Context) error) error {
-	lease, confirmed := min(max(s.DuplicateWindow/2, minLease), maxLease), time.Now()
+	lease := min(max(s.DuplicateWindow/2, minLease), maxLease)
+	confirmed := time.Now()
 	if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
 		return err
 	}
@@ -76,7 +77,8 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 	if !publish.IsLoss(err) {
 		p.streams.byName[s.Name].acknowledged(p.publisher.Highest(s))
 	}
-	if p.countRetries(); err != nil {
+	p.countRetries()
+	if err != nil {
 		p.resetPublisher()
 	}
 	if doubt := <-lost; doubt != nil && !publish.IsLoss(err) {

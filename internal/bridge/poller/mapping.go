@@ -25,17 +25,20 @@ import (
 // A poller with another mapping sets Asked, and any poller with the recorded mapping clears it. If Asked stays set, those pollers
 // have stopped, and the mapping may be replaced.
 type mappingRecord struct {
-	Mapping  string `json:"mapping"` // "": none yet, or its replacement is incomplete
+	// Mapping is "" if there is none yet, or if its replacement is incomplete.
+	Mapping  string `json:"mapping"`
 	Asked    bool   `json:"asked,omitempty"`
 	revision uint64
 }
 
 // agreement is what a poller knows about the record of a table.
 type agreement struct {
+	// agreed is set while the recorded mapping is this poller's. refused is set once it has logged that others keep theirs.
 	agreed, refused bool
 	checkedAt       time.Time
-	asked           uint64 // the last revision at which it has found Asked set, or has set it
-	askedAt         time.Time
+	// asked is the last revision at which this poller has found Asked set, or has set it.
+	asked   uint64
+	askedAt time.Time
 }
 
 // answerWithin, plus twice poll.max_delay, is how long Asked must stay set before the mapping is replaced.
@@ -71,17 +74,22 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	if !t.agreed && p.first && t.asked != 0 && t.asked != r.revision && r.Mapping != "" && !t.refused {
+	othersHaveAnswered := t.asked != 0 && t.asked != r.revision && r.Mapping != ""
+	newlyRefused := othersHaveAnswered && !t.agreed && !t.refused
+	if p.first && newlyRefused {
 		t.refused = true
 		p.res.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
 			"hint", "stop the other instances, or give this one their configuration")
 	}
 	switch {
 	case t.agreed && !r.Asked:
-	case t.agreed, r.revision == 0 && !t.sql.ByID && len(t.Table.Fields) == 0: // a release without records may be polling in the same way
+		// Nobody wants another mapping.
+	case t.agreed, r.revision == 0 && t.hasOriginalMapping():
+		// This clears Asked, or writes a first record for which nothing has to be adapted.
 		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, revision: r.revision})
 	case !p.first:
-	case r.Mapping == "", r.revision == t.asked && t.checkedAt.Sub(t.askedAt) > answerWithin+2*p.res.Config.Poll.MaxDelay:
+		// Only the first poller of an instance asks for a mapping, or replaces one.
+	case r.Mapping == "", t.isUnanswered(r.revision, answerWithin+2*p.res.Config.Poll.MaxDelay):
 		err = p.replaceMapping(ctx, t, r.revision)
 	case r.revision != t.asked:
 		if !r.Asked {
@@ -103,6 +111,14 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 		return nil
 	}
 	return err
+}
+
+// hasOriginalMapping reports whether the table is polled as by a release that wrote no mapping record. Such a release may be running.
+func (t *table) hasOriginalMapping() bool { return !t.sql.ByID && len(t.Table.Fields) == 0 }
+
+// isUnanswered reports whether Asked has stayed set for longer than patience. revision is that of the record at the last check.
+func (a *agreement) isUnanswered(revision uint64, patience time.Duration) bool {
+	return revision == a.asked && a.checkedAt.Sub(a.askedAt) > patience
 }
 
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
@@ -132,7 +148,8 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) 
 	if err := p.remapRecords(ctx, t); err != nil {
 		return fmt.Errorf("adapt notes: %w", err)
 	}
-	if r.Mapping = t.mapping; revision != 0 {
+	r.Mapping = t.mapping
+	if revision != 0 {
 		p.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
 	}
 	return p.putMapping(ctx, t, &r)
@@ -152,12 +169,20 @@ func (p *Poller) remapParked(ctx context.Context, t *table) error {
 	}
 	for _, entry := range entries {
 		r := found[entry.Name]
-		if r == nil || r.aggregate == entry.Hash && r.rowIdentity == entry.RowIdentity {
+		if r == nil {
+			continue
+		}
+		if r.aggregate == entry.Hash && r.rowIdentity == entry.RowIdentity {
 			continue
 		}
 		p.res.Health.Beat()
 		since := cmp.Or(entry.Remapped, entry.Revision)
-		if err := p.amend(ctx, entry, func(e *parking.Row) { e.Hash, e.RowIdentity, e.Remapped = r.aggregate, r.rowIdentity, since }); err != nil {
+		remap := func(e *parking.Row) {
+			e.Hash = r.aggregate
+			e.RowIdentity = r.rowIdentity
+			e.Remapped = since
+		}
+		if err := p.amend(ctx, entry, remap); err != nil {
 			return err
 		}
 	}
@@ -185,20 +210,23 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	}
 	var due []*row
 	err = p.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
-		due, r.Row = append(due, r), nil
+		r.Row = nil // Its values are not needed, and may be large.
+		due = append(due, r)
 		return true
 	})
 	if err != nil {
 		return err
 	}
 	var moved [partitions]batchRecord
-	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see markOvertaken
+	for _, r := range slices.Backward(due) { // backward, so that no stored row counts as proof of an earlier one: see judgeOvertaken
 		n, after := &moved[r.part], sentAfter[int64(uint32(r.id))]
 		if n.Interrupted == nil {
 			n.Interrupted = &span{After: after, Last: r.orderValue}
 		}
-		n.Interrupted.After, n.Interrupted.First = min(n.Interrupted.After, after), r.orderValue
-		n.Seen, n.Open = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id)), append(n.Open, pack([]int64{r.id})...)
+		n.Interrupted.After = min(n.Interrupted.After, after)
+		n.Interrupted.First = r.orderValue
+		n.Seen = binary.BigEndian.AppendUint32(n.Seen, uint32(r.id))
+		n.Open = append(n.Open, pack([]int64{r.id})...)
 	}
 	// The new batch records list the rows before the old ones forget them.
 	for part, n := range records {
@@ -221,7 +249,10 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 	}
 	for part, n := range records {
 		m := moved[part]
-		m.Stream, m.span, m.Former, m.Recent, m.At = n.Stream, span{n.After, lowest, lowest}, n.Former, n.Recent, n.At
+		m.Stream = n.Stream
+		m.span = span{After: n.After, First: lowest, Last: lowest}
+		m.Former = n.Former
+		m.Recent, m.At = n.Recent, n.At
 		records[part] = savedRecord{batchRecord: m, revision: n.revision}
 	}
 	return p.putRecords(ctx, t, records)

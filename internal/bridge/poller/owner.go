@@ -59,8 +59,19 @@ func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 
 // presence is how the pollers of a session show that they own the source and its rows.
 type presence struct {
-	me       *owner.Poller
-	listenAt atomic.Int64 // when the next such check is due, in Unix nanoseconds
+	me *owner.Poller
+	// listenAt is when the pollers next check whether a starting instance asks, in Unix nanoseconds.
+	listenAt atomic.Int64
+}
+
+// isSibling reports whether the peer with this token and source name is another instance of this source.
+func (p *presence) isSibling(token, name string, now time.Time) bool {
+	if token == p.me.Token {
+		return true
+	}
+	// An instance has no token if it has asked before the source's first start was recorded.
+	justStarted := now.Sub(p.me.Since) < time.Minute
+	return token == "" && name == p.me.Source && justStarted
 }
 
 // showPresence renews the claim, and answers instances that are starting, if that is due.
@@ -78,8 +89,7 @@ func (p *Poller) showPresence(ctx context.Context) error {
 	defer cancel()
 	peers, err := p.presence.me.Answer(ctx, p.sql)
 	for _, peer := range peers {
-		// An instance of this source may have asked before the first start was recorded.
-		if sibling := peer.Token == p.presence.me.Token || peer.Token == "" && peer.Source == p.presence.me.Source && now.Sub(p.presence.me.Since) < time.Minute; peer.SameRows && !sibling {
+		if peer.SameRows && !p.presence.isSibling(peer.Token, peer.Source, now) {
 			p.res.Contested(peer.String()+", which polls "+peer.Table+",", now)
 		}
 	}

@@ -15,9 +15,12 @@ import (
 // would overtake it. So PostgreSQL still scans them, but returns only a running checksum for each page of pageRows rows. The pages
 // from the first changed checksum on are fetched again.
 type passed struct {
-	sums       []int64        // the checksum after each page
-	aggregates map[int64]bool // of the skipped rows; if one is unblocked, all pages are fetched again
-	ahead      int            // how many more blocked rows the next read has room for
+	// sums holds the running checksum after each page.
+	sums []int64
+	// aggregates holds those of the skipped rows. If one of them is unblocked, all pages are fetched again.
+	aggregates map[int64]bool
+	// ahead is the number of further blocked rows that the next read has room for.
+	ahead int
 }
 
 const (
@@ -38,25 +41,32 @@ func (p *Poller) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		k.aggregates = map[int64]bool{}
 	}
 	var (
-		known                 = len(k.sums)
-		limit                 = known*pageRows + k.ahead + t.limit
+		known = len(k.sums)
+		limit = known*pageRows + k.ahead + t.limit
+		// same counts the unchanged pages, taken the rows for the batch, and left the newly skipped rows. at is the rank of the last row
+		// that was received.
 		same, taken, left, at int
 		sum                   int64
 		began                 = time.Now()
 	)
 	query, args := t.readStatement(everyPartition(), blocked, limit)
 	err = p.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
-		switch at = r.rank; {
+		at = r.rank
+		switch {
 		case same < known:
 			defer p.res.Pool.Put(r.Row)
 			if r.sum != k.sums[same] {
 				return false
 			}
-			same, sum, began = same+1, r.sum, time.Now()
+			same++
+			sum = r.sum
+			began = time.Now()
 		case blocked.has(r):
 			defer p.res.Pool.Put(r.Row)
 			k.aggregates[r.aggregate] = true
-			if left, sum = left+1, sum+r.version; left%pageRows == 0 {
+			left++
+			sum += r.version
+			if left%pageRows == 0 {
 				k.sums = append(k.sums, sum) // the rows that are taken will be gone
 			}
 		default:

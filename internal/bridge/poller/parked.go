@@ -22,9 +22,11 @@ import (
 //   - Discarded: the next batch marks or deletes the row without publishing it.
 type parkedRows struct {
 	rows map[string]*parking.Row
-	seen uint64 // the revision up to which the bucket was read
+	// seen is the revision up to which the bucket was read.
+	seen uint64
 
-	settledAt time.Time // when parking.Settled was read
+	// settledAt is when parking.Settled was last read.
+	settledAt time.Time
 }
 
 // loadParked reads the bucket.
@@ -112,9 +114,12 @@ func (k *parkedRows) add(r *parking.Row) (released bool) {
 // blockedRows holds the aggregates of a table whose rows must wait, each with the order value from which they must. If rows are
 // recognized by id, that value is the lowest, so the whole aggregate waits.
 type blockedRows struct {
-	from                    map[int64]int64 // by the hash of the aggregate
-	aggregates, orderValues []int64         // the same, for SQL
-	retried                 []string        // the ids of the rows that are being retried
+	// from holds that order value by the hash of the aggregate.
+	from map[int64]int64
+	// aggregates and orderValues hold the keys and values of from, as arguments for SQL.
+	aggregates, orderValues []int64
+	// retried holds the ids of the rows that are being retried.
+	retried []string
 }
 
 func (b blockedRows) has(r *row) bool {
@@ -194,7 +199,9 @@ func (p *Poller) park(r *row, now time.Time) {
 	log := p.res.Log.With("error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
 	entry := bucket.EntryOf(p.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
-	entry.Aggregate, entry.Hash, entry.RowIdentity = parking.AggregateOf(r.Pub.Aggregate), r.aggregate, r.rowIdentity
+	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
+	entry.Hash = r.aggregate
+	entry.RowIdentity = r.rowIdentity
 	if p.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") { // later rows of its aggregate will not wait for it, or have overtaken it
 		entry.Late = event.LateRepair
 	}
@@ -213,7 +220,9 @@ func (p *Poller) park(r *row, now time.Time) {
 func (p *Poller) write(entry *parking.Row, now time.Time) {
 	w := p.res.Pool.Get()
 	p.fillEntry(entry, &w.Pub.Msg)
-	w.Pub.Stream, w.Pub.OutOfOrder, w.Pub.Varies = p.res.Bucket, true, true
+	w.Pub.Stream = p.res.Bucket
+	w.Pub.OutOfOrder = true
+	w.Pub.Varies = true
 	w.Pub.Aggregate = append(w.Pub.Aggregate[:0], entry.Name...)
 	w.Stored = func(seq uint64, _ time.Time) {
 		entry.Revision, entry.Content = seq, parking.Content{}
@@ -228,7 +237,10 @@ func (p *Poller) write(entry *parking.Row, now time.Time) {
 // fillEntry turns m into the message that writes a parked row. Values that do not fit into it, or into the bucket, are left out: the
 // row is still in its table.
 func (p *Poller) fillEntry(entry *parking.Row, m *event.Message) {
-	if entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxEntry()) != nil || entry.Parts == 0 && p.room.IsScarce(m) {
+	parts := entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxEntry())
+	tooLarge := parts != nil
+	hasValues := entry.Parts == 0
+	if tooLarge || (hasValues && p.room.IsScarce(m)) {
 		entry.Parts, entry.Content = 0, parking.Content{}
 		entry.Fill(m, p.res.Conn.PutSubject, p.res.Conn.MaxPayload())
 	}
@@ -267,7 +279,10 @@ func (p *Poller) isFull() bool {
 			rows++
 		}
 	}
-	return rows >= p.res.Config.Park.MaxRows || rows > 0 && p.room.IsFull(0)
+	if rows >= p.res.Config.Park.MaxRows {
+		return true
+	}
+	return rows > 0 && p.room.IsFull(0)
 }
 
 // showParked updates metrics and health.

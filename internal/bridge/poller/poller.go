@@ -33,20 +33,27 @@ import (
 
 // Poller publishes the outboxes of a source, one batch after the other. Only one goroutine may call its methods.
 type Poller struct {
-	res          *instance.Resources
-	first        bool        // the first poller of an instance also carries out requests, and reports health, parked rows and the backlog
-	counts       *sync.Mutex // held while an event type is counted, which only one goroutine may do
-	sql          *pgx.Conn
-	tables       []*table
-	asking       chan struct{}          // see ask
-	batchRecords map[string]savedRecord // by key: the last batch record that this poller has written about a partition
-	shared       *sync.Map              // the same, of all pollers of the session
-	parked       parkedRows
+	res *instance.Resources
+	// first is set for one poller of an instance. It also carries out requests, and reports health, parked rows and the backlog.
+	first bool
+	// counts is held while an event type is counted, which only one goroutine may do.
+	counts *sync.Mutex
+	sql    *pgx.Conn
+	tables []*table
+	// asking is a lock on sql that a goroutine can stop waiting for: see ask.
+	asking chan struct{}
+	// batchRecords holds the last batch record that this poller knows of each partition, by its key.
+	batchRecords map[string]savedRecord
+	// shared holds the same for all pollers of the session: see shareRecords.
+	shared *sync.Map
+	parked parkedRows
 	// waiting holds the aggregates with a row that stays unpublished in the present batch. Their later rows wait.
 	waiting map[int64]bool
-	batch   *batch // the one that is being published, nil if there is none
+	// batch is the one that is being published, or nil.
+	batch *batch
 
-	sendUntil time.Time // when send stops with errTimeIsUp; zero unless it sends the rows of a batch
+	// sendUntil is when send stops with errTimeIsUp. It is zero unless the rows of a batch are being sent.
+	sendUntil time.Time
 	requests
 
 	progress map[string]*progress
@@ -54,17 +61,23 @@ type Poller struct {
 	streams  *Streams
 	full     *fullStreams
 	room     *bucket.Room
-	proven   *atomic.Int32 // how many pollers of the session have completed a pass over all outboxes
+	// proven counts the pollers of the session that have completed a pass over all outboxes.
+	proven *atomic.Int32
 
-	budget    *inflight.Budget
-	preparer  *instance.Preparer
-	lookup    *lookup.Lookup // nil if no outbox looks geometries up
+	budget   *inflight.Budget
+	preparer *instance.Preparer
+	// lookup is nil if no outbox looks geometries up.
+	lookup    *lookup.Lookup
 	acks      *publish.Acks
 	publisher *ordered.Publisher
 	sender    *atomicSender
-	single    bool              // the publisher sends no atomic batches
-	retries   map[string]uint64 // by reason, as counted in the metrics
-	drops     uint64            // disconnections of NATS when the publisher was created
+	// single is set while the publisher sends no atomic batches.
+	single bool
+	// retries holds how many retries of the publisher the metrics have counted already, by reason.
+	retries map[string]uint64
+	// drops is how often NATS had been disconnected when the poller was opened.
+	drops uint64
+	// countedAt is when the backlog was last counted.
 	countedAt time.Time
 	oldest    oldTransaction
 }
@@ -98,9 +111,23 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
 	}
 	for i := range pollers {
-		p := &Poller{res: r, first: i == 0, counts: &counts, progress: known, batchRecords: map[string]savedRecord{}, waiting: map[int64]bool{}}
-		p.streams, p.full, p.proven, p.room = streams, full, &proven, &room
-		p.shared, p.presence, p.asking = &shared, &present, make(chan struct{}, 1)
+		p := &Poller{
+			res:          r,
+			first:        i == 0,
+			asking:       make(chan struct{}, 1),
+			batchRecords: map[string]savedRecord{},
+			waiting:      map[int64]bool{},
+
+			// The pollers share the rest.
+			counts:   &counts,
+			progress: known,
+			streams:  streams,
+			full:     full,
+			proven:   &proven,
+			room:     &room,
+			shared:   &shared,
+			presence: &present,
+		}
 		if err := p.open(ctx); err != nil {
 			p.close()
 			leave(err)
@@ -132,7 +159,9 @@ func (p *Poller) loop(ctx context.Context) error {
 			"hint", "to see an event: tidegate explain ID, or tidegate console")
 	}
 	least, most := p.res.Config.Poll.MinDelay, p.res.Config.Poll.MaxDelay
-	prove := sync.OnceFunc(func() { // a failure that every session repeats keeps its age
+	// The session counts as working only after each poller has completed a pass. So a failure that every session repeats keeps its
+	// age.
+	prove := sync.OnceFunc(func() {
 		if p.proven.Add(1) == pollers {
 			p.res.Health.Prove()
 		}
@@ -162,14 +191,15 @@ func (p *Poller) loop(ctx context.Context) error {
 			}
 		}
 		for _, t := range tables {
-			if !t.agreed || p.full.waits(t) || t.sql.Paged && !p.first { // each poller would have to skip the blocked rows
+			if !p.mayPoll(t) {
 				continue
 			}
-			n, full, err := p.publishBatch(ctx, t)
+			n, again, err := p.publishBatch(ctx, t)
 			if err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
-			published, more = published || n > 0, more || full
+			published = published || n > 0
+			more = more || again
 		}
 		if !p.full.any() {
 			prove()
@@ -195,6 +225,15 @@ func (p *Poller) loop(ctx context.Context) error {
 			delay = min(2*delay, most)
 		}
 	}
+}
+
+// mayPoll reports whether this poller may begin a batch of a table now.
+func (p *Poller) mayPoll(t *table) bool {
+	if !t.agreed || p.full.waits(t) {
+		return false
+	}
+	// Only one poller reads a paged table, because each would have to skip the blocked rows for itself.
+	return p.first || !t.sql.Paged
 }
 
 // checkStreams checks the streams if that is due, also while there is nothing to publish.

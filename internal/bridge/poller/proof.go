@@ -42,7 +42,8 @@ func (c claims) of(t *table, r *row) []*publish.Message {
 func (p *Poller) prove(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
-		if r.Row != nil && !r.finished && r.Unpublishable == nil && len(found.of(t, r)) > 0 {
+		stillToSend := r.Row != nil && !r.finished && r.Unpublishable == nil
+		if stillToSend && len(found.of(t, r)) > 0 {
 			// A copy, because the publisher may have the row, and the memory may not hold the geometries of all.
 			items = append(items, inflight.Item{Row: &inflight.Row{Event: r.Event, Outbox: r.Outbox, Owner: r}})
 		}
@@ -72,7 +73,10 @@ func (p *Poller) prove(ctx context.Context, t *table, rows []*row, found claims)
 func (r *row) compare(ctx context.Context, conn *publish.Conn, own *publish.Row, messages []*publish.Message) error {
 	for _, m := range messages {
 		left := strings.HasSuffix(m.MsgID(), event.LeftMark)
-		if own.Begun = !left; left && own.First == nil || len(own.Outgoing().Headers) == 0 {
+		// Begun selects which of the row's messages Outgoing returns: the departure, or the event itself.
+		own.Begun = !left
+		lacksDeparture := left && own.First == nil
+		if lacksDeparture || len(own.Outgoing().Headers) == 0 {
 			continue
 		}
 		own.Outgoing().SetID(m.MsgID()) // it may have been renamed
@@ -131,7 +135,8 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	room := p.res.Config.Publish.MaxInFlightBytes / pollers
 	keep := func(r *row) bool {
 		if len(found.of(b.table, r)) > 0 {
-			later, room = append(later, r), room-r.Memory()
+			later = append(later, r)
+			room -= r.Memory()
 		}
 		return room > 0
 	}
@@ -150,13 +155,13 @@ func (p *Poller) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	return later, p.prove(ctx, b.table, later, found)
 }
 
-// markOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
+// judgeOvertaken handles each row that has no message in the stream, although a later row of its aggregate has one.
 //
 // A batch sends a row only after the earlier rows of its aggregate are stored. So if interrupted batches read this row before the
 // later one, it was stored too. If the stream removes messages by itself (by interest, as a work queue, or by a limit for each
 // subject), the row counts as published. Otherwise it was committed late, or its message was purged. It is then published with the
 // header Tidegate-Late, unless the stream has a limit for each subject: see skipStored.
-func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
+func (p *Poller) judgeOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
 		ranks[part] = ranksOf(p.batchRecords[p.recordKey(b.table, part)].Seen)
@@ -166,18 +171,20 @@ func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	removes, lost := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy, p.streams.byName[b.StreamName].lostUpTo()
+	removes := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy
+	lost := p.streams.byName[b.StreamName].lostUpTo()
 	reached := map[int64]int{} // by aggregate: the highest rank of a later row that is stored
 	for _, r := range slices.Backward(slices.Concat(b.rows, later)) {
 		rank := ranks[r.part][uint32(r.id)]
 		highest, overtaken := reached[r.aggregate]
 		switch {
 		case r.message != nil:
+			// A message proves nothing about earlier rows if it is from before an accepted loss, or was itself sent out of order.
 			if r.message.Seq <= lost || r.message.Header.Get(event.HeaderLate) != "" {
 				rank = 0
 			}
 			reached[r.aggregate] = max(highest, rank)
-		case removes && !r.reused && 0 < rank && rank < highest:
+		case removes && wasStoredBefore(rank, highest, r.reused):
 			r.removed = true
 		case overtaken && !b.replaces():
 			r.Event.Late = event.LateRepair
@@ -186,10 +193,20 @@ func (p *Poller) markOvertaken(ctx context.Context, b *batch) error {
 	return nil
 }
 
+// wasStoredBefore reports whether a row without a message must have been stored, because a later row of its aggregate is. rank and
+// storedRank are their places in batchRecord.Seen, or 0 if no interrupted batch has read them. reused is row.reused.
+func wasStoredBefore(rank, storedRank int, reused bool) bool {
+	if reused {
+		// Ranks go by id, so this one may belong to the other event.
+		return false
+	}
+	return 0 < rank && rank < storedRank
+}
+
 // replaces reports whether the stream keeps only the last messages of a subject.
 func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 
-// skipStored marks as done the rows that an interrupted batch has stored. There is one exception, for a stream that keeps only the
+// skipStored sets Pub.Done of the rows that an interrupted batch has stored. There is one exception, for a stream that keeps only the
 // last messages of a subject. Sending a missing row may there displace the messages of later rows of its aggregate, so these are
 // sent again.
 func (p *Poller) skipStored(b *batch, rows []*row) {

@@ -70,13 +70,22 @@ func (p *Poller) query(ctx context.Context, t *table, query string, args []any, 
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
-			Row:  p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
-			ctid: string(all[outboxsql.ColCtid].Data), part: int32(number(outboxsql.ColPart)), orderValue: number(outboxsql.ColOrderValue),
-			rowIdentity: number(outboxsql.ColRowIdentity), aggregate: number(outboxsql.ColAggregate), id: number(outboxsql.ColID),
-			relation: number(outboxsql.ColRelation), version: number(outboxsql.ColVersion), rank: int(number(end)), sum: number(end + 1),
-			xmin: number(outboxsql.ColXmin), secondOrderValue: number(outboxsql.ColSecondOrderValue),
+			Row:              p.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values}),
+			relation:         number(outboxsql.ColRelation),
+			ctid:             string(all[outboxsql.ColCtid].Data),
+			xmin:             number(outboxsql.ColXmin),
+			part:             int32(number(outboxsql.ColPart)),
+			orderValue:       number(outboxsql.ColOrderValue),
+			secondOrderValue: number(outboxsql.ColSecondOrderValue),
+			rowIdentity:      number(outboxsql.ColRowIdentity),
+			aggregate:        number(outboxsql.ColAggregate),
+			id:               number(outboxsql.ColID),
+			version:          number(outboxsql.ColVersion),
+			rank:             int(number(end)),
+			sum:              number(end + 1),
 		}
-		if r.Owner = r; r.Event.ID == nil {
+		r.Owner = r
+		if r.Event.ID == nil {
 			r.Unnamed = ";" + string(all[outboxsql.ColRowIdentity].Data) // no key begins like this
 		}
 		if t.sql.Paged && r.hasAggregate() {
@@ -103,8 +112,13 @@ func (p *Poller) readListed(ctx context.Context, t *table, parts []int32, ids []
 	}
 	blocked := p.parked.blocked(t)
 	return p.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
-		entry := p.parked.find(r) // a corrected row that was parked alone waits for its retry
-		return blocked.has(r) || entry != nil && entry.State == parking.Parked && entry.Aggregate == "" || each(r)
+		// A row that was parked without an aggregate waits for its retry, even if it has been corrected and has one now.
+		entry := p.parked.find(r)
+		parkedAlone := entry != nil && entry.State == parking.Parked && entry.Aggregate == ""
+		if blocked.has(r) || parkedAlone {
+			return true
+		}
+		return each(r)
 	})
 }
 
@@ -150,7 +164,8 @@ func (p *Poller) holds(ctx context.Context, t *table, entry *parking.Row) (found
 		found = rows[entry.Name] != nil
 	} else {
 		err = p.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
-			found = r.Event.Key == nil && entry.Key == "" || bucket.NameOf(r.Row) == entry.Name
+			neitherHasID := r.Event.Key == nil && entry.Key == ""
+			found = neitherHasID || bucket.NameOf(r.Row) == entry.Name
 			return !found
 		})
 	}

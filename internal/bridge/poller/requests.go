@@ -21,8 +21,9 @@ import (
 // every row has a result, the first instance that sees it writes the answer. A request to publish rows is carried out by the instance that
 // has locked it.
 type requests struct {
-	open   []*request
-	seen   uint64 // the revision up to which requests were read
+	open []*request
+	// seen is the revision up to which requests were read.
+	seen   uint64
 	readAt time.Time
 }
 
@@ -53,7 +54,9 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 		var did, done bool
 		switch {
 		case err != nil:
-		case r.Action == parking.Publish && slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == r.Table && !t.agreed }):
+			// An earlier request has failed, which ends the session.
+		case r.Action == parking.Publish && p.awaitsMapping(r.Table):
+			// The request is left to an instance with the recorded mapping.
 		case r.Action == parking.Publish:
 			did, done, err = p.publishRequested(ctx, r)
 		case r.Action == parking.Forget:
@@ -70,29 +73,22 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 	return changed, err
 }
 
+// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this poller's.
+func (p *Poller) awaitsMapping(name string) bool {
+	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == name && !t.agreed })
+}
+
+// readRequests adds the unfinished requests that were written since the last call.
 func (p *Poller) readRequests(ctx context.Context) error {
-	source := p.res.Config.Source.Name
 	for {
-		e, err := p.res.Conn.Next(ctx, parking.Requests(source), p.requests.seen)
-		if err != nil || e == nil {
+		next, err := parking.NextRequest(ctx, p.res.Conn, p.res.Config.Source.Name, p.requests.seen, p.res.Log)
+		if err != nil || next == nil {
 			return err
 		}
-		p.requests.seen = e.Seq
-		if len(e.Data) == 0 {
-			continue
-		}
-		r, err := parking.ReadRequest(e)
-		if err != nil {
-			p.res.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
-			continue
-		}
-		answer, _, err := parking.ReadAnswer(ctx, p.res.Conn, source, e.Seq)
-		if err != nil {
-			return err
-		}
-		if !answer.Done {
-			p.res.Log.Info("command request received", "action", string(r.Action), "rows", len(r.Rows)+len(r.Keys))
-			p.requests.open = append(p.requests.open, &request{r, e.Seq})
+		p.requests.seen = next.Revision
+		if next.IsOpen() {
+			next.LogReceived(p.res.Log)
+			p.requests.open = append(p.requests.open, &request{next.Request, next.Revision})
 		}
 	}
 }
@@ -106,14 +102,14 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 		switch {
 		case entry == nil:
 			if r.Action == parking.Discard {
-				answer.Refused[i] = "it is released already"
+				answer.Refused[i] = parking.RefusedAlready(parking.Released)
 			}
 		case entry.State == parking.Discarded:
 			if r.Action == parking.Retry {
-				answer.Refused[i] = "it is discarded already, or was marked or deleted in its table"
+				answer.Refused[i] = parking.RefusedAlready(parking.Discarded) + ", or was marked or deleted in its table"
 			}
 		case entry.IsAsSeen(ref) && r.Action == parking.Retry && p.tableOf(entry) == nil:
-			answer.Refused[i] = "not configured as an outbox: table " + entry.Table
+			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
 		case entry.IsAsSeen(ref) && p.tableOf(entry) != nil && !p.tableOf(entry).agreed: // this mapping may not find the row
 			answer.Done = false
 		case entry.IsAsSeen(ref):
@@ -129,13 +125,17 @@ func (p *Poller) decide(ctx context.Context, r *request) (changed, done bool, er
 			if err != nil {
 				return changed, false, err
 			}
-			if answer.Done = answer.Done && due != ""; due != "" {
+			if due == "" {
+				// A batch has yet to try the row.
+				answer.Done = false
+			} else {
 				answer.Refused[i] = "it is not due until " + due + ", and will be tried again then"
 			}
 		case r.Action == parking.Retry:
+			// The retry has failed, and the row was parked again.
 			answer.Refused[i] = entry.Reason
 		default:
-			answer.Refused[i] = "it has changed since the request was made; check it again"
+			answer.Refused[i] = parking.RefusedChanged
 		}
 	}
 	if !answer.Done {
@@ -281,7 +281,8 @@ func (p *Poller) publishNext(ctx context.Context, r *request) (changed, done boo
 		}
 		answer.Finished++
 	}
-	answer.From, answer.Done = 0, answer.Finished >= len(r.Keys)
+	answer.From = 0
+	answer.Done = answer.Finished >= len(r.Keys)
 	return true, answer.Done, p.answer(ctx, r, &answer, revision)
 }
 

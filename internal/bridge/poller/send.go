@@ -64,9 +64,12 @@ func (p *Poller) send(ctx context.Context) error {
 			return errAtomicRefused
 		}
 		reason, unknown := p.publisher.Uncertain()
-		if unknown && reason != publish.ReasonStale || link.Drops != p.drops {
+		// A stale look-up is the only doubt that this batch can settle itself, by lookUpAgain below.
+		outcomeUnknown := unknown && reason != publish.ReasonStale
+		if outcomeUnknown || link.Drops != p.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
 		}
+		timeIsUp := !p.sendUntil.IsZero() && now.After(p.sendUntil)
 		switch why, _, refused := p.publisher.Probing(); {
 		case refused && why == publish.ReasonStreamFull:
 			return errStreamFull
@@ -75,7 +78,7 @@ func (p *Poller) send(ctx context.Context) error {
 				return err
 			}
 			checked = time.Now()
-		case !refused && !unknown && !p.sendUntil.IsZero() && now.After(p.sendUntil):
+		case timeIsUp && !refused && !unknown:
 			return errTimeIsUp
 		}
 		if sent, _ := p.publisher.InFlight(); unknown && sent == 0 {
@@ -198,7 +201,8 @@ func (p *Poller) refused(r *ordered.Row, err error, now time.Time) error {
 	}
 	p.remove(r)
 	owner := ownerOf(inflight.Of(r))
-	if owner.Unpublishable = err; !owner.requested {
+	owner.Unpublishable = err
+	if !owner.requested {
 		p.park(owner, now)
 	}
 	return nil

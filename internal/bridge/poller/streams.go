@@ -53,8 +53,8 @@ func (r *streamRecord) write(ctx context.Context, conn *publish.Conn, key string
 	return conn.Put(ctx, key, body, revision)
 }
 
-// isAheadOf reports whether r has a newer mark or fingerprint than other, or has seen that the stream removed the message at the
-// mark. The limit that removed it may be lifted before the next start.
+// isAheadOf reports whether r has a newer acknowledgement or fingerprint than other, or has seen that the stream removed the last
+// acknowledged message. The limit that removed it may be lifted before the next start.
 func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.Mark != other.Mark {
 		return r.Mark.Seq > other.Mark.Seq
@@ -65,8 +65,20 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	return r.Fingerprint.Seq > other.Fingerprint.Seq
 }
 
-// isRemoved reports whether the stream began after the mark at the last check.
+// isRemoved reports whether the stream began after the last acknowledged message at the last check.
 func (r *streamRecord) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
+
+// shouldReplace reports whether r is to be written over the stored record.
+func (r *streamRecord) shouldReplace(stored *streamRecord) bool {
+	if stored.Disputed {
+		// It may be the only evidence of a loss, so checkFully must verify it first.
+		return false
+	}
+	if r.Mark.Seq == 0 {
+		return false
+	}
+	return r.Disputed || r.isAheadOf(stored)
+}
 
 // verification selects Verifier.Check or Verifier.QuickCheck.
 type verification bool
@@ -96,11 +108,14 @@ type watched struct {
 	conn *publish.Conn
 	key  string
 
-	mu        sync.Mutex
-	own       streamRecord
-	stored    streamRecord // as last read or written
-	revision  uint64
-	checkedAt time.Time // of the last full check; zero at the start of a session
+	mu sync.Mutex
+	// own is what this process knows.
+	own streamRecord
+	// stored is the record in the bucket as it was last read or written, at revision.
+	stored   streamRecord
+	revision uint64
+	// checkedAt is the time of the last full check. It is zero at the start of a session.
+	checkedAt time.Time
 	// used is set if this process has used the stream, and no loss was accepted since.
 	used bool
 }
@@ -125,7 +140,8 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 		if err := w.read(ctx); err != nil {
 			return nil, errorpolicy.FromNATS(err)
 		}
-		if w.checkedAt = (time.Time{}); w.own.Mark.Seq == 0 && !w.stored.AcceptedAt.Before(w.own.AcceptedAt) {
+		w.checkedAt = time.Time{}
+		if w.own.Mark.Seq == 0 && !w.stored.AcceptedAt.Before(w.own.AcceptedAt) {
 			w.own = w.stored
 		}
 		cp.Streams[name], cp.Fingerprints[name] = w.own.Mark, w.own.Fingerprint
@@ -166,7 +182,8 @@ func (w *watched) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.stored, w.revision = stored, revision; stored.AcceptedAt.After(w.own.AcceptedAt) {
+	w.stored, w.revision = stored, revision
+	if stored.AcceptedAt.After(w.own.AcceptedAt) {
 		w.own = stored
 		w.used = false
 	}
@@ -175,7 +192,7 @@ func (w *watched) read(ctx context.Context) error {
 
 // save writes the stream record of this process, unless the stored one is disputed, or says as much.
 func (w *watched) save(ctx context.Context) error {
-	for !w.stored.Disputed && w.own.Mark.Seq > 0 && (w.own.Disputed || w.own.isAheadOf(&w.stored)) {
+	for w.own.shouldReplace(&w.stored) {
 		revision, err := w.own.write(ctx, w.conn, w.key, w.revision)
 		switch {
 		case err == nil:
@@ -233,7 +250,8 @@ func (w *watched) checkFully(ctx context.Context, s *publish.Stream) error {
 	}
 	if other := w.stored; other.Disputed || other.Mark.Seq > w.own.Mark.Seq {
 		err := other.verify(ctx, s, fully)
-		if publish.IsLoss(err) || err == nil && other.Mark.Seq > w.own.Mark.Seq {
+		provesMore := err == nil && other.Mark.Seq > w.own.Mark.Seq
+		if publish.IsLoss(err) || provesMore {
 			w.own = other
 		}
 		if err != nil {

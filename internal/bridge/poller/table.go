@@ -26,18 +26,24 @@ type table struct {
 	*source.Outbox
 	described *outboxsql.Table
 	sql       *outboxsql.Polling
-	indexAt   time.Time // when sql was chosen
-	mapping   string
-	as        missing.PublishedAs // zero until the mapping is agreed
+	// indexAt is when sql was chosen, by whether the table has an index of unpublished rows.
+	indexAt time.Time
+	mapping string
+	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
+	as missing.PublishedAs
 	agreement
 	*progress
 	passed passed
-	limit  int // rows of the next batch: fewer than poll.batch while rows are large
-	seed   maphash.Seed
+	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
+	limit int
+	seed  maphash.Seed
 
-	lastRows  int                 // of the last batch
-	refusedAt time.Time           // see singleFor
-	unkept    map[int64]unkeptRow // by aggregate
+	// lastRows is the number of rows that the last batch has read.
+	lastRows int
+	// refusedAt is when the stream last refused an atomic batch: see singleFor.
+	refusedAt time.Time
+	// unkept holds the rows that wait for a consumer, by aggregate.
+	unkept map[int64]unkeptRow
 }
 
 // openTable prepares the statements for an outbox. It returns an *exitcode.Error if the table cannot be polled.
@@ -84,7 +90,8 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 	if !t.sql.Whole {
 		limit /= len(parts)
 	}
-	args, retried := []any{blocked.aggregates, blocked.orderValues, parts, limit}, len(blocked.retried) > 0
+	args := []any{blocked.aggregates, blocked.orderValues, parts, limit}
+	retried := len(blocked.retried) > 0
 	if retried {
 		args = append(args, blocked.retried)
 	}
