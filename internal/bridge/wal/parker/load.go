@@ -17,7 +17,7 @@ func (s *Parker) Load(ctx context.Context) error {
 	var rows []*parking.Row
 	saved := s.session.Saved()
 	err := s.session.ConfirmLoss(ctx, func(ctx context.Context) (err error) {
-		rows, err = parking.ReadRows(ctx, s.session.Resources.Conn, s.session.Resources.Bucket, s.session.Resources.Config.Source.Name, &saved)
+		rows, err = parking.ReadRows(ctx, s.res.Conn, s.res.Bucket, s.res.Config.Source.Name, &saved)
 		return err
 	})
 	if err != nil {
@@ -39,22 +39,24 @@ func (s *Parker) Load(ctx context.Context) error {
 			s.discarded(r)
 		}
 	}
-	s.room.Refresh(ctx, s.session.Resources, nil)
+	s.room.Refresh(ctx, s.res, nil)
 	now := time.Now()
 	for _, kept := range s.rows {
-		if kept.State.Unresolved() && s.isStored(kept.Row) { // published by a session that was killed before it recorded that
+		// An earlier session may have published the row, and was killed before it recorded that.
+		if kept.State.Unresolved() && s.isStored(kept.Row) {
 			s.resolve(kept, parking.Released, now)
 		}
 	}
 	for _, q := range s.queues {
-		if q.table && !q.ofMarkers() { // the configuration may have been corrected
+		// The configuration may have been corrected, so the first row is retried without a command.
+		if q.ofUnreadableTable() {
 			q.rows[0].request = &activeRequest{}
 		}
 		s.advanceQueue(q, now)
 	}
 	if saved.Phase == "" {
 		s.session.Spawn(func(ctx context.Context) {
-			if err := bucket.RemoveOld(ctx, s.session.Resources, &saved, time.Now()); err != nil && ctx.Err() == nil {
+			if err := bucket.RemoveOld(ctx, s.res, &saved, time.Now()); err != nil && ctx.Err() == nil {
 				s.session.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)
 			}
 		})
@@ -64,7 +66,7 @@ func (s *Parker) Load(ctx context.Context) error {
 
 // Checkpoint returns what the next session must find in the bucket.
 func (s *Parker) Checkpoint() publish.Parked {
-	p := publish.Parked{Upto: s.session.Publisher.Highest(s.session.Resources.Bucket).Seq}
+	p := publish.Parked{Upto: s.session.Publisher.Highest(s.res.Bucket).Seq}
 	for _, q := range s.queues {
 		for _, kept := range q.rows {
 			if !kept.busy {
@@ -83,22 +85,26 @@ func (s *Parker) reopen(kept *parkedRow) {
 	}
 	q := s.queues[key]
 	if q == nil {
-		q = s.newQueue(s.session.Resources.Source.Outbox(kept.Table), kept.Aggregate, kept.Name)
+		q = s.newQueue(s.res.Source.Outbox(kept.Table), kept.Aggregate, kept.Name)
 	}
-	kept.queue, q.rows = q, append(q.rows, kept)
+	kept.queue = q
+	q.rows = append(q.rows, kept)
 	s.count++
 }
 
 // mayHaveLost reports whether the stream may have lost the event of a released row. If so, only reading the stream shows whether
 // it has the event.
 func (s *Parker) mayHaveLost(r *parking.Row) bool {
-	o := s.session.Resources.Source.Outbox(r.Table)
-	return s.session.IsReplay() || o != nil && s.session.Saved().Lost[o.Stream.Name] > 0
+	o := s.res.Source.Outbox(r.Table)
+	if s.session.IsReplay() {
+		return true
+	}
+	return o != nil && s.session.Saved().Lost[o.Stream.Name] > 0
 }
 
 // isStored reports whether the row's stream has its event.
 func (s *Parker) isStored(p *parking.Row) bool {
-	r := inflight.Row{Outbox: s.session.Resources.Source.Outbox(p.Table), Parked: true}
+	r := inflight.Row{Outbox: s.res.Source.Outbox(p.Table), Parked: true}
 	if r.Outbox == nil || p.Key == "" {
 		return false
 	}

@@ -20,6 +20,9 @@ func (s *Parker) HasParked(o *source.Outbox) bool {
 // ofMarkers reports whether q is the queue of a whole published table.
 func (q *parkedQueue) ofMarkers() bool { return q.table && q.outbox.Changes != nil }
 
+// ofUnreadableTable reports whether q is the queue of a whole outbox that cannot be read as configured.
+func (q *parkedQueue) ofUnreadableTable() bool { return q.table && q.outbox.Changes == nil }
+
 // queueKey returns the key of the queue that r begins if it cannot be published.
 func queueKey(r *inflight.Row) string {
 	if r.IsMarker() {
@@ -33,8 +36,15 @@ func (s *Parker) markerWaits(r *inflight.Row) bool { return r.IsMarker() && s.Ha
 
 // mayLeave reports whether a row may be published together with those before it in its queue.
 func (s *Parker) mayLeave(r *parkedRow) bool {
-	if q := r.queue; r.Marker && (q.rows[0] != r || q.table && s.aggregates[q.outbox] > 0) {
-		return false
+	if r.Marker {
+		q := r.queue
+		if q.rows[0] != r {
+			return false
+		}
+		if q.table && s.aggregates[q.outbox] > 0 {
+			// Earlier changes of the table are parked in the queues of their aggregates.
+			return false
+		}
 	}
 	return r.State == parking.Waiting || r.isRequested()
 }

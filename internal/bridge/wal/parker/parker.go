@@ -27,17 +27,25 @@ import (
 // before. A row that leaves the bucket is published as a late row. Then its new state is written.
 type Parker struct {
 	session *pipeline.Session
+	res     *instance.Resources
 	// rows holds, by name, all rows that the bucket held when the session began, in any state, and the unresolved ones since.
 	// resentUpTo is the highest outbox position of the former: up to there the slot may send a row that is in the bucket.
 	rows       map[string]*parkedRow
 	resentUpTo event.Position
-	queues     map[string]*parkedQueue // by aggregate
-	ready      map[*parkedQueue]bool   // queues whose first row may be published
-	aggregates map[*source.Outbox]int  // how many aggregates of each table have a queue
-	count      int                     // unresolved rows, with those that are being written to the bucket
-	changed    bool                    // since the last Show
+	// queues holds every queue by its key.
+	queues map[string]*parkedQueue
+	// ready holds the queues whose first row may be published.
+	ready map[*parkedQueue]bool
+	// aggregates counts for each table how many of its aggregates have a queue.
+	aggregates map[*source.Outbox]int
+	// count is the number of unresolved rows, including those that are being written to the bucket.
+	count int
+	// changed is set if a queue may have changed since the last Show.
+	changed bool
 
-	fetching   bool // rows are being read from the bucket
+	// fetching is set while rows are being read from the bucket.
+	fetching bool
+	// fetchAfter ends the pause after a read that has failed.
 	fetchAfter time.Time
 	requests
 	space
@@ -45,26 +53,36 @@ type Parker struct {
 
 // parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured or has a parked marker.
 type parkedQueue struct {
-	key     string
-	outbox  *source.Outbox // nil if the table is not configured
-	table   bool
-	rows    []*parkedRow // in the bucket, in order
-	writing int          // rows that are being written to the bucket
+	// key is the hash of the aggregate, the outbox's UnreadableKey for a whole table, or the name of a row whose aggregate is unknown.
+	key string
+	// outbox is nil if the table is not configured.
+	outbox *source.Outbox
+	// table is set if this is the queue of a whole table.
+	table bool
+	// rows holds those that the bucket has stored, in the order in which they were parked.
+	rows []*parkedRow
+	// writing counts the rows that are being written to the bucket.
+	writing int
 	// releasing is true while rows of the queue are being published. Later rows of the aggregate then wait in memory until the
 	// queue is empty or its first row cannot be published. So the queue empties however fast new rows arrive.
 	releasing bool
-	busy      int  // rows that are being released or discarded
-	blocked   bool // one of them cannot be published, and those behind it stay
-	waiting   []*inflight.Row
+	// busy counts the rows that are being released or discarded.
+	busy int
+	// blocked is set if one of the busy rows cannot be published, so that those behind it stay.
+	blocked bool
+	// waiting holds the rows that wait in memory while releasing is set.
+	waiting []*inflight.Row
 }
 
 type parkedRow struct {
 	*parking.Row
-	queue   *parkedQueue
-	request *activeRequest // the request to retry or discard it; nil if there is none
-	busy    bool           // it is being released or discarded
+	queue *parkedQueue
+	// request is the request to retry or discard the row, or nil.
+	request *activeRequest
+	// busy is set while the row is being released or discarded.
+	busy bool
 	// stateWrite is a write to the bucket that is reserved while the row is being published, and then stores the row's new state.
-	// Until both are stored, the checkpoint's mark stays before the event, so that a later session finds both.
+	// Until both are stored, the checkpoint's stream sequence stays before the event, so that a later session finds both.
 	stateWrite *inflight.Row
 	// follows means that the retry of an earlier change of its table's row applies to this one too. outgrown means that the current retry
 	// has found it too large for a message, and repairs it.
@@ -74,16 +92,21 @@ type parkedRow struct {
 // isRequested reports whether a command waits for the row, or for an earlier one that it follows.
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
-// resources reads from the bucket and from the tables. Its methods may run outside the loop.
-type resources struct{ Resources *instance.Resources }
+// fetcher reads from the bucket and from the tables. Its methods may run outside the loop.
+type fetcher struct{ res *instance.Resources }
 
 // New returns the Parker of a session.
 func New(s *pipeline.Session) pipeline.Parker { return newParker(s) }
 
 func newParker(s *pipeline.Session) *Parker {
 	return &Parker{
-		session: s, rows: map[string]*parkedRow{}, queues: map[string]*parkedQueue{}, ready: map[*parkedQueue]bool{},
-		aggregates: map[*source.Outbox]int{}, requests: requests{spareSQL: make(chan source.LazySQL)},
+		session:    s,
+		res:        s.Resources,
+		rows:       map[string]*parkedRow{},
+		queues:     map[string]*parkedQueue{},
+		ready:      map[*parkedQueue]bool{},
+		aggregates: map[*source.Outbox]int{},
+		requests:   requests{spareSQL: make(chan source.LazySQL)},
 	}
 }
 
@@ -92,7 +115,7 @@ func (s *Parker) MustWait(r *inflight.Row) bool { return s.queueOf(r) != nil || 
 
 // IsFull reports whether there is no room to park another row.
 func (s *Parker) IsFull() bool {
-	return s.count >= s.session.Resources.Config.Park.MaxRows || s.room.IsFull(s.unstored)
+	return s.count >= s.res.Config.Park.MaxRows || s.room.IsFull(s.unstored)
 }
 
 // Park parks a reserved row that cannot be published or has to wait.
@@ -142,7 +165,11 @@ func (s *Parker) IsParked(r *inflight.Row) bool {
 		return false
 	}
 	at := s.rows[bucket.NameOf(r)]
-	return at != nil && (at.Key == "" || r.Event.Key == nil || at.Key == string(r.Event.Key))
+	if at == nil {
+		return false
+	}
+	keyUnknown := at.Key == "" || r.Event.Key == nil
+	return keyUnknown || at.Key == string(r.Event.Key)
 }
 
 // park writes a reserved row to the bucket, at the end of q, or of a new queue if q is nil. While rows of q are being published,
@@ -163,8 +190,10 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 	if r.Unpublishable != nil {
 		s.session.Log.Error("row parked: it cannot be published", "error", r.Unpublishable, "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
 	}
-	kept, lane := &parkedRow{Row: s.describe(r, q), queue: q}, r.Pub.Aggregate
-	if q.table && !q.ofMarkers() { // a marker needs no common lane: its barrier lets it be parked alone
+	kept := &parkedRow{Row: s.describe(r, q), queue: q}
+	// Writes in one lane are stored in order.
+	lane := r.Pub.Aggregate
+	if q.ofUnreadableTable() { // a marker needs no common lane: its barrier lets it be parked alone
 		lane = r.Outbox.UnreadableAggregate
 	}
 	s.rows[name] = kept
@@ -175,16 +204,25 @@ func (s *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		kept.Queue, kept.Revision = seq, seq
 		s.finishReserved(r)
 		q.writing--
-		at := len(q.rows)
-		for q.ofMarkers() && seq > 0 && at > 0 && q.rows[at-1].Queue > seq { // writes in different lanes finish in any order
-			at--
-		}
-		q.rows = slices.Insert(q.rows, at, kept)
+		q.rows = slices.Insert(q.rows, q.placeFor(seq), kept)
 		s.advanceQueue(q, now)
 	})
 }
 
-// finishReserved marks a reserved row as done, and frees it.
+// placeFor returns the index in q.rows for a row that the bucket has just stored at a sequence. That is the end, except behind a
+// marker: those rows are written in the lanes of their aggregates, so their writes finish in any order.
+func (q *parkedQueue) placeFor(seq uint64) int {
+	at := len(q.rows)
+	if !q.ofMarkers() || seq == 0 {
+		return at
+	}
+	for at > 0 && q.rows[at-1].Queue > seq {
+		at--
+	}
+	return at
+}
+
+// finishReserved tells the publisher that a reserved row is done, and frees it.
 func (s *Parker) finishReserved(r *inflight.Row) {
 	s.session.Publisher.MarkDone(&r.Pub)
 	s.session.FinishRow(r)
@@ -199,15 +237,21 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 	case q.busy > 0: // the last busy row calls this again
 		return
 	case len(q.rows) > 0 && s.mayLeave(q.rows[0]): // release the first row
-		q.releasing, q.blocked, s.ready[q] = true, false, true
+		q.releasing = true
+		q.blocked = false
+		s.ready[q] = true
 		return
-	case q.writing > 0 || len(q.rows) > 0 && !q.releasing: // wait for the writes, or nothing waits in memory
+	case q.writing > 0: // each finished write calls this again
+		return
+	case len(q.rows) > 0 && !q.releasing: // the rows stay, and none waits in memory
 		return
 	case len(q.rows) == 0:
 		s.endQueue(q, now)
 	}
 	waiting := q.waiting
-	q.releasing, q.blocked, q.waiting = false, false, nil
+	q.waiting = nil
+	q.releasing = false
+	q.blocked = false
 	for _, kept := range q.rows {
 		if kept.Marker {
 			s.retried(kept, "it waits for the earlier parked rows of its table")
@@ -232,7 +276,7 @@ func (s *Parker) advanceQueue(q *parkedQueue, now time.Time) {
 func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 	for _, p := range s.session.Publisher.Remove(&refused.Pub) {
 		switch r := inflight.Of(p); {
-		case p.Stream == s.session.Resources.Bucket: // a write to the bucket is sent again
+		case p.Stream == s.res.Bucket: // a write to the bucket is sent again
 			s.session.Publisher.Enqueue(p, now)
 		case r.Parked:
 			s.session.Publisher.MarkDone(p)
@@ -245,10 +289,14 @@ func (s *Parker) Refused(refused *inflight.Row, now time.Time) {
 
 // describe returns the bucket's entry for a row.
 func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
-	p := bucket.EntryOf(s.session.Resources.Config.Source.Name, r, time.Now())
-	p.Position, p.Run, p.Late, p.State = r.Pub.Position, r.Event.Run, event.LateParked, parking.Waiting
+	p := bucket.EntryOf(s.res.Config.Source.Name, r, time.Now())
+	p.Position = r.Pub.Position
+	p.Run = r.Event.Run
+	p.Late = event.LateParked
+	p.State = parking.Waiting
 	p.HasLeft = r.Pub.First != nil && r.Pub.Begun
-	p.Marker, p.Content.CommittedAt = r.IsMarker(), r.Event.CommittedAt
+	p.Marker = r.IsMarker()
+	p.Content.CommittedAt = r.Event.CommittedAt
 	if q.key != p.Name {
 		p.Aggregate = q.key
 	}
@@ -260,11 +308,16 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 	if r.Unpublishable != nil && !behind {
 		p.State, p.Reason = parking.Parked, r.Unpublishable.Error()
 	}
-	if large := isOversize(r.Unpublishable); !large || r.Outbox.Changes != nil {
-		_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
-		if p.Content.Columns, p.Content.Values = r.Content(); large || hasStray && r.Outbox.Changes != nil {
-			p.Content.SetIncomplete(r.Unpublishable.Error())
-		}
+	large := isOversize(r.Unpublishable)
+	isChange := r.Outbox.Changes != nil
+	if large && !isChange {
+		// The values are left out, and a retry reads the row from its outbox.
+		return p
+	}
+	_, hasStray := errors.AsType[*stray.Error](r.Unpublishable)
+	p.Content.Columns, p.Content.Values = r.Content()
+	if isChange && (large || hasStray) {
+		p.Content.SetIncomplete(r.Unpublishable.Error())
 	}
 	return p
 }
@@ -272,9 +325,10 @@ func (s *Parker) describe(r *inflight.Row, q *parkedQueue) *parking.Row {
 // write stores the state of a row through r, which ReserveBucketWrite has returned. done is called with the stream sequence when the
 // bucket has it.
 func (s *Parker) write(r *inflight.Row, state *parking.Row, now time.Time, done func(seq uint64, now time.Time)) {
-	conn, size := s.session.Resources.Conn, int64(0)
+	conn := s.res.Conn
+	var size int64
 	if s.unstored == 0 {
-		s.storedUpTo = s.session.Publisher.Highest(s.session.Resources.Bucket).Seq
+		s.storedUpTo = s.session.Publisher.Highest(s.res.Bucket).Seq
 	}
 	for _, part := range state.Fill(&r.Pub.Msg, conn.PutSubject, conn.MaxEntry()) {
 		p := s.session.ReserveBucketWrite(r.Pub.Aggregate)
@@ -302,7 +356,7 @@ func (s *Parker) Show() {
 	stats := instance.ParkedStats{}
 	var unreadable []string
 	for _, q := range s.queues {
-		if q.table && !q.ofMarkers() && len(q.rows) > 0 {
+		if q.ofUnreadableTable() && len(q.rows) > 0 {
 			unreadable = append(unreadable, q.rows[0].Table)
 		}
 		for _, r := range q.rows {
@@ -310,7 +364,7 @@ func (s *Parker) Show() {
 		}
 	}
 	slices.Sort(unreadable)
-	s.session.Resources.ShowParked(stats, text(stats, unreadable))
+	s.res.ShowParked(stats, text(stats, unreadable))
 }
 
 func text(p instance.ParkedStats, unreadable []string) string {

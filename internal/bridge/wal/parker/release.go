@@ -32,18 +32,26 @@ const (
 type fetched struct {
 	kept *parkedRow
 	row  *inflight.Row
-	err  error // why it cannot be published
+	// err is why the row cannot be published. If it is nil and row is too, the row was not read.
+	err error
 
-	requested bool // a command has asked for its retry
-	outgrown  bool // see parkedRow
-	together  bool // it may be loaded at the same time as others
-	loaded    *parking.Row
-	readAt    decoder.LSN // the end of the WAL, if the row was read from a published table
+	// requested is set if a command has asked for the row's retry.
+	requested bool
+	// outgrown is a copy of parkedRow.outgrown.
+	outgrown bool
+	// together is set if the row may be loaded at the same time as others.
+	together bool
+	loaded   *parking.Row
+	// readAt is where the WAL ended when the row was read from a published table, or 0.
+	readAt decoder.LSN
 }
 
 // startRelease reads the rows that may leave the bucket: those whose retry was requested, and those that waited behind them.
 func (s *Parker) startRelease(now time.Time) {
-	if len(s.ready) == 0 || s.fetching || now.Before(s.fetchAfter) || !s.session.Resources.Link.State().Up {
+	if len(s.ready) == 0 || s.fetching {
+		return
+	}
+	if now.Before(s.fetchAfter) || !s.res.Link.State().Up {
 		return
 	}
 	var batch []*fetched
@@ -51,7 +59,7 @@ func (s *Parker) startRelease(now time.Time) {
 		if len(batch) >= releaseRows {
 			break
 		}
-		if q.table && !q.ofMarkers() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
+		if q.ofUnreadableTable() && s.hasWaitingRows() { // rows from before the table became unreadable are published first
 			continue
 		}
 		if s.awaitsRegroup(q) {
@@ -81,8 +89,9 @@ func (s *Parker) startRelease(now time.Time) {
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		err := resources{s.session.Resources}.fetch(bounded, batch)
-		if last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) }); err == nil && last.readAt != 0 {
+		err := fetcher{s.res}.fetch(bounded, batch)
+		last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) })
+		if err == nil && last.readAt != 0 {
 			err = s.session.SaveTableRead(ctx, last.readAt)
 		}
 		s.session.Post(ctx, func(now time.Time) error {
@@ -95,11 +104,19 @@ func (s *Parker) startRelease(now time.Time) {
 // awaitsRegroup reports whether earlier rows of q's aggregate may still be leaving the queue of their table. A row that cannot be
 // published moves to q before those are stored.
 func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
-	if q.table || q.outbox == nil || len(q.rows) == 0 || len(q.waiting) > 0 {
+	if q.table || q.outbox == nil {
+		return false
+	}
+	if len(q.rows) == 0 || len(q.waiting) > 0 {
 		return false
 	}
 	whole := s.queues[q.outbox.UnreadableKey]
-	return whole != nil && (whole.releasing || whole.busy > 0) && len(whole.rows) > 0 && whole.rows[0].Queue < q.rows[len(q.rows)-1].Queue
+	if whole == nil || len(whole.rows) == 0 {
+		return false
+	}
+	leaving := whole.releasing || whole.busy > 0
+	hasEarlierRow := whole.rows[0].Queue < q.rows[len(q.rows)-1].Queue
+	return leaving && hasEarlierRow
 }
 
 // hasWaitingRows reports whether rows wait in memory until their aggregate has left the bucket.
@@ -112,7 +129,7 @@ func (s *Parker) hasWaitingRows() bool {
 	return false
 }
 
-// setBusy marks a row as being released or discarded. clearBusy ends that.
+// setBusy records that a row is being released or discarded. clearBusy ends that.
 func (s *Parker) setBusy(kept *parkedRow) {
 	kept.busy = true
 	kept.queue.busy++
@@ -125,8 +142,8 @@ func (s *Parker) clearBusy(kept *parkedRow, now time.Time) {
 }
 
 // fetch reads the content of parked rows, up to bucket.ReadBytes and releaseTime. It leaves out the rest of the batch.
-func (b resources) fetch(ctx context.Context, batch []*fetched) error {
-	reader := bucket.NewReader(b.Resources)
+func (b fetcher) fetch(ctx context.Context, batch []*fetched) error {
+	reader := bucket.NewReader(b.res)
 	defer reader.SQL.Close(ctx)
 	size, began := 0, time.Now()
 	for i, f := range batch {
@@ -140,7 +157,7 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 		}
 		if f.loaded == nil {
 			return errorpolicy.FromNATS(&publish.LostError{
-				Stream: b.Resources.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
+				Stream: b.res.Bucket.Name, From: f.kept.Revision, To: f.kept.Revision, Reason: "parked row " + f.kept.Name + " was removed",
 			})
 		}
 		f.kept.Content, f.loaded = f.loaded.Content, nil
@@ -164,14 +181,14 @@ func (b resources) fetch(ctx context.Context, batch []*fetched) error {
 }
 
 // load reads the first row from the bucket, and at the same time some that follow it.
-func (b resources) load(ctx context.Context, batch []*fetched) error {
+func (b fetcher) load(ctx context.Context, batch []*fetched) error {
 	var reads errgroup.Group
 	for i, f := range batch {
-		if i > 0 && (!f.together || i*b.Resources.Conn.MaxEntry() >= loadBytes) {
+		if i > 0 && (!f.together || i*b.res.Conn.MaxEntry() >= loadBytes) {
 			break
 		}
 		reads.Go(func() (err error) {
-			f.loaded, err = parking.LoadWithin(ctx, b.Resources.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
+			f.loaded, err = parking.LoadWithin(ctx, b.res.Conn, f.kept.Source, f.kept.Name, b.longestValue(f.kept.Table))
 			return err
 		})
 	}
@@ -190,14 +207,15 @@ func (s *Parker) release(batch []*fetched, err error, now time.Time) error {
 	}
 	sent := 0
 	for _, f := range batch {
-		if err != nil || f.row == nil && f.err == nil {
+		unread := f.row == nil && f.err == nil
+		if err != nil || unread {
 			s.clearBusy(f.kept, now)
 			continue
 		}
 		f.kept.stateWrite = s.session.ReserveBucketWrite([]byte(f.kept.Name))
 		if errors.Is(f.err, bucket.ErrExcluded) {
 			s.session.Log.Warn("parked row discarded: outboxes[].only excludes it", "table", f.kept.Table, "id", f.kept.ID)
-			s.session.Resources.Metrics.Filtered.Inc()
+			s.res.Metrics.Filtered.Inc()
 			f.kept.Reason = f.err.Error()
 			s.resolve(f.kept, parking.Discarded, now)
 			continue
@@ -283,7 +301,8 @@ func (s *Parker) remove(kept *parkedRow) {
 // parkAgain keeps a row parked if it still cannot be published, or if a row before it cannot. Otherwise it returns false.
 func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	kept, _ := r.Owner.(*parkedRow)
-	why, own := r.Unpublishable, s.ownQueue(r)
+	why := r.Unpublishable
+	own := s.ownQueue(r)
 	hasLeft := why != nil && r.Pub.First != nil && r.Pub.Begun
 	if hasLeft { // the next retry must not repeat the message for the previous place
 		kept.Content.Columns, kept.Content.Values = r.Content()
@@ -291,7 +310,8 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	}
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // the queue is read again, and the rows behind it stay until then
-		kept.outgrown, q.blocked = true, true
+		kept.outgrown = true
+		q.blocked = true
 		if !hasLeft {
 			s.cancelRelease(kept, nil, now)
 			break
@@ -300,8 +320,9 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 			kept.Revision, kept.stateWrite = seq, nil
 			s.clearBusy(kept, now)
 		})
-	case !q.blocked && !kept.Marker && (own != nil && own != q || q.table && why != nil): // only the row's own aggregate counts, now that it is known
-		kept.Aggregate, kept.Late = parking.AggregateOf(r.Pub.Aggregate), r.Event.Late
+	case kept.mustRegroup(own, why != nil):
+		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
+		kept.Late = r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
 		if own == nil {
 			own = s.newQueue(r.Outbox, kept.Aggregate, kept.Name)
@@ -316,6 +337,22 @@ func (s *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	}
 	s.session.FinishRow(r)
 	return true
+}
+
+// mustRegroup reports whether a row that is being released moves to the queue of its aggregate, which is known now that the row was
+// read again. own is that queue, or nil if there is none yet.
+func (p *parkedRow) mustRegroup(own *parkedQueue, unpublishable bool) bool {
+	switch {
+	case p.queue.blocked || p.Marker:
+		// The row stays behind an earlier one, or it has no aggregate.
+		return false
+	case own != nil && own != p.queue:
+		// It must not overtake the parked rows of its aggregate.
+		return true
+	default:
+		// A fault of one row must not hold up its whole table.
+		return p.queue.table && unpublishable
+	}
 }
 
 // cancelRelease leaves a row in its queue. why is nil if the row can be published but waits behind one that cannot.
@@ -339,7 +376,8 @@ func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.T
 	s.rewrite(kept, why, now, func(now time.Time) {
 		s.remove(kept)
 		s.clearBusy(kept, now)
-		kept.queue, to.rows = to, append(to.rows, kept)
+		kept.queue = to
+		to.rows = append(to.rows, kept)
 		slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
 		to.writing--
 		s.advanceQueue(to, now)
@@ -349,10 +387,11 @@ func (s *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.T
 // rewrite writes to the bucket why a row cannot be published. If why is nil, the row waits behind one that cannot.
 func (s *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
-	refused := "it waits behind a parked row of its aggregate"
+	refused := parking.RefusedBehindParked
 	if why != nil {
 		s.session.Log.Error("retry failed: the row stays parked", "error", why, "row", kept.Name)
-		kept.State, kept.Reason, refused = parking.Parked, why.Error(), why.Error()
+		kept.State, kept.Reason = parking.Parked, why.Error()
+		refused = kept.Reason
 	}
 	s.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
 		kept.Revision, kept.stateWrite = seq, nil

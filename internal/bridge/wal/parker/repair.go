@@ -24,7 +24,12 @@ import (
 
 // needsRepair reports whether r, which was read from the parked row, is a change that its retry has just found too large for a message.
 func (p *parkedRow) needsRepair(r *inflight.Row) bool {
-	if r.Unpublishable == nil || r.Outbox.Changes == nil || p.Marker || p.outgrown || !p.isRequested() {
+	isFailedChange := r.Unpublishable != nil && r.Outbox.Changes != nil && !p.Marker
+	if !isFailedChange {
+		return false
+	}
+	// Only a command's retry repairs a change, and it does so only once.
+	if p.outgrown || !p.isRequested() {
 		return false
 	}
 	_, reason := publish.Classify(r.Unpublishable)
@@ -39,22 +44,24 @@ func (q *parkedQueue) extendRetry() {
 	retried := false
 	for _, kept := range q.rows {
 		kept.follows = kept.follows || retried
-		retried = retried || kept.request != nil && kept.request.Action == parking.Retry
+		if kept.request != nil && kept.request.Action == parking.Retry {
+			retried = true
+		}
 	}
 }
 
 // longestValue returns the bytes above which a parked value of a table is not loaded, because a repair replaces it; 0 for an outbox. The
 // bucket escapes the JSON of a change again, which may double it.
-func (b resources) longestValue(table string) int {
-	if o := b.Resources.Source.Outbox(table); o == nil || o.Changes == nil {
+func (b fetcher) longestValue(table string) int {
+	if o := b.res.Source.Outbox(table); o == nil || o.Changes == nil {
 		return 0
 	}
-	return 2 * b.Resources.Pool.ChangeLimits().JSON()
+	return 2 * b.res.Pool.ChangeLimits().JSON()
 }
 
 // repair replaces the row of a change, or makes it Unpublishable. It never fails the batch, which has rows of other tables. why is the
 // reason for which the change is incomplete.
-func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched, why string) {
+func (b fetcher) repair(ctx context.Context, sql *source.LazySQL, f *fetched, why string) {
 	lost, p := f.row, f.kept.Row
 	if !f.requested { // it has only waited behind a marker
 		lost.Unpublishable = errors.New(why)
@@ -64,12 +71,13 @@ func (b resources) repair(ctx context.Context, sql *source.LazySQL, f *fetched, 
 	if err == nil {
 		f.readAt, err = flushedEnd(ctx, sql)
 	}
-	if lost.Unpublishable = err; err != nil {
+	lost.Unpublishable = err
+	if err != nil {
 		return
 	}
 	c := lost.Outbox.Shape.Repair(&lost.Event, key, present)
 	origin := inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: event.LateRepair, Run: p.Run}
-	f.row = b.Resources.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
+	f.row = b.res.Pool.Row(inflight.ChangeRecord(lost.Outbox, c, origin))
 	f.row.Pub.OutOfOrder = true
 }
 
@@ -87,8 +95,8 @@ func flushedEnd(ctx context.Context, sql *source.LazySQL) (decoder.LSN, error) {
 }
 
 // readPresent returns the key of a change, and the table's row with that key; nil if there is none.
-func (b resources) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
-	shape, most := r.Outbox.Shape, int(b.Resources.Config.Publish.MaxRow)
+func (b fetcher) readPresent(ctx context.Context, sql *source.LazySQL, r *inflight.Row) (key []string, row decoder.Tuple, err error) {
+	shape, most := r.Outbox.Shape, int(b.res.Config.Publish.MaxRow)
 	if shape == nil {
 		return nil, nil, fmt.Errorf("table %s is not published at present: see tidegate doctor", r.Outbox.Table.Name)
 	}

@@ -12,26 +12,34 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // requests is the state of requests that commands have written.
 type requests struct {
-	publishing *activeRequest   // the request to publish rows that is being carried out; nil if there is none
-	forgets    []*forgetRequest // unanswered requests to forget rows, the oldest first
-	asking     bool             // the next request is being read
-	after      uint64
-	askAt      time.Time
-	awaitsNext time.Time           // until when nextRequestEvery applies
-	spareSQL   chan source.LazySQL // see offerSQL
+	// publishing is the request to publish rows that is being carried out, or nil.
+	publishing *activeRequest
+	// forgets holds the unanswered requests to forget rows, the oldest first.
+	forgets []*forgetRequest
+	// asking is set while the next request is being read.
+	asking bool
+	// after is the revision of the last request that was begun or passed over.
+	after uint64
+	// askAt is when to look for the next request.
+	askAt time.Time
+	// awaitsNext is the time until which nextRequestEvery applies.
+	awaitsNext time.Time
+	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
+	spareSQL chan source.LazySQL
 }
 
 // activeRequest is a request that the session carries out.
 type activeRequest struct {
 	parking.Request
 	parking.Answer
-	revision uint64 // of the request; 0 if it does not come from a command
-	open     int    // rows without a result, plus 1 until all were started
+	// revision is that of the request in the bucket, or 0 if it does not come from a command.
+	revision uint64
+	// open counts the rows without a result. It is one higher until all rows were started.
+	open int
 	// For requests to publish rows: busy is true while some of them are being published. answer is reserved for that time, for
 	// the same reason as parkedRow.stateWrite.
 	busy   bool
@@ -50,7 +58,8 @@ type readAhead struct {
 // requestedRow is a row that a command wants published.
 type requestedRow struct {
 	*activeRequest
-	index int // in the request
+	// index is the row's place in the request's Keys.
+	index int
 }
 
 const (
@@ -62,75 +71,69 @@ const (
 // startRequest continues the request to publish rows, and looks for new requests.
 func (s *Parker) startRequest(now time.Time) {
 	s.publishNext(now)
-	if s.asking || now.Before(s.askAt) || !s.session.Resources.Link.State().Up {
+	if s.asking || now.Before(s.askAt) || !s.res.Link.State().Up {
 		return
 	}
-	s.asking, s.askAt = true, now.Add(requestEvery)
+	s.asking = true
+	s.askAt = now.Add(requestEvery)
 	if now.Before(s.awaitsNext) {
 		s.askAt = now.Add(nextRequestEvery)
 	}
 	after := s.after
 	s.session.Spawn(func(ctx context.Context) {
-		e, answer, err := resources{s.session.Resources}.nextRequest(ctx, after)
+		next, err := s.nextRequest(ctx, after)
 		// max_payload changes with the connection, and may have been raised for this request. The receiver must not wait to read it.
-		s.session.Resources.Pool.LimitChanges(s.session.Resources.Config.Publish.MaxRow, s.session.Resources.Conn.MaxPayload())
+		s.res.Pool.LimitChanges(s.res.Config.Publish.MaxRow, s.res.Conn.MaxPayload())
 		s.session.Post(ctx, func(now time.Time) error {
 			s.asking = false
 			if err != nil && ctx.Err() == nil {
 				s.session.Log.Warn("cannot read requests of commands; retrying", "error", err)
 			}
-			if err == nil && e != nil && s.begin(e, answer, now) { // otherwise it is read again soon
-				s.after, s.askAt = e.Seq, time.Time{}
+			if err != nil || next == nil {
+				return nil
+			}
+			// A request that has to wait is read again soon.
+			if s.begin(next, now) {
+				s.after = next.Revision
+				s.askAt = time.Time{}
 			}
 			return nil
 		})
 	})
 }
 
-// nextRequest returns the first request after a revision, nil if there is none, and the last answer that an earlier session has
-// written to it.
-func (b resources) nextRequest(ctx context.Context, after uint64) (*publish.Message, parking.Answer, error) {
-	e, err := b.Resources.Conn.Next(ctx, parking.Requests(b.Resources.Config.Source.Name), after)
-	if err != nil || e == nil {
-		return nil, parking.Answer{}, err
-	}
-	answer, _, err := parking.ReadAnswer(ctx, b.Resources.Conn, b.Resources.Config.Source.Name, e.Seq)
-	return e, answer, err
+// nextRequest returns the first request after a revision, or nil. It may run outside the loop.
+func (s *Parker) nextRequest(ctx context.Context, after uint64) (*parking.Received, error) {
+	return parking.NextRequest(ctx, s.res.Conn, s.res.Config.Source.Name, after, s.session.Log)
 }
 
 // begin starts a request, unless it was finished or removed. It returns false if the request has to wait until another one is
 // finished.
-func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time) bool {
-	if len(e.Data) == 0 || answer.Done {
+func (s *Parker) begin(next *parking.Received, now time.Time) bool {
+	if !next.IsOpen() {
 		return true
 	}
-	request, err := parking.ReadRequest(e)
-	if err != nil {
-		s.session.Log.Warn("request cannot be read", "key", e.Key(), "error", err)
-		return true
-	}
-	if request.Action == parking.Publish && s.publishing != nil {
+	if next.Request.Action == parking.Publish && s.publishing != nil {
 		return false
 	}
-	if answer.Refused == nil {
-		answer.Refused = map[int]string{}
+	a := &activeRequest{Request: *next.Request, Answer: next.Answer, revision: next.Revision}
+	if a.Refused == nil {
+		a.Refused = map[int]string{}
 	}
-	a := &activeRequest{Request: *request, Answer: answer, revision: e.Seq}
-	s.session.Log.Info("command request received", "action", string(request.Action), "rows", len(request.Rows)+len(request.Keys))
-	if request.Action == parking.Copy {
+	next.LogReceived(s.session.Log)
+	switch a.Action {
+	case parking.Copy:
 		s.beginCopy(a)
-		return true
-	}
-	if request.Action == parking.Forget {
+	case parking.Forget:
 		s.beginForget(a, now)
-		return true
-	}
-	if request.Action != parking.Publish {
+	case parking.Publish:
+		s.publishing = a
+		// An earlier session may have published some of its rows, and no checkpoint may cover them yet.
+		if s.mayPublish(a) {
+			a.answer = s.lateAnswer(a)
+		}
+	default:
 		s.decide(a, now)
-		return true
-	}
-	if s.publishing = a; s.mayPublish(a) { // an earlier session may have published some of its rows, and no checkpoint may cover them yet
-		a.answer = s.lateAnswer(a)
 	}
 	return true
 }
@@ -138,7 +141,8 @@ func (s *Parker) begin(e *publish.Message, answer parking.Answer, now time.Time)
 // beginCopy passes on a request to copy a table. The command follows the copy in the checkpoint.
 func (s *Parker) beginCopy(a *activeRequest) {
 	s.session.RequestCopy(a.Table, changes.Run{ID: a.Run, Why: "tidegate snapshot", Box: a.Box}, func(refused string) {
-		if a.Done = true; refused != "" {
+		a.Done = true
+		if refused != "" {
 			a.Refused[0] = refused
 		}
 		s.answer(a, s.lateAnswer(a), time.Now())
@@ -158,14 +162,14 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 				as = kept.State
 			}
 			if (as == parking.Released) != (a.Action == parking.Retry) {
-				a.Refused[i] = "it is " + string(as) + " already"
+				a.Refused[i] = parking.RefusedAlready(as)
 			}
 			a.open--
 		case kept.busy || kept.request != nil:
 			a.Refused[i] = "another request for it is in progress"
 			a.open--
 		case kept.Revision != ref.Revision:
-			a.Refused[i] = "it has changed since the request was made; check it again"
+			a.Refused[i] = parking.RefusedChanged
 			a.open--
 		case a.Action == parking.Retry:
 			kept.request = a
@@ -187,7 +191,8 @@ func (s *Parker) decide(a *activeRequest, now time.Time) {
 func (s *Parker) retried(kept *parkedRow, refused string) {
 	a := kept.request
 	kept.follows, kept.outgrown = false, false
-	if kept.request = nil; a == nil || a.revision == 0 {
+	kept.request = nil
+	if a == nil || a.revision == 0 {
 		return
 	}
 	for i, ref := range a.Rows {
@@ -200,7 +205,8 @@ func (s *Parker) retried(kept *parkedRow, refused string) {
 
 // answerRows counts one result, and answers the request after the last one.
 func (s *Parker) answerRows(a *activeRequest, now time.Time) {
-	if a.open--; a.open == 0 {
+	a.open--
+	if a.open == 0 {
 		a.Finished, a.Done = len(a.Rows), true
 		s.answer(a, s.lateAnswer(a), now)
 	}
@@ -208,17 +214,18 @@ func (s *Parker) answerRows(a *activeRequest, now time.Time) {
 
 // lateAnswer reserves the row that writes an answer.
 func (s *Parker) lateAnswer(a *activeRequest) *inflight.Row {
-	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.session.Resources.Config.Source.Name, a.revision)))
+	return s.session.ReserveBucketWrite([]byte(parking.AnswerKey(s.res.Config.Source.Name, a.revision)))
 }
 
 // answer writes the progress of a request to the bucket.
 func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
-	source := s.session.Resources.Config.Source.Name
-	a.Answer.Fill(&by.Pub.Msg, source, s.session.Resources.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
+	source := s.res.Config.Source.Name
+	a.Answer.Fill(&by.Pub.Msg, source, s.res.Conn.PutSubject(parking.AnswerKey(source, a.revision)))
 	by.Stored = func(_ uint64, now time.Time) {
 		a.busy, a.answer = false, nil
 		if a.Done && s.publishing == a {
-			if s.publishing = nil; a.More {
+			s.publishing = nil
+			if a.More {
 				s.askAt, s.awaitsNext = now, now.Add(requestEvery)
 			}
 		}
@@ -229,11 +236,14 @@ func (s *Parker) answer(a *activeRequest, by *inflight.Row, now time.Time) {
 // resumeRequests starts the requests that were written before the session, so that rows to be discarded are not published first.
 func (s *Parker) resumeRequests(ctx context.Context) error {
 	for {
-		e, answer, err := resources{s.session.Resources}.nextRequest(ctx, s.after)
-		if err != nil || e == nil || !s.begin(e, answer, time.Now()) {
+		next, err := s.nextRequest(ctx, s.after)
+		if err != nil || next == nil {
 			return errorpolicy.FromNATS(err)
 		}
-		s.after = e.Seq
+		if !s.begin(next, time.Now()) {
+			return nil
+		}
+		s.after = next.Revision
 	}
 }
 
@@ -256,14 +266,16 @@ func (s *Parker) publishNext(now time.Time) {
 		s.publishRequested(a, next.rows, next.refused, now)
 	}
 	keys := a.Keys[min(a.Finished, len(a.Keys)):]
-	if a.reading || a.ahead != nil || a.busy && len(keys) == 0 || now.Before(s.fetchAfter) {
+	hasNextRows := a.reading || a.ahead != nil
+	publishesLastRows := a.busy && len(keys) == 0
+	if hasNextRows || publishesLastRows || now.Before(s.fetchAfter) {
 		return
 	}
 	a.reading = true
 	s.session.Spawn(func(ctx context.Context) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
-		reader := bucket.NewReader(s.session.Resources)
+		reader := bucket.NewReader(s.res)
 		select {
 		case reader.SQL = <-s.spareSQL:
 		default:
@@ -273,7 +285,8 @@ func (s *Parker) publishNext(now time.Time) {
 		defer offering.Wait()
 		offering.Go(func() { s.offerSQL(ctx, reader.SQL) })
 		s.session.Post(ctx, func(now time.Time) error {
-			switch a.reading = false; {
+			a.reading = false
+			switch {
 			case err == nil:
 				a.ahead = &readAhead{rows, refused}
 				s.publishNext(now)
@@ -327,7 +340,7 @@ func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 		return
 	}
 	r.Owner = nil
-	asked.Refused[asked.index] = "it waits behind a parked row of its aggregate"
+	asked.Refused[asked.index] = parking.RefusedBehindParked
 	if r.Unpublishable != nil {
 		asked.Refused[asked.index] = r.Unpublishable.Error()
 	}
@@ -336,7 +349,8 @@ func (s *Parker) refuseRequested(r *inflight.Row, now time.Time) {
 
 // publishedOne counts one result in the current batch of a request, and writes the answer after the last one.
 func (s *Parker) publishedOne(a *activeRequest, now time.Time) {
-	if a.open--; a.open == 0 {
+	a.open--
+	if a.open == 0 {
 		a.Done = a.Finished >= len(a.Keys)
 		s.answer(a, a.answer, now)
 	}

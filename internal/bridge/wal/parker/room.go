@@ -11,10 +11,13 @@ import (
 
 // space is what a session knows about the room in the bucket.
 type space struct {
-	room       bucket.Room
-	refreshing bool   // the room is being read, or entries are being removed
-	unstored   int64  // bytes of rows that are being written
-	storedUpTo uint64 // the highest revision when no row was being written
+	room bucket.Room
+	// refreshing is set while the room is being read, or entries are being removed.
+	refreshing bool
+	// unstored is the size in bytes of the rows that are being written.
+	unstored int64
+	// storedUpTo was the highest revision when last no row was being written.
+	storedUpTo uint64
 }
 
 // removable returns the checkpoint up to which entries may be removed.
@@ -28,13 +31,13 @@ func (s *Parker) removable() publish.Checkpoint {
 
 // startRefresh refreshes the room in the background.
 func (s *Parker) startRefresh(now time.Time) {
-	if s.refreshing || !s.room.IsDue(now) || !s.session.Resources.Link.State().Up {
+	if s.refreshing || !s.room.IsDue(now) || !s.res.Link.State().Up {
 		return
 	}
 	s.refreshing = true
 	saved := s.removable()
 	s.session.Spawn(func(ctx context.Context) {
-		s.room.Refresh(ctx, s.session.Resources, func(ctx context.Context, r *instance.Resources) error {
+		s.room.Refresh(ctx, s.res, func(ctx context.Context, r *instance.Resources) error {
 			if saved.Phase != "" {
 				return nil
 			}
