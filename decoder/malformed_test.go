@@ -82,6 +82,8 @@ func TestDecoderContinuesAfterAMalformedMessage(t *testing.T) {
 
 func TestClaimedLengthsDoNotDetermineMemory(t *testing.T) {
 	const most = 4 << 10 // an error and a short string; the lengths above claim up to 16 GiB
+	// As in testing.AllocsPerRun: with several processors, the runtime's own new threads would be counted.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, tt := range malformed {
 		d := decoderWithRelation(t)
 		var m decoder.Message
