@@ -34,8 +34,9 @@ type orderedpubAck struct {
 	stream    []byte
 	seq       uint64
 	duplicate bool
-	count     int // messages of a batch; 0: it was stored as a single message
-	domain    []byte
+	// count is the number of messages of a batch. It is 0 for a message that was stored alone.
+	count  int
+	domain []byte
 }
 
 // readAck reads the reply to a published message. The error is nats.ErrNoResponders, a *publish.AckError, or one that wraps
@@ -70,7 +71,8 @@ func orderedparseAck(data []byte) (a orderedpubAck, ok bool) {
 		if c.take(',') {
 			continue
 		}
-		return a, c.take('}') && c.skipSpace() == 0 && len(a.stream) > 0 && a.seq > 0
+		endsHere := c.take('}') && c.skipSpace() == 0
+		return a, endsHere && len(a.stream) > 0 && a.seq > 0
 	}
 }
 
@@ -85,7 +87,8 @@ func (c *orderedackCursor) field(a *orderedpubAck, key []byte) (ok bool) {
 	case "count":
 		var n uint64
 		n, ok = c.number()
-		a.count, ok = int(n), ok && n <= math.MaxInt
+		a.count = int(n)
+		ok = ok && n <= math.MaxInt
 	case "domain":
 		a.domain, ok = c.str()
 	case "batch":
@@ -98,11 +101,13 @@ func (c *orderedackCursor) field(a *orderedpubAck, key []byte) (ok bool) {
 type orderedackCursor struct{ rest []byte }
 
 func (c *orderedackCursor) skipSpace() (left int) {
-	for len(c.rest) > 0 && (c.rest[0] == ' ' || c.rest[0] == '\n' || c.rest[0] == '\t' || c.rest[0] == '\r') {
+	for len(c.rest) > 0 && orderedisSpace(c.rest[0]) {
 		c.rest = c.rest[1:]
 	}
 	return len(c.rest)
 }
+
+func orderedisSpace(b byte) bool { return b == ' ' || b == '\n' || b == '\t' || b == '\r' }
 
 func (c *orderedackCursor) take(b byte) bool {
 	if c.skipSpace() == 0 || c.rest[0] != b {
@@ -202,20 +207,31 @@ func (p *orderedPublisher) Progress() orderedProgress {
 // ackTracker numbers rows in the order in which checkpoints cover them, and holds the rows that no written checkpoint covers yet.
 // Rows [base, finished) are done, so the next checkpoint can cover them. Row number finished is the oldest that is not done.
 type orderedackTracker struct {
-	ring                []orderedtrackedRow // its length is a power of two
+	// ring holds the rows [base, end). Its length is a power of two.
+	ring                []orderedtrackedRow
 	base, finished, end uint64
-	sentEnd             uint64         // no row with this number or a higher one was sent
-	uncovered           int            // how many rows from base on were sent
-	limitOthers, limit  int            // bounds on uncovered: limit is MaxUncovered and applies to the oldest row, limitOthers to the rest
-	position            event.Position // of the newest finished row
-	reached             event.Position // the highest that was added or skipped
-	streams             []*orderedstreamAcks
-	maxInFlight         int // the size with which the window of a stream begins
+	// sentEnd is above the number of every row that was sent.
+	sentEnd uint64
+	// uncovered counts the rows from base on that were sent. A restart would have to read their messages back.
+	uncovered int
+	// limit is Options.MaxUncovered. It bounds uncovered when the oldest row is to be sent.
+	limit int
+	// limitOthers is the smaller limit that applies to all other rows: see hasRoom.
+	limitOthers int
+	// position is the outbox position of the newest finished row.
+	position event.Position
+	// reached is the highest outbox position that was added or skipped.
+	reached event.Position
+	streams []*orderedstreamAcks
+	// maxInFlight is the size with which the window of a stream begins.
+	maxInFlight int
 }
 
 type orderedtrackedRow struct {
-	row        *orderedRow        // nil once it is done
-	resumeMark *orderedresumeMark // nil until a message of the row is sent; a parked row may never be
+	// row is nil once the row is done.
+	row *orderedRow
+	// resumeMark is nil until a message of the row is sent. A parked row may never be sent.
+	resumeMark *orderedresumeMark
 	position   event.Position
 }
 
@@ -230,10 +246,14 @@ type orderedstreamAcks struct {
 	ordereddestination
 
 	stream *Stream
-	from   *orderedresumeMark // the checkpoint's mark, after which the stream was read when the session began
-	until  event.Position     // the highest position found in that read, if beyond the checkpoint; the slot may send rows up to it again
-	latest *orderedresumeMark // at most markStep sequences behind high
-	high   uint64             // the highest acknowledged stream sequence
+	// from is the checkpoint's Mark, after which the stream was read when the session began.
+	from *orderedresumeMark
+	// until is the highest position found in that read, if it is beyond the checkpoint. The slot may send rows up to it again.
+	until event.Position
+	// latest is given to rows that are sent now. It is then less than markStep sequences behind high.
+	latest *orderedresumeMark
+	// high is the highest acknowledged stream sequence, and highID is the id of the message there.
+	high   uint64
 	highID string
 }
 
@@ -262,7 +282,9 @@ func (t *orderedackTracker) acksOf(s *Stream) *orderedstreamAcks {
 		}
 	}
 	b := &orderedstreamAcks{stream: s}
-	b.window.size, b.pace.window, b.pace.replicated = t.maxInFlight, t.maxInFlight, s.Replicas > 1
+	b.window.size = t.maxInFlight
+	b.pace.window = t.maxInFlight
+	b.pace.replicated = s.Replicas > 1
 	b.from = &orderedresumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)
@@ -273,6 +295,7 @@ func (t *orderedackTracker) at(ord uint64) *orderedtrackedRow {
 	return &t.ring[ord&uint64(len(t.ring)-1)]
 }
 
+// add returns the number of a new row.
 func (t *orderedackTracker) add(r *orderedRow) uint64 {
 	e := orderedtrackedRow{row: r, position: r.Position}
 	if r.OutOfOrder { // a checkpoint covered it when it was parked
@@ -285,6 +308,7 @@ func (t *orderedackTracker) add(r *orderedRow) uint64 {
 	return t.end - 1
 }
 
+// skip adds a row that an earlier session has stored. It is done, but counts as sent, because a restart must read its message again.
 func (t *orderedackTracker) skip(s *Stream, p event.Position) {
 	t.push(orderedtrackedRow{resumeMark: t.acksOf(s).from, position: p})
 	t.advance()
@@ -312,6 +336,7 @@ func (t *orderedackTracker) grow() {
 	}
 }
 
+// sent records that r is sent for the first time, and after which message the stream will store it.
 func (t *orderedackTracker) sent(r *orderedRow) {
 	b := r.acks
 	if b.high-b.latest.Seq >= orderedmarkStep {
@@ -344,6 +369,7 @@ func (t *orderedackTracker) done(r *orderedRow, seq uint64) {
 	t.advance()
 }
 
+// advance moves finished over the rows that are done, up to the first that is not.
 func (t *orderedackTracker) advance() {
 	for t.finished < t.end && t.at(t.finished).row == nil {
 		if p := t.at(t.finished).position; !p.IsZero() {
@@ -383,6 +409,7 @@ func (t *orderedackTracker) hasRoomForOldest() bool {
 	return t.uncovered < t.limit || t.finished == t.base
 }
 
+// due reports whether a checkpoint should be written now to make room.
 func (t *orderedackTracker) due() bool {
 	coverable := int(t.finished - t.base)
 	if coverable >= t.limit/8 { // early enough that sending continues while it is written
@@ -391,6 +418,7 @@ func (t *orderedackTracker) due() bool {
 	return coverable > 0 && t.uncovered >= t.limit
 }
 
+// cover forgets the rows below a number, because a written checkpoint covers them.
 func (t *orderedackTracker) cover(upto uint64) {
 	for upto = min(upto, t.finished); t.base < upto; t.base++ {
 		if e := t.at(t.base); e.resumeMark != nil {
@@ -475,7 +503,11 @@ func (p *orderedPublisher) isBusy(q *orderedaggregateQueue) bool {
 		return false
 	}
 	rows, share := orderedbatchThresholds(d.stream)
-	return q.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	if q.rows >= max(rows, p.waiting/share) {
+		return true
+	}
+	// While the stream gathers, the ready rows of all aggregates count together.
+	return d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
 }
 
 // mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
@@ -486,7 +518,10 @@ func (p *orderedPublisher) mustWait(first *orderedaggregateQueue) bool {
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	return d.alone == 0 && d.inFlight >= orderedworthAlone && p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
+	if d.alone > 0 || d.inFlight < orderedworthAlone {
+		return false
+	}
+	return p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
 }
 
 // backlogOf returns about how many rows wait for a stream.
@@ -504,18 +539,21 @@ func (p *orderedPublisher) fullBatch() int { return min(orderedmaxBatch, p.opts.
 // batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
 func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	first := q.head
-	d, gathers := first.acks, first.acks.pace.gathers
+	d := first.acks
+	gathers := first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
-	var passed []*orderedaggregateQueue // their first rows have to be sent alone
-	next := func() *orderedRow {
+	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.
+	var passed []*orderedaggregateQueue
+	takeNextQueue := func() *orderedRow {
 		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < orderedmaxBatch; q = d.ready.first() {
 			fits := p.canBatch(q.head, d.stream)
 			if !gathers && !p.isBusy(q) {
 				break
 			}
-			if d.ready.remove(q); fits {
+			d.ready.remove(q)
+			if fits {
 				return q.head
 			}
 			passed = append(passed, q)
@@ -524,15 +562,19 @@ func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	}
 	rows := []*orderedRow{first}
 	for r := first.behind; len(rows) < most; r = r.behind {
-		if r == nil || r.Size > room || !p.canBatch(r, d.stream) {
-			if most = min(most, p.tracker.roomFrom(nil)); len(rows) >= most {
+		queueIsExhausted := r == nil || r.Size > room || !p.canBatch(r, d.stream)
+		if queueIsExhausted {
+			most = min(most, p.tracker.roomFrom(nil))
+			if len(rows) >= most {
 				break
 			}
-			if r = next(); r == nil {
+			r = takeNextQueue()
+			if r == nil {
 				break
 			}
 		}
-		rows, room = append(rows, r), room-r.Size
+		rows = append(rows, r)
+		room -= r.Size
 	}
 	if len(rows) < orderedworthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
 		d.alone = len(passed)
@@ -543,9 +585,16 @@ func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	return rows
 }
 
-// canBatch reports whether a row may be in a batch for s. A row that was sent before is sent alone, so that a refusal names it.
+// canBatch reports whether a row may be in a batch for s.
 func (p *orderedPublisher) canBatch(r *orderedRow, s *Stream) bool {
-	return r.Stream == s && !p.tracker.isFarAhead(r) && r.First == nil && !r.OutOfOrder && r.Sent.IsZero() && r.Size <= orderedmaxBatchedRow
+	if r.Stream != s || p.tracker.isFarAhead(r) {
+		return false
+	}
+	if r.First != nil || r.OutOfOrder {
+		return false
+	}
+	// A row that was sent before is sent alone, so that a refusal names it.
+	return r.Sent.IsZero() && r.Size <= orderedmaxBatchedRow
 }
 
 // sendBatch sends rows as an atomic batch, or a single one alone.
@@ -564,15 +613,17 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 	p.stats.Batches++
 	id := event.Header{Name: HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
-		m, reply := r.Msg, ""
-		p.headers = append(append(p.headers[:0], m.Headers...), id, event.Header{Name: HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
+		m := r.Msg
+		reply := ""
+		p.headers = append(p.headers[:0], m.Headers...)
+		p.headers = append(p.headers, id, event.Header{Name: HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
 		if r == last {
 			p.headers = append(p.headers, event.Header{Name: HeaderBatchCommit, Value: "1"})
 			reply = p.inFlight.replyTo(r)
 		}
 		m.Headers = p.headers
 		if err := p.sender.PublishMsg(p.out.fill(&m, reply)); err != nil {
-			p.markUnknown(ReasonBatch)
+			p.becomeUncertain(ReasonBatch)
 			return
 		}
 	}
@@ -583,7 +634,7 @@ func (p *orderedPublisher) sendBatch(rows []*orderedRow, now time.Time) {
 func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err error, now time.Time) []*orderedRow {
 	rows := last.batch
 	if err != nil || string(ack.stream) != last.Stream.Name || ack.count != len(rows) {
-		p.markUnknown(ReasonBatch)
+		p.becomeUncertain(ReasonBatch)
 		return nil
 	}
 	last.batch = nil
@@ -598,13 +649,18 @@ func (p *orderedPublisher) ackBatch(last *orderedRow, ack orderedpubAck, err err
 
 // destination holds what waits for one stream. Each stream has its own window, so that one that refuses messages slows no other.
 type ordereddestination struct {
-	window   orderedwindow
-	ready    orderedqueueHeap // queues whose first row is ready to be sent
-	retry    orderedqueueList // queues whose first row was sent before; they go first
+	window orderedwindow
+	// ready holds the queues whose first row is ready to be sent.
+	ready orderedqueueHeap
+	// retry holds the queues whose first row was sent before. They go first.
+	retry orderedqueueList
+	// inFlight counts the rows that were sent and not answered.
 	inFlight int
-	batched  int // of those, the rows in batches
-	pace     orderedpace
-	alone    int // how many more rows are sent as single messages although pace.gathers is set: see collect
+	// batched counts the rows in flight that are part of a batch.
+	batched int
+	pace    orderedpace
+	// alone is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
+	alone int
 }
 
 func (d *ordereddestination) hasWork() bool {
@@ -637,26 +693,37 @@ func (p *orderedPublisher) resumeWithConsumer(now time.Time) {
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
 // overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
 func (p *orderedPublisher) mayPass(r *orderedRow) bool {
-	t := &p.tracker
-	oldest := t.oldest()
-	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.noConsumer)
-	if stalled && t.uncovered < p.opts.MaxAhead {
+	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
 		p.passed = max(p.passed, r.ord+1)
 	}
 	return r.ord < p.passed
+}
+
+// waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.
+func (p *orderedPublisher) waitsForOthers(oldest *orderedRow, d *orderedstreamAcks) bool {
+	if oldest == nil {
+		return false
+	}
+	if oldest.acks != d && oldest.acks.refuses() {
+		return true
+	}
+	return oldest.queue != nil && oldest.queue.in == &p.noConsumer
 }
 
 // inFlightTable holds the messages that were sent and not yet answered. It matches acknowledgements to messages by reply subject.
 // A row has one entry while it is in flight. Each attempt has its own reply subject, which other clients cannot predict.
 // Otherwise a client could acknowledge a message that the stream has refused.
 type orderedinFlightTable struct {
-	inbox    string // with the final dot
+	// inbox begins every reply subject. It includes the final dot.
+	inbox    string
 	attempts []orderedattempt
-	free     []int32 // a ring of unused entries that begins at next, so that an entry is reused as late as possible
-	next     int
-	random   *rand.ChaCha8
+	// free is a ring of unused entries that begins at next, so that an entry is reused as late as possible.
+	free   []int32
+	next   int
+	random *rand.ChaCha8
 
-	first, last *orderedRow // in the order of sending
+	// first and last are the ends of the list of rows in flight, which is in the order of sending.
+	first, last *orderedRow
 	rows        int
 	bytes       int64
 	scratch     []byte
@@ -664,8 +731,11 @@ type orderedinFlightTable struct {
 
 // attempt is one attempt to send a message. It stays in the table until its entry is reused, so that a second answer is noticed.
 type orderedattempt struct {
-	row    *orderedRow // nil once the message is no longer in flight
+	// row is nil once the message is no longer in flight.
+	row *orderedRow
+	// stream is nil in an entry that was never used.
 	stream *Stream
+	// token is the random part of the reply subject.
 	token  uint64
 	answer orderedoutcome
 }
@@ -691,7 +761,8 @@ func (f *orderedinFlightTable) add(r *orderedRow, now time.Time) {
 	r.entry = f.free[f.next]
 	f.next = (f.next + 1) % len(f.free)
 	f.attempts[r.entry] = orderedattempt{row: r, stream: r.Stream, token: f.random.Uint64()}
-	r.inFlight, r.sentAt = true, now
+	r.inFlight = true
+	r.sentAt = now
 	f.rows++
 	r.acks.inFlight++
 	f.bytes += r.Size
@@ -715,8 +786,10 @@ func (f *orderedinFlightTable) remove(r *orderedRow) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
-	if r.acks.inFlight--; r.batched {
-		r.acks.batched, r.batched = r.acks.batched-1, false
+	r.acks.inFlight--
+	if r.batched {
+		r.acks.batched--
+		r.batched = false
 	}
 	f.bytes -= r.Size
 	f.unlink(r)
@@ -734,10 +807,14 @@ func (f *orderedinFlightTable) find(subject string) *orderedattempt {
 	if err != nil || i >= uint64(len(f.attempts)) || len(token) != 2*len(t) {
 		return nil
 	}
-	if _, err := hex.Decode(t[:], []byte(token)); err != nil || f.attempts[i].token != binary.BigEndian.Uint64(t[:]) || f.attempts[i].stream == nil {
+	if _, err := hex.Decode(t[:], []byte(token)); err != nil {
 		return nil
 	}
-	return &f.attempts[i]
+	a := &f.attempts[i]
+	if a.token != binary.BigEndian.Uint64(t[:]) || a.stream == nil {
+		return nil
+	}
+	return a
 }
 
 func (f *orderedinFlightTable) link(r *orderedRow) {
@@ -767,14 +844,17 @@ func (f *orderedinFlightTable) unlink(r *orderedRow) {
 // outgoing holds the one nats.Msg through which every row is sent. Messages of one outbox have the same headers in the same
 // order, so that usually only the values change and the header map is reused.
 type orderedoutgoing struct {
-	msg    nats.Msg
-	names  []string // of the headers in the map, in the order of values
+	msg nats.Msg
+	// names lists the headers in the map, in the order of values.
+	names  []string
 	values [][]string
 }
 
 // fill returns m as a nats.Msg, which is valid until the next call of fill.
 func (o *orderedoutgoing) fill(m *event.Message, reply string) *nats.Msg {
-	o.msg.Subject, o.msg.Reply, o.msg.Data = m.Subject, reply, m.Body
+	o.msg.Subject = m.Subject
+	o.msg.Reply = reply
+	o.msg.Data = m.Body
 	if !o.hasSameNames(m.Headers) {
 		o.buildHeader(m.Headers)
 	}
@@ -799,7 +879,8 @@ func (o *orderedoutgoing) hasSameNames(headers []event.Header) bool {
 // buildHeader builds the map for these headers. If a name occurs twice, which is rare, the map also gets the values, and the next
 // message needs a new one.
 func (o *orderedoutgoing) buildHeader(headers []event.Header) {
-	o.msg.Header, o.names = make(nats.Header, len(headers)), o.names[:0]
+	o.msg.Header = make(nats.Header, len(headers))
+	o.names = o.names[:0]
 	for len(o.values) < len(headers) {
 		o.values = append(o.values, make([]string, 1))
 	}
@@ -822,11 +903,15 @@ const (
 	orderedbacklog      = 256
 	orderedbacklogLasts = time.Second
 
-	// So many rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies them.
-	orderedleastBatched, orderedpatienceGrows, orderedmostBatched = 2500, 50, 1_000_000
+	// leastBatched rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies that
+	// number by patienceGrows, up to mostBatched.
+	orderedleastBatched  = 2500
+	orderedpatienceGrows = 50
+	orderedmostBatched   = 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	orderedfirstLead, orderedmostLead = 750, 8000
-	orderedraceLasts                  = 3 * time.Second
+	orderedfirstLead = 750
+	orderedmostLead  = 8000
+	orderedraceLasts = 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	orderedleastSingles = 32
@@ -837,20 +922,35 @@ const (
 // syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
 // against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type orderedpace struct {
-	replicated, gathers        bool
-	window                     int // Options.MaxInFlight
-	backlogUntil, singlesUntil time.Time
+	// replicated is set for a stream with replicas, which never races.
+	replicated bool
+	// gathers is the present choice: the rows of all aggregates are batched.
+	gathers bool
+	// window is Options.MaxInFlight.
+	window int
+	// backlogUntil is when the last backlog no longer counts.
+	backlogUntil time.Time
+	// singlesUntil is when the race ends. It becomes zero with the first gathered batch that is timed afterwards.
+	singlesUntil time.Time
 
-	answered, batchAnswered time.Time // of the last acknowledgement
-	owed                    int       // rows of a backlog that are still in flight
+	// answered is when the last acknowledgement arrived, and batchAnswered when that of the last timed batch did.
+	answered, batchAnswered time.Time
+	// owed counts the rows of a backlog that are still in flight. Only their answers are timed.
+	owed int
 
-	// A server answers several batches at once, so only their sum shows the time for a row.
-	worked            time.Duration
-	batched, patience int           // rows since the last race, and before the next
-	lead              time.Duration // of single messages, without firstLead
+	// worked is how long the batches since the last race took. A server answers several at once, so only the sum shows the time for a row.
+	worked time.Duration
+	// batched counts the rows of those batches.
+	batched int
+	// patience is how many rows must be batched before the next race, after single messages have lost.
+	patience int
+	// lead is how far single messages are ahead of the time that batches would have taken, without firstLead.
+	lead time.Duration
 
+	// moreSingles is how many single messages may be in flight besides leastSingles.
 	moreSingles int
-	quickest    time.Duration // answer so far
+	// quickest is the shortest time that any answer took.
+	quickest time.Duration
 }
 
 // limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
@@ -887,26 +987,37 @@ func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now 
 	case now.Before(m.singlesUntil):
 		m.race(took, inFlight, now)
 	}
-	m.answered, m.owed = now, m.owed-n
+	m.answered = now
+	m.owed -= n
 	m.choose(inFlight+waiting, now)
 }
 
+// timeBatch records how long a batch of n rows took, and begins a race once enough rows were batched.
 func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
-		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
+		m.worked = 0
+		m.batched = 0
+		m.singlesUntil = time.Time{}
 	}
-	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
+	m.worked += took
+	m.batched += n
+	m.batchAnswered = now
 	if m.gathers && m.batched >= max(min(orderedleastBatched, m.window*2/3), m.patience) {
-		m.lead, m.singlesUntil = max(0, m.lead), now.Add(orderedraceLasts)
+		m.lead = max(0, m.lead)
+		m.singlesUntil = now.Add(orderedraceLasts)
 	}
 }
 
+// each returns the average time of a batched row.
 func (m *orderedpace) each() time.Duration { return m.worked / time.Duration(m.batched) }
 
+// race records how long a single message took, and ends the race if single messages have lost their lead.
 func (m *orderedpace) race(took time.Duration, inFlight int, now time.Time) {
 	m.lead = min(m.lead+m.each()-took, orderedmostLead*m.each())
 	if m.lead+time.Duration(orderedfirstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
-		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(orderedpatienceGrows*max(orderedleastBatched, m.patience), orderedmostBatched)
+		m.singlesUntil = now
+		m.moreSingles = 0
+		m.patience = min(orderedpatienceGrows*max(orderedleastBatched, m.patience), orderedmostBatched)
 	} else if m.lead > orderedfirstLead*m.each() {
 		m.patience = 0
 	}
@@ -967,7 +1078,9 @@ func (p *orderedPublisher) Idle() bool { return p.waiting == 0 && p.inFlight.row
 func (p *orderedPublisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
 		if !yes && d.window.reason != "" {
-			reason, since, yes = d.window.reason, d.window.since, d.hasWork()
+			reason = d.window.reason
+			since = d.window.since
+			yes = d.hasWork()
 		}
 	}
 	return reason, since, yes
@@ -993,13 +1106,17 @@ func (p *orderedPublisher) Hottest() (rows int) {
 
 // Stats holds counters, which start at zero with the publisher.
 type orderedStats struct {
-	Sent       uint64
-	Batches    uint64
-	Stored     uint64
-	Duplicates uint64            // the part of Stored that the streams had already
-	Late       uint64            // answers to messages that were no longer in flight
-	Timeouts   uint64            // outcomes that became unknown because no answer came in time
-	Retries    map[string]uint64 // failed attempts, by reason
+	Sent    uint64
+	Batches uint64
+	Stored  uint64
+	// Duplicates is the part of Stored that the streams had already.
+	Duplicates uint64
+	// Late counts the answers to messages that were no longer in flight.
+	Late uint64
+	// Timeouts counts how often outcomes became unknown because no answer came in time.
+	Timeouts uint64
+	// Retries counts the failed attempts, by reason.
+	Retries map[string]uint64
 }
 
 // Stats returns a copy of the counters.
@@ -1017,12 +1134,19 @@ type orderedSender interface {
 
 // Options limits what is in flight. Fields that are zero get default values.
 type orderedOptions struct {
-	MaxInFlight      int           // messages sent and not yet acknowledged
-	MaxInFlightBytes int64         // the sum of their sizes; a larger row is sent alone
-	AckTimeout       time.Duration // after which an outcome is unknown
-	MaxUncovered     int           // limits the sent rows that no checkpoint covers, which a restart has to read back; OutOfOrder rows may exceed it
-	Single           bool          // send no atomic batches
-	MaxAhead         int           // a higher MaxUncovered, used while the oldest row waits for a consumer or for another stream; 0: none
+	// MaxInFlight limits the messages that are sent and not yet acknowledged.
+	MaxInFlight int
+	// MaxInFlightBytes limits the sum of their sizes. A larger row is sent alone.
+	MaxInFlightBytes int64
+	// AckTimeout is the time without an answer after which an outcome is unknown.
+	AckTimeout time.Duration
+	// MaxUncovered limits the sent rows that no checkpoint covers, which a restart has to read back. OutOfOrder rows may exceed it.
+	MaxUncovered int
+	// Single turns atomic batches off.
+	Single bool
+	// MaxAhead is a higher MaxUncovered that applies while the oldest row waits for a consumer or for another stream. With 0, there is
+	// none.
+	MaxAhead int
 }
 
 func (o *orderedOptions) setDefaults() {
@@ -1051,23 +1175,34 @@ type orderedPublisher struct {
 	opts   orderedOptions
 	seed   maphash.Seed
 
+	// queues holds the queue of each aggregate that has rows, by the hash of its key.
 	queues map[uint64]*orderedaggregateQueue
-	spare  *orderedaggregateQueue // empty queues for reuse, linked by next
+	// spare is a list of empty queues for reuse, linked by next.
+	spare *orderedaggregateQueue
 
-	noConsumer orderedqueueList // queues whose first row the stream would drop, because it has no consumer for it
-	releaseAt  time.Time        // when they are examined next
-	passed     uint64           // MaxUncovered does not apply to rows with a lower number: see mayPass
+	// noConsumer holds the queues whose first row the stream would drop, because it has no consumer for it.
+	noConsumer orderedqueueList
+	// releaseAt is when those queues are examined next.
+	releaseAt time.Time
+	// passed is the row number below which MaxUncovered does not apply: see mayPass.
+	passed uint64
 
 	inFlight orderedinFlightTable
 	tracker  orderedackTracker
-	waiting  int // rows in the queues that are not in flight
+	// waiting counts the rows in the queues that are not in flight.
+	waiting int
 
-	halted    bool              // Halt was called
-	uncertain string            // why outcomes are unknown; while it is set, nothing is sent
-	broken    *orderedSendError // the client has refused a message; nothing is sent until its row is removed
+	// halted is set once Halt was called.
+	halted bool
+	// uncertain says why outcomes are unknown. While it is set, nothing is sent.
+	uncertain string
+	// broken is set if the client has refused a message. Nothing is sent until its row is removed.
+	broken *orderedSendError
 
-	headers  []event.Header // of the message of a batch that is being sent
-	answered []*orderedRow  // what Ack returns
+	// headers is reused for the headers of each message of a batch.
+	headers []event.Header
+	// answered is reused for the result of Ack.
+	answered []*orderedRow
 
 	out   orderedoutgoing
 	stats orderedStats
@@ -1114,7 +1249,8 @@ func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 		q = p.newQueue(key)
 	}
 	r.queue = q
-	if q.push(r); q.ready {
+	q.push(r)
+	if q.ready {
 		q.head.acks.ready.rows++
 	}
 	if q.head != r {
@@ -1155,7 +1291,8 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 		}
 	}
 	before := a.answer
-	if a.answer = orderedoutcome(ack.seq); err != nil {
+	a.answer = orderedoutcome(ack.seq)
+	if err != nil {
 		a.answer = orderedrefused
 	}
 	r := a.row
@@ -1215,7 +1352,8 @@ func (p *orderedPublisher) succeeded(r *orderedRow, seq uint64, duplicate bool, 
 
 // begun records that r's First is stored at a stream sequence.
 func (p *orderedPublisher) begun(r *orderedRow, seq uint64) {
-	r.Begun, r.outcomeUnknown = true, false
+	r.Begun = true
+	r.outcomeUnknown = false
 	p.tracker.acked(r, seq, r.First.ID)
 }
 
@@ -1242,12 +1380,12 @@ func (p *orderedPublisher) Rename(r *orderedRow, now time.Time) bool {
 	return true
 }
 
-// Tick marks overdue outcomes as unknown and sends what is due. Its error is a *SendError. Tick returns it again until Remove is
+// Tick declares overdue outcomes unknown and sends what is due. Its error is a *SendError. Tick returns it again until Remove is
 // called for the row.
 func (p *orderedPublisher) Tick(now time.Time) error {
 	if r := p.inFlight.first; r != nil && p.uncertain == "" && now.Sub(r.sentAt) >= p.opts.AckTimeout {
 		p.stats.Timeouts++
-		p.markUnknown(ReasonTimeout)
+		p.becomeUncertain(ReasonTimeout)
 	}
 	p.resumeWithConsumer(now)
 	p.pump(now)
@@ -1305,13 +1443,14 @@ func (p *orderedPublisher) takeOutOfFlight(r *orderedRow) {
 	p.waiting++
 }
 
-// complete marks r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
+// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
 func (p *orderedPublisher) complete(r *orderedRow, seq uint64) {
 	if r.inFlight {
 		p.takeOutOfFlight(r)
 	}
 	p.waiting--
-	r.Done, r.Seq = true, seq
+	r.Done = true
+	r.Seq = seq
 	p.stats.Stored++
 	if r.Duplicate {
 		p.stats.Duplicates++
@@ -1343,7 +1482,8 @@ func (p *orderedPublisher) next(q *orderedaggregateQueue) {
 // removeQueue removes an empty queue and keeps its memory for reuse.
 func (p *orderedPublisher) removeQueue(q *orderedaggregateQueue) {
 	delete(p.queues, q.key)
-	q.next, p.spare = p.spare, q
+	q.next = p.spare
+	p.spare = q
 }
 
 func (p *orderedPublisher) newQueue(key uint64) *orderedaggregateQueue {
@@ -1364,9 +1504,11 @@ type orderedaggregateQueue struct {
 	head, tail *orderedRow
 	rows       int
 
-	ready bool // it is in the queueHeap, at index
+	// ready is set while the queue is in the queueHeap, at index.
+	ready bool
 	index int
 
+	// in is the list that holds the queue, or nil. prev and next are its neighbours there.
 	in         *orderedqueueList
 	prev, next *orderedaggregateQueue
 }
@@ -1377,12 +1519,14 @@ func (q *orderedaggregateQueue) push(r *orderedRow) {
 		q.head, q.tail = r, r
 		return
 	}
-	q.tail.behind, q.tail = r, r
+	q.tail.behind = r
+	q.tail = r
 }
 
 func (q *orderedaggregateQueue) pop() *orderedRow {
 	r := q.head
-	q.head, r.behind = r.behind, nil
+	q.head = r.behind
+	r.behind = nil
 	q.rows--
 	if q.head == nil {
 		q.tail = nil
@@ -1394,7 +1538,9 @@ func (q *orderedaggregateQueue) pop() *orderedRow {
 type orderedqueueList struct{ first, last *orderedaggregateQueue }
 
 func (l *orderedqueueList) pushBack(q *orderedaggregateQueue) {
-	q.in, q.prev, q.next = l, l.last, nil
+	q.in = l
+	q.prev = l.last
+	q.next = nil
 	if l.last == nil {
 		l.first = q
 	} else {
@@ -1414,7 +1560,9 @@ func (l *orderedqueueList) remove(q *orderedaggregateQueue) {
 	} else {
 		q.next.prev = q.prev
 	}
-	q.in, q.prev, q.next = nil, nil, nil
+	q.in = nil
+	q.prev = nil
+	q.next = nil
 }
 
 // queueHeap orders queues by their first row, the oldest first. So the rows in flight are close to each other in the order of
@@ -1422,8 +1570,10 @@ func (l *orderedqueueList) remove(q *orderedaggregateQueue) {
 // before every older one is stored, so MaxUncovered would soon leave no room to send anything.
 type orderedqueueHeap struct {
 	queues []orderedreadyQueue
-	rows   int // in all of them
-	bulk   int // queues whose first row is Bulk
+	// rows counts the rows of all queues.
+	rows int
+	// bulk counts the queues whose first row is Bulk.
+	bulk int
 }
 
 // readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
@@ -1472,7 +1622,8 @@ func (h *orderedqueueHeap) remove(q *orderedaggregateQueue) {
 		h.down(i)
 		h.up(i)
 	}
-	if h.rows -= q.rows; q.head.Bulk {
+	h.rows -= q.rows
+	if q.head.Bulk {
 		h.bulk--
 	}
 	q.ready, q.index = false, 0
@@ -1514,7 +1665,7 @@ func (h *orderedqueueHeap) down(i int) {
 
 // Disconnected records that the connection is, or was, lost. It is then unknown whether messages in flight are stored, and
 // nothing is sent before Resolve.
-func (p *orderedPublisher) Disconnected(time.Time) { p.markUnknown(ReasonDisconnected) }
+func (p *orderedPublisher) Disconnected(time.Time) { p.becomeUncertain(ReasonDisconnected) }
 
 // Uncertain reports whether outcomes are unknown, so that nothing is sent before Resolve, and why.
 func (p *orderedPublisher) Uncertain() (reason string, yes bool) {
@@ -1547,10 +1698,12 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 		}
 	}
 	var completed []*orderedRow
-	for _, r := range slices.SortedFunc(p.unknown, func(a, b *orderedRow) int { return cmp.Compare(a.ord, b.ord) }) { // in the order of adding
+	oldestFirst := slices.SortedFunc(p.unknown, func(a, b *orderedRow) int { return cmp.Compare(a.ord, b.ord) })
+	for _, r := range oldestFirst {
 		if r.inFlight {
 			p.takeOutOfFlight(r)
-			r.outcomeUnknown, r.batch = true, nil
+			r.outcomeUnknown = true
+			r.batch = nil
 			if r.queue.head == r {
 				r.acks.retry.pushBack(r.queue)
 			}
@@ -1558,7 +1711,8 @@ func (p *orderedPublisher) Resolve(tails []*Tail, now time.Time) []*orderedRow {
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
 			continue
 		}
-		if r.lookedUp = now; r.queue.head != r {
+		r.lookedUp = now
+		if r.queue.head != r {
 			continue
 		}
 		if seq, ok := orderedstoredIn(tails, r, (*Tail).Stored); ok {
@@ -1591,8 +1745,8 @@ func orderedstoredIn(tails []*Tail, r *orderedRow, asked func(*Tail, *Row) (uint
 	return 0, false
 }
 
-// markUnknown stops all sending until Resolve.
-func (p *orderedPublisher) markUnknown(reason string) {
+// becomeUncertain stops all sending until Resolve.
+func (p *orderedPublisher) becomeUncertain(reason string) {
 	if p.uncertain == "" {
 		p.uncertain = reason
 	}
@@ -1664,18 +1818,26 @@ type orderedRow struct {
 	// limit the number of such rows itself.
 	Bulk bool
 
-	ord               uint64 // its number in the ackTracker
-	acks              *orderedstreamAcks
-	queue             *orderedaggregateQueue
-	behind            *orderedRow // the next row of the queue
-	prev, next        *orderedRow // neighbours among the rows in flight, in the order of sending
-	entry             int32       // index in the inFlightTable
+	// ord is the row's number in the ackTracker.
+	ord   uint64
+	acks  *orderedstreamAcks
+	queue *orderedaggregateQueue
+	// behind is the next row of the queue.
+	behind *orderedRow
+	// prev and next are the neighbours among the rows in flight, in the order of sending.
+	prev, next *orderedRow
+	// entry is the row's index in the inFlightTable.
+	entry             int32
 	inFlight, batched bool
-	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
-	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch             uint32    // window.epoch when it was last sent
-	sentAt            time.Time
-	batch             []*orderedRow // on the last row of a batch in flight: all of its rows
+	// outcomeUnknown is set if an attempt may have been stored without an acknowledgement.
+	outcomeUnknown bool
+	// lookedUp is when a tail was last read for a row whose outcome is unknown.
+	lookedUp time.Time
+	// epoch is what window.epoch was when the row was last sent.
+	epoch  uint32
+	sentAt time.Time
+	// batch is set only on the last row of a batch in flight, and holds all of its rows.
+	batch []*orderedRow
 }
 
 // Reset clears r and keeps its memory for reuse.
@@ -1689,8 +1851,8 @@ func (r *orderedRow) Reset() {
 // and Uncertain returns publish.ReasonStale, so that the caller reads the stream again and calls Resolve.
 func (r *orderedRow) SetLookedUp(at time.Time) { r.outcomeUnknown, r.lookedUp = true, at }
 
-// DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with Conn.VerifyDuplicate
-// that the stream holds this row, and not another event with the same id.
+// DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with
+// [publish.Stream.VerifyDuplicate] that the stream holds this row, and not another event with the same id.
 type orderedDuplicateError struct {
 	Row *orderedRow
 	Seq uint64
@@ -1710,51 +1872,6 @@ func (e *orderedSendError) Error() string { return "send message: " + e.Err.Erro
 
 func (e *orderedSendError) Unwrap() error { return e.Err }
 
-const (
-	orderedminBackoff = 50 * time.Millisecond
-	orderedmaxBackoff = 3 * time.Second
-)
-
-// window limits how many messages may be in flight. After a failure it is one message, sent after a jittered delay that doubles
-// with each failure. Each success of a message that was sent since then widens the window by one, so that it doubles with each
-// round trip up to its full size.
-type orderedwindow struct {
-	size      int
-	epoch     uint32 // counts the failures that have reset the window; a row remembers the epoch in which it was sent
-	backoff   time.Duration
-	notBefore time.Time
-
-	reason string // of the last failure, until a message succeeds
-	since  time.Time
-}
-
-// failed records that r was refused. If r was sent before the last failure, it shows nothing new and is ignored.
-func (w *orderedwindow) failed(r *orderedRow, reason string, now time.Time) {
-	if r.epoch == w.epoch {
-		w.slow(reason, now)
-	}
-}
-
-func (w *orderedwindow) slow(reason string, now time.Time) {
-	w.epoch++
-	w.size = 1
-	w.backoff = min(max(2*w.backoff, orderedminBackoff), orderedmaxBackoff)
-	w.notBefore = now.Add(w.backoff/2 + rand.N(w.backoff/2))
-	if w.reason == "" {
-		w.since = now
-	}
-	w.reason = reason
-}
-
-func (w *orderedwindow) succeeded(r *orderedRow, limit int) {
-	if r.epoch != w.epoch || w.size >= limit && w.reason == "" {
-		return
-	}
-	w.size = min(w.size+1, limit)
-	w.backoff, w.notBefore = 0, time.Time{}
-	w.reason, w.since = "", time.Time{}
-}
-
 // pump sends rows until nothing more may be sent.
 func (p *orderedPublisher) pump(now time.Time) {
 	for !p.halted && p.uncertain == "" && p.broken == nil {
@@ -1766,7 +1883,8 @@ func (p *orderedPublisher) pump(now time.Time) {
 		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), p.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
-		keeps, d := q.head.Stream.Keeps(q.head.Outgoing().Subject), q.head.acks
+		keeps := q.head.Stream.Keeps(q.head.Outgoing().Subject)
+		d := q.head.acks
 		if busy && keeps {
 			p.sendBatch(p.collect(q), now)
 			continue
@@ -1806,21 +1924,30 @@ func (p *orderedPublisher) pick(now time.Time) *orderedaggregateQueue {
 		if again := d.retry.first; again != nil {
 			if p.stale(again.head, now) {
 				if p.inFlight.first == nil { // else Resolve would send again what the stream stores just after the tail was read
-					p.markUnknown(ReasonStale)
+					p.becomeUncertain(ReasonStale)
 				}
 				return nil
 			}
 			q = again
 			break
 		}
-		if first := p.admitted(d); first != nil && !p.mustWait(first) && (q == nil || first.head.rank() < q.head.rank()) {
+		first := p.admitted(d)
+		if first == nil || p.mustWait(first) {
+			continue
+		}
+		if q == nil || first.head.rank() < q.head.rank() {
 			q = first
 		}
 	}
-	if q == nil || p.inFlight.rows > 0 && p.inFlight.bytes+q.head.Size > p.opts.MaxInFlightBytes {
+	if q == nil || p.exceedsBytes(q.head) {
 		return nil
 	}
 	return q
+}
+
+// exceedsBytes reports whether r has to wait for MaxInFlightBytes. While nothing is in flight, a row of any size may be sent.
+func (p *orderedPublisher) exceedsBytes(r *orderedRow) bool {
+	return p.inFlight.rows > 0 && p.inFlight.bytes+r.Size > p.opts.MaxInFlightBytes
 }
 
 // admitted returns the queue whose first row may be sent for the first time. MaxUncovered limits this, so that a restart does not
@@ -1832,9 +1959,11 @@ func (p *orderedPublisher) admitted(d *orderedstreamAcks) *orderedaggregateQueue
 	}
 	r := p.tracker.oldest()
 	switch {
-	case r != nil && r.queue == nil:
+	case r == nil:
+		return nil
+	case r.queue == nil: // the oldest row is only reserved
 		return d.anyOutOfOrder()
-	case r != nil && r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
+	case r.queue.ready && r.queue.head.acks == d && p.tracker.hasRoomForOldest():
 		return r.queue
 	}
 	return nil
@@ -1871,9 +2000,61 @@ func (p *orderedPublisher) send(r *orderedRow, now time.Time) {
 	}
 	class, reason := Classify(err)
 	if class == Transient {
-		p.markUnknown(reason)
+		p.becomeUncertain(reason)
 		return
 	}
 	p.takeOutOfFlight(r)
 	p.broken = &orderedSendError{Row: r, Err: err}
+}
+
+const (
+	orderedminBackoff = 50 * time.Millisecond
+	orderedmaxBackoff = 3 * time.Second
+)
+
+// window limits how many messages may be in flight. After a failure it is one message, sent after a jittered delay that doubles
+// with each failure. Each success of a message that was sent since then widens the window by one, so that it doubles with each
+// round trip up to its full size.
+type orderedwindow struct {
+	size int
+	// epoch counts the failures that have reset the window. A row remembers the epoch in which it was sent.
+	epoch     uint32
+	backoff   time.Duration
+	notBefore time.Time
+
+	// reason names the last failure, until a message succeeds.
+	reason string
+	// since is the time of the first failure after the last success.
+	since time.Time
+}
+
+// failed records that r was refused. If r was sent before the last failure, it shows nothing new and is ignored.
+func (w *orderedwindow) failed(r *orderedRow, reason string, now time.Time) {
+	if r.epoch == w.epoch {
+		w.slow(reason, now)
+	}
+}
+
+func (w *orderedwindow) slow(reason string, now time.Time) {
+	w.epoch++
+	w.size = 1
+	w.backoff = min(max(2*w.backoff, orderedminBackoff), orderedmaxBackoff)
+	w.notBefore = now.Add(w.backoff/2 + rand.N(w.backoff/2))
+	if w.reason == "" {
+		w.since = now
+	}
+	w.reason = reason
+}
+
+// succeeded widens the window, up to limit. A row that was sent before the last failure does not show that the stream has recovered.
+func (w *orderedwindow) succeeded(r *orderedRow, limit int) {
+	if r.epoch != w.epoch {
+		return
+	}
+	if w.size >= limit && w.reason == "" {
+		return
+	}
+	w.size = min(w.size+1, limit)
+	w.backoff, w.notBefore = 0, time.Time{}
+	w.reason, w.since = "", time.Time{}
 }

@@ -18,8 +18,9 @@ type pubAck struct {
 	stream    []byte
 	seq       uint64
 	duplicate bool
-	count     int // messages of a batch; 0: it was stored as a single message
-	domain    []byte
+	// count is the number of messages of a batch. It is 0 for a message that was stored alone.
+	count  int
+	domain []byte
 }
 
 // readAck reads the reply to a published message. The error is nats.ErrNoResponders, a *publish.AckError, or one that wraps
@@ -54,7 +55,8 @@ func parseAck(data []byte) (a pubAck, ok bool) {
 		if c.take(',') {
 			continue
 		}
-		return a, c.take('}') && c.skipSpace() == 0 && len(a.stream) > 0 && a.seq > 0
+		endsHere := c.take('}') && c.skipSpace() == 0
+		return a, endsHere && len(a.stream) > 0 && a.seq > 0
 	}
 }
 
@@ -69,7 +71,8 @@ func (c *ackCursor) field(a *pubAck, key []byte) (ok bool) {
 	case "count":
 		var n uint64
 		n, ok = c.number()
-		a.count, ok = int(n), ok && n <= math.MaxInt
+		a.count = int(n)
+		ok = ok && n <= math.MaxInt
 	case "domain":
 		a.domain, ok = c.str()
 	case "batch":
@@ -82,11 +85,13 @@ func (c *ackCursor) field(a *pubAck, key []byte) (ok bool) {
 type ackCursor struct{ rest []byte }
 
 func (c *ackCursor) skipSpace() (left int) {
-	for len(c.rest) > 0 && (c.rest[0] == ' ' || c.rest[0] == '\n' || c.rest[0] == '\t' || c.rest[0] == '\r') {
+	for len(c.rest) > 0 && isSpace(c.rest[0]) {
 		c.rest = c.rest[1:]
 	}
 	return len(c.rest)
 }
+
+func isSpace(b byte) bool { return b == ' ' || b == '\n' || b == '\t' || b == '\r' }
 
 func (c *ackCursor) take(b byte) bool {
 	if c.skipSpace() == 0 || c.rest[0] != b {

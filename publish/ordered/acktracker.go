@@ -23,20 +23,31 @@ func (p *Publisher) Progress() Progress {
 // ackTracker numbers rows in the order in which checkpoints cover them, and holds the rows that no written checkpoint covers yet.
 // Rows [base, finished) are done, so the next checkpoint can cover them. Row number finished is the oldest that is not done.
 type ackTracker struct {
-	ring                []trackedRow // its length is a power of two
+	// ring holds the rows [base, end). Its length is a power of two.
+	ring                []trackedRow
 	base, finished, end uint64
-	sentEnd             uint64         // no row with this number or a higher one was sent
-	uncovered           int            // how many rows from base on were sent
-	limitOthers, limit  int            // bounds on uncovered: limit is MaxUncovered and applies to the oldest row, limitOthers to the rest
-	position            event.Position // of the newest finished row
-	reached             event.Position // the highest that was added or skipped
-	streams             []*streamAcks
-	maxInFlight         int // the size with which the window of a stream begins
+	// sentEnd is above the number of every row that was sent.
+	sentEnd uint64
+	// uncovered counts the rows from base on that were sent. A restart would have to read their messages back.
+	uncovered int
+	// limit is Options.MaxUncovered. It bounds uncovered when the oldest row is to be sent.
+	limit int
+	// limitOthers is the smaller limit that applies to all other rows: see hasRoom.
+	limitOthers int
+	// position is the outbox position of the newest finished row.
+	position event.Position
+	// reached is the highest outbox position that was added or skipped.
+	reached event.Position
+	streams []*streamAcks
+	// maxInFlight is the size with which the window of a stream begins.
+	maxInFlight int
 }
 
 type trackedRow struct {
-	row        *Row        // nil once it is done
-	resumeMark *resumeMark // nil until a message of the row is sent; a parked row may never be
+	// row is nil once the row is done.
+	row *Row
+	// resumeMark is nil until a message of the row is sent. A parked row may never be sent.
+	resumeMark *resumeMark
 	position   event.Position
 }
 
@@ -51,10 +62,14 @@ type streamAcks struct {
 	destination
 
 	stream *publish.Stream
-	from   *resumeMark    // the checkpoint's mark, after which the stream was read when the session began
-	until  event.Position // the highest position found in that read, if beyond the checkpoint; the slot may send rows up to it again
-	latest *resumeMark    // at most markStep sequences behind high
-	high   uint64         // the highest acknowledged stream sequence
+	// from is the checkpoint's Mark, after which the stream was read when the session began.
+	from *resumeMark
+	// until is the highest position found in that read, if it is beyond the checkpoint. The slot may send rows up to it again.
+	until event.Position
+	// latest is given to rows that are sent now. It is then less than markStep sequences behind high.
+	latest *resumeMark
+	// high is the highest acknowledged stream sequence, and highID is the id of the message there.
+	high   uint64
 	highID string
 }
 
@@ -83,7 +98,9 @@ func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 		}
 	}
 	b := &streamAcks{stream: s}
-	b.window.size, b.pace.window, b.pace.replicated = t.maxInFlight, t.maxInFlight, s.Replicas > 1
+	b.window.size = t.maxInFlight
+	b.pace.window = t.maxInFlight
+	b.pace.replicated = s.Replicas > 1
 	b.from = &resumeMark{acks: b}
 	b.latest = b.from
 	t.streams = append(t.streams, b)
@@ -92,6 +109,7 @@ func (t *ackTracker) acksOf(s *publish.Stream) *streamAcks {
 
 func (t *ackTracker) at(ord uint64) *trackedRow { return &t.ring[ord&uint64(len(t.ring)-1)] }
 
+// add returns the number of a new row.
 func (t *ackTracker) add(r *Row) uint64 {
 	e := trackedRow{row: r, position: r.Position}
 	if r.OutOfOrder { // a checkpoint covered it when it was parked
@@ -104,6 +122,7 @@ func (t *ackTracker) add(r *Row) uint64 {
 	return t.end - 1
 }
 
+// skip adds a row that an earlier session has stored. It is done, but counts as sent, because a restart must read its message again.
 func (t *ackTracker) skip(s *publish.Stream, p event.Position) {
 	t.push(trackedRow{resumeMark: t.acksOf(s).from, position: p})
 	t.advance()
@@ -131,6 +150,7 @@ func (t *ackTracker) grow() {
 	}
 }
 
+// sent records that r is sent for the first time, and after which message the stream will store it.
 func (t *ackTracker) sent(r *Row) {
 	b := r.acks
 	if b.high-b.latest.Seq >= markStep {
@@ -163,6 +183,7 @@ func (t *ackTracker) done(r *Row, seq uint64) {
 	t.advance()
 }
 
+// advance moves finished over the rows that are done, up to the first that is not.
 func (t *ackTracker) advance() {
 	for t.finished < t.end && t.at(t.finished).row == nil {
 		if p := t.at(t.finished).position; !p.IsZero() {
@@ -198,6 +219,7 @@ func (t *ackTracker) isFarAhead(r *Row) bool { return r.ord >= t.finished+uint64
 // hasRoomForOldest reports whether the oldest row may be sent. If not, a checkpoint is due and makes room, so this cannot deadlock.
 func (t *ackTracker) hasRoomForOldest() bool { return t.uncovered < t.limit || t.finished == t.base }
 
+// due reports whether a checkpoint should be written now to make room.
 func (t *ackTracker) due() bool {
 	coverable := int(t.finished - t.base)
 	if coverable >= t.limit/8 { // early enough that sending continues while it is written
@@ -206,6 +228,7 @@ func (t *ackTracker) due() bool {
 	return coverable > 0 && t.uncovered >= t.limit
 }
 
+// cover forgets the rows below a number, because a written checkpoint covers them.
 func (t *ackTracker) cover(upto uint64) {
 	for upto = min(upto, t.finished); t.base < upto; t.base++ {
 		if e := t.at(t.base); e.resumeMark != nil {

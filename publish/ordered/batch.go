@@ -52,7 +52,11 @@ func (p *Publisher) isBusy(q *aggregateQueue) bool {
 		return false
 	}
 	rows, share := batchThresholds(d.stream)
-	return q.rows >= max(rows, p.waiting/share) || d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
+	if q.rows >= max(rows, p.waiting/share) {
+		return true
+	}
+	// While the stream gathers, the ready rows of all aggregates count together.
+	return d.pace.gathers && d.alone == 0 && d.ready.rows >= rows
 }
 
 // mustWait reports whether the ready rows of a stream are delayed until the next acknowledgement. Without gathering, that enforces
@@ -63,7 +67,10 @@ func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	if !p.gathers(d) {
 		return d.pace.limits(d.inFlight-d.batched) && p.mayBatch(d) && !p.isBusy(first)
 	}
-	return d.alone == 0 && d.inFlight >= worthAlone && p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
+	if d.alone > 0 || d.inFlight < worthAlone {
+		return false
+	}
+	return p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
 }
 
 // backlogOf returns about how many rows wait for a stream.
@@ -81,18 +88,21 @@ func (p *Publisher) fullBatch() int { return min(maxBatch, p.opts.MaxInFlight/2)
 // batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
 func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	first := q.head
-	d, gathers := first.acks, first.acks.pace.gathers
+	d := first.acks
+	gathers := first.acks.pace.gathers
 	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
-	var passed []*aggregateQueue // their first rows have to be sent alone
-	next := func() *Row {
+	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.
+	var passed []*aggregateQueue
+	takeNextQueue := func() *Row {
 		for q := d.ready.first(); q != nil && q.head.Size <= room && len(passed) < maxBatch; q = d.ready.first() {
 			fits := p.canBatch(q.head, d.stream)
 			if !gathers && !p.isBusy(q) {
 				break
 			}
-			if d.ready.remove(q); fits {
+			d.ready.remove(q)
+			if fits {
 				return q.head
 			}
 			passed = append(passed, q)
@@ -101,15 +111,19 @@ func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	}
 	rows := []*Row{first}
 	for r := first.behind; len(rows) < most; r = r.behind {
-		if r == nil || r.Size > room || !p.canBatch(r, d.stream) {
-			if most = min(most, p.tracker.roomFrom(nil)); len(rows) >= most {
+		queueIsExhausted := r == nil || r.Size > room || !p.canBatch(r, d.stream)
+		if queueIsExhausted {
+			most = min(most, p.tracker.roomFrom(nil))
+			if len(rows) >= most {
 				break
 			}
-			if r = next(); r == nil {
+			r = takeNextQueue()
+			if r == nil {
 				break
 			}
 		}
-		rows, room = append(rows, r), room-r.Size
+		rows = append(rows, r)
+		room -= r.Size
 	}
 	if len(rows) < worthAlone && len(passed) > 0 { // few rows fit into batches, and looking again for each would be slow
 		d.alone = len(passed)
@@ -120,9 +134,16 @@ func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	return rows
 }
 
-// canBatch reports whether a row may be in a batch for s. A row that was sent before is sent alone, so that a refusal names it.
+// canBatch reports whether a row may be in a batch for s.
 func (p *Publisher) canBatch(r *Row, s *publish.Stream) bool {
-	return r.Stream == s && !p.tracker.isFarAhead(r) && r.First == nil && !r.OutOfOrder && r.Sent.IsZero() && r.Size <= maxBatchedRow
+	if r.Stream != s || p.tracker.isFarAhead(r) {
+		return false
+	}
+	if r.First != nil || r.OutOfOrder {
+		return false
+	}
+	// A row that was sent before is sent alone, so that a refusal names it.
+	return r.Sent.IsZero() && r.Size <= maxBatchedRow
 }
 
 // sendBatch sends rows as an atomic batch, or a single one alone.
@@ -141,15 +162,17 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 	p.stats.Batches++
 	id := event.Header{Name: publish.HeaderBatchID, Value: strconv.FormatUint(p.inFlight.random.Uint64(), 36)}
 	for i, r := range rows {
-		m, reply := r.Msg, ""
-		p.headers = append(append(p.headers[:0], m.Headers...), id, event.Header{Name: publish.HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
+		m := r.Msg
+		reply := ""
+		p.headers = append(p.headers[:0], m.Headers...)
+		p.headers = append(p.headers, id, event.Header{Name: publish.HeaderBatchSequence, Value: strconv.Itoa(i + 1)})
 		if r == last {
 			p.headers = append(p.headers, event.Header{Name: publish.HeaderBatchCommit, Value: "1"})
 			reply = p.inFlight.replyTo(r)
 		}
 		m.Headers = p.headers
 		if err := p.sender.PublishMsg(p.out.fill(&m, reply)); err != nil {
-			p.markUnknown(publish.ReasonBatch)
+			p.becomeUncertain(publish.ReasonBatch)
 			return
 		}
 	}
@@ -160,7 +183,7 @@ func (p *Publisher) sendBatch(rows []*Row, now time.Time) {
 func (p *Publisher) ackBatch(last *Row, ack pubAck, err error, now time.Time) []*Row {
 	rows := last.batch
 	if err != nil || string(ack.stream) != last.Stream.Name || ack.count != len(rows) {
-		p.markUnknown(publish.ReasonBatch)
+		p.becomeUncertain(publish.ReasonBatch)
 		return nil
 	}
 	last.batch = nil

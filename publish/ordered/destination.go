@@ -4,13 +4,18 @@ import "time"
 
 // destination holds what waits for one stream. Each stream has its own window, so that one that refuses messages slows no other.
 type destination struct {
-	window   window
-	ready    queueHeap // queues whose first row is ready to be sent
-	retry    queueList // queues whose first row was sent before; they go first
+	window window
+	// ready holds the queues whose first row is ready to be sent.
+	ready queueHeap
+	// retry holds the queues whose first row was sent before. They go first.
+	retry queueList
+	// inFlight counts the rows that were sent and not answered.
 	inFlight int
-	batched  int // of those, the rows in batches
-	pace     pace
-	alone    int // how many more rows are sent as single messages although pace.gathers is set: see collect
+	// batched counts the rows in flight that are part of a batch.
+	batched int
+	pace    pace
+	// alone is how many more rows are sent as single messages although pace.gathers is set: see collect. It is never negative.
+	alone int
 }
 
 func (d *destination) hasWork() bool {
@@ -43,11 +48,19 @@ func (p *Publisher) resumeWithConsumer(now time.Time) {
 // a consumer, or for another stream that refuses messages, so rows may then be sent up to MaxAhead. The rows that they have
 // overtaken stay exempt afterwards. Otherwise each of those would need a checkpoint of its own.
 func (p *Publisher) mayPass(r *Row) bool {
-	t := &p.tracker
-	oldest := t.oldest()
-	stalled := oldest != nil && (oldest.acks != r.acks && oldest.acks.refuses() || oldest.queue != nil && oldest.queue.in == &p.noConsumer)
-	if stalled && t.uncovered < p.opts.MaxAhead {
+	if p.waitsForOthers(p.tracker.oldest(), r.acks) && p.tracker.uncovered < p.opts.MaxAhead {
 		p.passed = max(p.passed, r.ord+1)
 	}
 	return r.ord < p.passed
+}
+
+// waitsForOthers reports whether the oldest row waits for a consumer, or for a refusing stream other than d. oldest may be nil.
+func (p *Publisher) waitsForOthers(oldest *Row, d *streamAcks) bool {
+	if oldest == nil {
+		return false
+	}
+	if oldest.acks != d && oldest.acks.refuses() {
+		return true
+	}
+	return oldest.queue != nil && oldest.queue.in == &p.noConsumer
 }

@@ -16,13 +16,16 @@ import (
 // A row has one entry while it is in flight. Each attempt has its own reply subject, which other clients cannot predict.
 // Otherwise a client could acknowledge a message that the stream has refused.
 type inFlightTable struct {
-	inbox    string // with the final dot
+	// inbox begins every reply subject. It includes the final dot.
+	inbox    string
 	attempts []attempt
-	free     []int32 // a ring of unused entries that begins at next, so that an entry is reused as late as possible
-	next     int
-	random   *rand.ChaCha8
+	// free is a ring of unused entries that begins at next, so that an entry is reused as late as possible.
+	free   []int32
+	next   int
+	random *rand.ChaCha8
 
-	first, last *Row // in the order of sending
+	// first and last are the ends of the list of rows in flight, which is in the order of sending.
+	first, last *Row
 	rows        int
 	bytes       int64
 	scratch     []byte
@@ -30,8 +33,11 @@ type inFlightTable struct {
 
 // attempt is one attempt to send a message. It stays in the table until its entry is reused, so that a second answer is noticed.
 type attempt struct {
-	row    *Row // nil once the message is no longer in flight
+	// row is nil once the message is no longer in flight.
+	row *Row
+	// stream is nil in an entry that was never used.
 	stream *publish.Stream
+	// token is the random part of the reply subject.
 	token  uint64
 	answer outcome
 }
@@ -57,7 +63,8 @@ func (f *inFlightTable) add(r *Row, now time.Time) {
 	r.entry = f.free[f.next]
 	f.next = (f.next + 1) % len(f.free)
 	f.attempts[r.entry] = attempt{row: r, stream: r.Stream, token: f.random.Uint64()}
-	r.inFlight, r.sentAt = true, now
+	r.inFlight = true
+	r.sentAt = now
 	f.rows++
 	r.acks.inFlight++
 	f.bytes += r.Size
@@ -81,8 +88,10 @@ func (f *inFlightTable) remove(r *Row) {
 	f.free[(f.next+len(f.free)-f.rows)%len(f.free)] = r.entry
 	r.inFlight = false
 	f.rows--
-	if r.acks.inFlight--; r.batched {
-		r.acks.batched, r.batched = r.acks.batched-1, false
+	r.acks.inFlight--
+	if r.batched {
+		r.acks.batched--
+		r.batched = false
 	}
 	f.bytes -= r.Size
 	f.unlink(r)
@@ -100,10 +109,14 @@ func (f *inFlightTable) find(subject string) *attempt {
 	if err != nil || i >= uint64(len(f.attempts)) || len(token) != 2*len(t) {
 		return nil
 	}
-	if _, err := hex.Decode(t[:], []byte(token)); err != nil || f.attempts[i].token != binary.BigEndian.Uint64(t[:]) || f.attempts[i].stream == nil {
+	if _, err := hex.Decode(t[:], []byte(token)); err != nil {
 		return nil
 	}
-	return &f.attempts[i]
+	a := &f.attempts[i]
+	if a.token != binary.BigEndian.Uint64(t[:]) || a.stream == nil {
+		return nil
+	}
+	return a
 }
 
 func (f *inFlightTable) link(r *Row) {

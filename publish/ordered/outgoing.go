@@ -9,14 +9,17 @@ import (
 // outgoing holds the one nats.Msg through which every row is sent. Messages of one outbox have the same headers in the same
 // order, so that usually only the values change and the header map is reused.
 type outgoing struct {
-	msg    nats.Msg
-	names  []string // of the headers in the map, in the order of values
+	msg nats.Msg
+	// names lists the headers in the map, in the order of values.
+	names  []string
 	values [][]string
 }
 
 // fill returns m as a nats.Msg, which is valid until the next call of fill.
 func (o *outgoing) fill(m *event.Message, reply string) *nats.Msg {
-	o.msg.Subject, o.msg.Reply, o.msg.Data = m.Subject, reply, m.Body
+	o.msg.Subject = m.Subject
+	o.msg.Reply = reply
+	o.msg.Data = m.Body
 	if !o.hasSameNames(m.Headers) {
 		o.buildHeader(m.Headers)
 	}
@@ -41,7 +44,8 @@ func (o *outgoing) hasSameNames(headers []event.Header) bool {
 // buildHeader builds the map for these headers. If a name occurs twice, which is rare, the map also gets the values, and the next
 // message needs a new one.
 func (o *outgoing) buildHeader(headers []event.Header) {
-	o.msg.Header, o.names = make(nats.Header, len(headers)), o.names[:0]
+	o.msg.Header = make(nats.Header, len(headers))
+	o.names = o.names[:0]
 	for len(o.values) < len(headers) {
 		o.values = append(o.values, make([]string, 1))
 	}

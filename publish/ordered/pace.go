@@ -7,11 +7,15 @@ const (
 	backlog      = 256
 	backlogLasts = time.Second
 
-	// So many rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies them.
-	leastBatched, patienceGrows, mostBatched = 2500, 50, 1_000_000
+	// leastBatched rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies that
+	// number by patienceGrows, up to mostBatched.
+	leastBatched  = 2500
+	patienceGrows = 50
+	mostBatched   = 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
-	firstLead, mostLead = 750, 8000
-	raceLasts           = 3 * time.Second
+	firstLead = 750
+	mostLead  = 8000
+	raceLasts = 3 * time.Second
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	leastSingles = 32
@@ -22,20 +26,35 @@ const (
 // syncs each write, which a client cannot ask, and else a little slower. So a backlog begins with batches. Single messages then race
 // against their time, until they have lost their lead. A stream with replicas keeps to batches.
 type pace struct {
-	replicated, gathers        bool
-	window                     int // Options.MaxInFlight
-	backlogUntil, singlesUntil time.Time
+	// replicated is set for a stream with replicas, which never races.
+	replicated bool
+	// gathers is the present choice: the rows of all aggregates are batched.
+	gathers bool
+	// window is Options.MaxInFlight.
+	window int
+	// backlogUntil is when the last backlog no longer counts.
+	backlogUntil time.Time
+	// singlesUntil is when the race ends. It becomes zero with the first gathered batch that is timed afterwards.
+	singlesUntil time.Time
 
-	answered, batchAnswered time.Time // of the last acknowledgement
-	owed                    int       // rows of a backlog that are still in flight
+	// answered is when the last acknowledgement arrived, and batchAnswered when that of the last timed batch did.
+	answered, batchAnswered time.Time
+	// owed counts the rows of a backlog that are still in flight. Only their answers are timed.
+	owed int
 
-	// A server answers several batches at once, so only their sum shows the time for a row.
-	worked            time.Duration
-	batched, patience int           // rows since the last race, and before the next
-	lead              time.Duration // of single messages, without firstLead
+	// worked is how long the batches since the last race took. A server answers several at once, so only the sum shows the time for a row.
+	worked time.Duration
+	// batched counts the rows of those batches.
+	batched int
+	// patience is how many rows must be batched before the next race, after single messages have lost.
+	patience int
+	// lead is how far single messages are ahead of the time that batches would have taken, without firstLead.
+	lead time.Duration
 
+	// moreSingles is how many single messages may be in flight besides leastSingles.
 	moreSingles int
-	quickest    time.Duration // answer so far
+	// quickest is the shortest time that any answer took.
+	quickest time.Duration
 }
 
 // limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
@@ -72,26 +91,37 @@ func (m *pace) measure(n int, sent time.Time, inFlight, waiting int, now time.Ti
 	case now.Before(m.singlesUntil):
 		m.race(took, inFlight, now)
 	}
-	m.answered, m.owed = now, m.owed-n
+	m.answered = now
+	m.owed -= n
 	m.choose(inFlight+waiting, now)
 }
 
+// timeBatch records how long a batch of n rows took, and begins a race once enough rows were batched.
 func (m *pace) timeBatch(n int, took time.Duration, now time.Time) {
 	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
-		m.worked, m.batched, m.singlesUntil = 0, 0, time.Time{}
+		m.worked = 0
+		m.batched = 0
+		m.singlesUntil = time.Time{}
 	}
-	m.worked, m.batched, m.batchAnswered = m.worked+took, m.batched+n, now
+	m.worked += took
+	m.batched += n
+	m.batchAnswered = now
 	if m.gathers && m.batched >= max(min(leastBatched, m.window*2/3), m.patience) {
-		m.lead, m.singlesUntil = max(0, m.lead), now.Add(raceLasts)
+		m.lead = max(0, m.lead)
+		m.singlesUntil = now.Add(raceLasts)
 	}
 }
 
+// each returns the average time of a batched row.
 func (m *pace) each() time.Duration { return m.worked / time.Duration(m.batched) }
 
+// race records how long a single message took, and ends the race if single messages have lost their lead.
 func (m *pace) race(took time.Duration, inFlight int, now time.Time) {
 	m.lead = min(m.lead+m.each()-took, mostLead*m.each())
 	if m.lead+time.Duration(firstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
-		m.singlesUntil, m.moreSingles, m.patience = now, 0, min(patienceGrows*max(leastBatched, m.patience), mostBatched)
+		m.singlesUntil = now
+		m.moreSingles = 0
+		m.patience = min(patienceGrows*max(leastBatched, m.patience), mostBatched)
 	} else if m.lead > firstLead*m.each() {
 		m.patience = 0
 	}

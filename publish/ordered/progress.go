@@ -63,7 +63,9 @@ func (p *Publisher) Idle() bool { return p.waiting == 0 && p.inFlight.rows == 0 
 func (p *Publisher) Probing() (reason string, since time.Time, yes bool) {
 	for _, d := range p.tracker.streams {
 		if !yes && d.window.reason != "" {
-			reason, since, yes = d.window.reason, d.window.since, d.hasWork()
+			reason = d.window.reason
+			since = d.window.since
+			yes = d.hasWork()
 		}
 	}
 	return reason, since, yes
@@ -89,13 +91,17 @@ func (p *Publisher) Hottest() (rows int) {
 
 // Stats holds counters, which start at zero with the publisher.
 type Stats struct {
-	Sent       uint64
-	Batches    uint64
-	Stored     uint64
-	Duplicates uint64            // the part of Stored that the streams had already
-	Late       uint64            // answers to messages that were no longer in flight
-	Timeouts   uint64            // outcomes that became unknown because no answer came in time
-	Retries    map[string]uint64 // failed attempts, by reason
+	Sent    uint64
+	Batches uint64
+	Stored  uint64
+	// Duplicates is the part of Stored that the streams had already.
+	Duplicates uint64
+	// Late counts the answers to messages that were no longer in flight.
+	Late uint64
+	// Timeouts counts how often outcomes became unknown because no answer came in time.
+	Timeouts uint64
+	// Retries counts the failed attempts, by reason.
+	Retries map[string]uint64
 }
 
 // Stats returns a copy of the counters.

@@ -21,12 +21,19 @@ type Sender interface {
 
 // Options limits what is in flight. Fields that are zero get default values.
 type Options struct {
-	MaxInFlight      int           // messages sent and not yet acknowledged
-	MaxInFlightBytes int64         // the sum of their sizes; a larger row is sent alone
-	AckTimeout       time.Duration // after which an outcome is unknown
-	MaxUncovered     int           // limits the sent rows that no checkpoint covers, which a restart has to read back; OutOfOrder rows may exceed it
-	Single           bool          // send no atomic batches
-	MaxAhead         int           // a higher MaxUncovered, used while the oldest row waits for a consumer or for another stream; 0: none
+	// MaxInFlight limits the messages that are sent and not yet acknowledged.
+	MaxInFlight int
+	// MaxInFlightBytes limits the sum of their sizes. A larger row is sent alone.
+	MaxInFlightBytes int64
+	// AckTimeout is the time without an answer after which an outcome is unknown.
+	AckTimeout time.Duration
+	// MaxUncovered limits the sent rows that no checkpoint covers, which a restart has to read back. OutOfOrder rows may exceed it.
+	MaxUncovered int
+	// Single turns atomic batches off.
+	Single bool
+	// MaxAhead is a higher MaxUncovered that applies while the oldest row waits for a consumer or for another stream. With 0, there is
+	// none.
+	MaxAhead int
 }
 
 func (o *Options) setDefaults() {
@@ -55,23 +62,34 @@ type Publisher struct {
 	opts   Options
 	seed   maphash.Seed
 
+	// queues holds the queue of each aggregate that has rows, by the hash of its key.
 	queues map[uint64]*aggregateQueue
-	spare  *aggregateQueue // empty queues for reuse, linked by next
+	// spare is a list of empty queues for reuse, linked by next.
+	spare *aggregateQueue
 
-	noConsumer queueList // queues whose first row the stream would drop, because it has no consumer for it
-	releaseAt  time.Time // when they are examined next
-	passed     uint64    // MaxUncovered does not apply to rows with a lower number: see mayPass
+	// noConsumer holds the queues whose first row the stream would drop, because it has no consumer for it.
+	noConsumer queueList
+	// releaseAt is when those queues are examined next.
+	releaseAt time.Time
+	// passed is the row number below which MaxUncovered does not apply: see mayPass.
+	passed uint64
 
 	inFlight inFlightTable
 	tracker  ackTracker
-	waiting  int // rows in the queues that are not in flight
+	// waiting counts the rows in the queues that are not in flight.
+	waiting int
 
-	halted    bool       // Halt was called
-	uncertain string     // why outcomes are unknown; while it is set, nothing is sent
-	broken    *SendError // the client has refused a message; nothing is sent until its row is removed
+	// halted is set once Halt was called.
+	halted bool
+	// uncertain says why outcomes are unknown. While it is set, nothing is sent.
+	uncertain string
+	// broken is set if the client has refused a message. Nothing is sent until its row is removed.
+	broken *SendError
 
-	headers  []event.Header // of the message of a batch that is being sent
-	answered []*Row         // what Ack returns
+	// headers is reused for the headers of each message of a batch.
+	headers []event.Header
+	// answered is reused for the result of Ack.
+	answered []*Row
 
 	out   outgoing
 	stats Stats
@@ -118,7 +136,8 @@ func (p *Publisher) enqueue(r *Row, now time.Time) {
 		q = p.newQueue(key)
 	}
 	r.queue = q
-	if q.push(r); q.ready {
+	q.push(r)
+	if q.ready {
 		q.head.acks.ready.rows++
 	}
 	if q.head != r {
@@ -159,7 +178,8 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 		}
 	}
 	before := a.answer
-	if a.answer = outcome(ack.seq); err != nil {
+	a.answer = outcome(ack.seq)
+	if err != nil {
 		a.answer = refused
 	}
 	r := a.row
@@ -219,7 +239,8 @@ func (p *Publisher) succeeded(r *Row, seq uint64, duplicate bool, now time.Time)
 
 // begun records that r's First is stored at a stream sequence.
 func (p *Publisher) begun(r *Row, seq uint64) {
-	r.Begun, r.outcomeUnknown = true, false
+	r.Begun = true
+	r.outcomeUnknown = false
 	p.tracker.acked(r, seq, r.First.ID)
 }
 
@@ -246,12 +267,12 @@ func (p *Publisher) Rename(r *Row, now time.Time) bool {
 	return true
 }
 
-// Tick marks overdue outcomes as unknown and sends what is due. Its error is a *SendError. Tick returns it again until Remove is
+// Tick declares overdue outcomes unknown and sends what is due. Its error is a *SendError. Tick returns it again until Remove is
 // called for the row.
 func (p *Publisher) Tick(now time.Time) error {
 	if r := p.inFlight.first; r != nil && p.uncertain == "" && now.Sub(r.sentAt) >= p.opts.AckTimeout {
 		p.stats.Timeouts++
-		p.markUnknown(publish.ReasonTimeout)
+		p.becomeUncertain(publish.ReasonTimeout)
 	}
 	p.resumeWithConsumer(now)
 	p.pump(now)
@@ -309,13 +330,14 @@ func (p *Publisher) takeOutOfFlight(r *Row) {
 	p.waiting++
 }
 
-// complete marks r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
+// complete records r as stored at a stream sequence, 0 if that is not known, and removes it from its queue.
 func (p *Publisher) complete(r *Row, seq uint64) {
 	if r.inFlight {
 		p.takeOutOfFlight(r)
 	}
 	p.waiting--
-	r.Done, r.Seq = true, seq
+	r.Done = true
+	r.Seq = seq
 	p.stats.Stored++
 	if r.Duplicate {
 		p.stats.Duplicates++
@@ -347,7 +369,8 @@ func (p *Publisher) next(q *aggregateQueue) {
 // removeQueue removes an empty queue and keeps its memory for reuse.
 func (p *Publisher) removeQueue(q *aggregateQueue) {
 	delete(p.queues, q.key)
-	q.next, p.spare = p.spare, q
+	q.next = p.spare
+	p.spare = q
 }
 
 func (p *Publisher) newQueue(key uint64) *aggregateQueue {

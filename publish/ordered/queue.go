@@ -6,9 +6,11 @@ type aggregateQueue struct {
 	head, tail *Row
 	rows       int
 
-	ready bool // it is in the queueHeap, at index
+	// ready is set while the queue is in the queueHeap, at index.
+	ready bool
 	index int
 
+	// in is the list that holds the queue, or nil. prev and next are its neighbours there.
 	in         *queueList
 	prev, next *aggregateQueue
 }
@@ -19,12 +21,14 @@ func (q *aggregateQueue) push(r *Row) {
 		q.head, q.tail = r, r
 		return
 	}
-	q.tail.behind, q.tail = r, r
+	q.tail.behind = r
+	q.tail = r
 }
 
 func (q *aggregateQueue) pop() *Row {
 	r := q.head
-	q.head, r.behind = r.behind, nil
+	q.head = r.behind
+	r.behind = nil
 	q.rows--
 	if q.head == nil {
 		q.tail = nil
@@ -36,7 +40,9 @@ func (q *aggregateQueue) pop() *Row {
 type queueList struct{ first, last *aggregateQueue }
 
 func (l *queueList) pushBack(q *aggregateQueue) {
-	q.in, q.prev, q.next = l, l.last, nil
+	q.in = l
+	q.prev = l.last
+	q.next = nil
 	if l.last == nil {
 		l.first = q
 	} else {
@@ -56,5 +62,7 @@ func (l *queueList) remove(q *aggregateQueue) {
 	} else {
 		q.next.prev = q.prev
 	}
-	q.in, q.prev, q.next = nil, nil, nil
+	q.in = nil
+	q.prev = nil
+	q.next = nil
 }

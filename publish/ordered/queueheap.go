@@ -5,8 +5,10 @@ package ordered
 // before every older one is stored, so MaxUncovered would soon leave no room to send anything.
 type queueHeap struct {
 	queues []readyQueue
-	rows   int // in all of them
-	bulk   int // queues whose first row is Bulk
+	// rows counts the rows of all queues.
+	rows int
+	// bulk counts the queues whose first row is Bulk.
+	bulk int
 }
 
 // readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
@@ -55,7 +57,8 @@ func (h *queueHeap) remove(q *aggregateQueue) {
 		h.down(i)
 		h.up(i)
 	}
-	if h.rows -= q.rows; q.head.Bulk {
+	h.rows -= q.rows
+	if q.head.Bulk {
 		h.bulk--
 	}
 	q.ready, q.index = false, 0

@@ -10,7 +10,7 @@ import (
 
 // Disconnected records that the connection is, or was, lost. It is then unknown whether messages in flight are stored, and
 // nothing is sent before Resolve.
-func (p *Publisher) Disconnected(time.Time) { p.markUnknown(publish.ReasonDisconnected) }
+func (p *Publisher) Disconnected(time.Time) { p.becomeUncertain(publish.ReasonDisconnected) }
 
 // Uncertain reports whether outcomes are unknown, so that nothing is sent before Resolve, and why.
 func (p *Publisher) Uncertain() (reason string, yes bool) {
@@ -43,10 +43,12 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 		}
 	}
 	var completed []*Row
-	for _, r := range slices.SortedFunc(p.unknown, func(a, b *Row) int { return cmp.Compare(a.ord, b.ord) }) { // in the order of adding
+	oldestFirst := slices.SortedFunc(p.unknown, func(a, b *Row) int { return cmp.Compare(a.ord, b.ord) })
+	for _, r := range oldestFirst {
 		if r.inFlight {
 			p.takeOutOfFlight(r)
-			r.outcomeUnknown, r.batch = true, nil
+			r.outcomeUnknown = true
+			r.batch = nil
 			if r.queue.head == r {
 				r.acks.retry.pushBack(r.queue)
 			}
@@ -54,7 +56,8 @@ func (p *Publisher) Resolve(tails []*publish.Tail, now time.Time) []*Row {
 		if r.queue.in == nil { // the first row is being verified as a duplicate: those behind it are looked up when their turn comes
 			continue
 		}
-		if r.lookedUp = now; r.queue.head != r {
+		r.lookedUp = now
+		if r.queue.head != r {
 			continue
 		}
 		if seq, ok := storedIn(tails, r, (*publish.Tail).Stored); ok {
@@ -87,8 +90,8 @@ func storedIn(tails []*publish.Tail, r *Row, asked func(*publish.Tail, *publish.
 	return 0, false
 }
 
-// markUnknown stops all sending until Resolve.
-func (p *Publisher) markUnknown(reason string) {
+// becomeUncertain stops all sending until Resolve.
+func (p *Publisher) becomeUncertain(reason string) {
 	if p.uncertain == "" {
 		p.uncertain = reason
 	}

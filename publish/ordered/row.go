@@ -14,18 +14,26 @@ type Row struct {
 	// limit the number of such rows itself.
 	Bulk bool
 
-	ord               uint64 // its number in the ackTracker
-	acks              *streamAcks
-	queue             *aggregateQueue
-	behind            *Row  // the next row of the queue
-	prev, next        *Row  // neighbours among the rows in flight, in the order of sending
-	entry             int32 // index in the inFlightTable
+	// ord is the row's number in the ackTracker.
+	ord   uint64
+	acks  *streamAcks
+	queue *aggregateQueue
+	// behind is the next row of the queue.
+	behind *Row
+	// prev and next are the neighbours among the rows in flight, in the order of sending.
+	prev, next *Row
+	// entry is the row's index in the inFlightTable.
+	entry             int32
 	inFlight, batched bool
-	outcomeUnknown    bool      // an attempt may have been stored without an acknowledgement
-	lookedUp          time.Time // when a tail was last read for a row whose outcome is unknown
-	epoch             uint32    // window.epoch when it was last sent
-	sentAt            time.Time
-	batch             []*Row // on the last row of a batch in flight: all of its rows
+	// outcomeUnknown is set if an attempt may have been stored without an acknowledgement.
+	outcomeUnknown bool
+	// lookedUp is when a tail was last read for a row whose outcome is unknown.
+	lookedUp time.Time
+	// epoch is what window.epoch was when the row was last sent.
+	epoch  uint32
+	sentAt time.Time
+	// batch is set only on the last row of a batch in flight, and holds all of its rows.
+	batch []*Row
 }
 
 // Reset clears r and keeps its memory for reuse.
@@ -39,8 +47,8 @@ func (r *Row) Reset() {
 // and Uncertain returns publish.ReasonStale, so that the caller reads the stream again and calls Resolve.
 func (r *Row) SetLookedUp(at time.Time) { r.outcomeUnknown, r.lookedUp = true, at }
 
-// DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with Conn.VerifyDuplicate
-// that the stream holds this row, and not another event with the same id.
+// DuplicateError means that the stream acknowledged a row's message as a duplicate. The caller must check with
+// [publish.Stream.VerifyDuplicate] that the stream holds this row, and not another event with the same id.
 type DuplicateError struct {
 	Row *Row
 	Seq uint64
