@@ -8,7 +8,8 @@ import (
 
 // Acks is the subscription that receives all acknowledgements of a session. It survives reconnects.
 type Acks struct {
-	Inbox string // for ordered.New
+	// Inbox is the argument for ordered.New.
+	Inbox string
 	C     <-chan *nats.Msg
 	sub   *nats.Subscription
 }

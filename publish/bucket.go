@@ -50,7 +50,8 @@ func (c *Conn) OpenParkedBucket(ctx context.Context, prefixes ...string) (*Strea
 	if err != nil {
 		return nil, err
 	}
-	s.bucket, s.replyLen = true, len(c.nc.NewInbox())+replyRest
+	s.bucket = true
+	s.replyLen = len(c.nc.NewInbox()) + replyRest
 	s.ReadOnly(own)
 	return s, nil
 }

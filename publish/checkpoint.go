@@ -16,8 +16,9 @@ type Checkpoint struct {
 	Source   string
 	Identity Identity
 	// Position is the outbox position up to which every row is stored or parked.
-	Position    event.Position
-	CommittedAt time.Time // of the transaction at Position; before the first row, when the source was started
+	Position event.Position
+	// CommittedAt is when the transaction at Position was committed. Before the first row, it is when the source was started.
+	CommittedAt time.Time
 	// Confirmable is the LSN that may be confirmed to PostgreSQL.
 	Confirmable decoder.LSN
 	// Streams holds each stream's mark. Rows after Position are stored after it.
@@ -37,8 +38,9 @@ type Checkpoint struct {
 	// streams hold up to ForeignUpTo, with the positions of the former database.
 	Overlaps bool
 	// Lost holds the last stream sequence of each stream that had lost messages, at the time an operator accepted the loss.
-	Lost       map[string]uint64
-	AcceptedAt time.Time // when an operator last accepted such a state; zero if never
+	Lost map[string]uint64
+	// AcceptedAt is when an operator last accepted such a state. It is zero if that never happened.
+	AcceptedAt time.Time
 	Parked     Parked
 	// Catalog is the last verified state of tables and publication, as JSON that is opaque to this package. It is nil if nothing
 	// was verified yet, or if an older version wrote the checkpoint.
@@ -54,7 +56,8 @@ type Checkpoint struct {
 	Server    json.RawMessage
 	WrittenAt time.Time
 
-	format1 bool // see Format1
+	// format1 is set if the checkpoint was read from an entry of version 1.
+	format1 bool
 
 	// Deprecated: Use Position.
 	W event.Position
@@ -71,8 +74,10 @@ type Checkpoint struct {
 
 // Parked records what ParkedBucket held, so that the next session notices rows that were removed by hand.
 type Parked struct {
-	Rows int    `json:"rows"` // at least this many were unresolved
-	Upto uint64 `json:"upto"` // the last stream sequence of the bucket
+	// Rows is the least number of rows that were unresolved.
+	Rows int `json:"rows"`
+	// Upto is the last stream sequence of the bucket.
+	Upto uint64 `json:"upto"`
 }
 
 // Records reports whether the checkpoint records messages in a stream. Such a stream must not be created again. cp may be nil.
@@ -146,7 +151,8 @@ type checkpointEntry struct {
 	Horizon      json.RawMessage        `json:"horizon,omitempty"`
 	Server       json.RawMessage        `json:"server,omitempty"`
 	WrittenAt    time.Time              `json:"written_at"`
-	Writer       string                 `json:"writer"` // identifies the process that wrote the entry
+	// Writer identifies the process that wrote the entry.
+	Writer string `json:"writer"`
 }
 
 func (cp *Checkpoint) encode(writer string) ([]byte, error) {
@@ -163,9 +169,17 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
 		InitialFrom:  cp.InitialFrom,
-		Fingerprints: cp.Fingerprints, ForeignUpTo: cp.ForeignUpTo, Lost: cp.Lost, AcceptedAt: cp.AcceptedAt, Parked: cp.Parked,
-		Catalog: cp.Catalog, Horizon: cp.Horizon, Server: cp.Server, WrittenAt: cp.WrittenAt,
-		Overlaps: cp.Overlaps, Writer: writer,
+		Fingerprints: cp.Fingerprints,
+		ForeignUpTo:  cp.ForeignUpTo,
+		Lost:         cp.Lost,
+		AcceptedAt:   cp.AcceptedAt,
+		Parked:       cp.Parked,
+		Catalog:      cp.Catalog,
+		Horizon:      cp.Horizon,
+		Server:       cp.Server,
+		WrittenAt:    cp.WrittenAt,
+		Overlaps:     cp.Overlaps,
+		Writer:       writer,
 	}
 	if cp.Tables != nil {
 		e.Version, e.Tables = tablesVersion, cp.Tables
@@ -195,10 +209,23 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		return nil, "", fmt.Errorf("decode checkpoint: %w", err)
 	}
 	cp = &Checkpoint{
-		Source: e.Source, Identity: e.Identity, Streams: e.Streams, Subjects: e.Subjects,
-		Phase: e.Phase, InitialFrom: e.InitialFrom, Fingerprints: e.Fingerprints, ForeignUpTo: e.ForeignUpTo, Lost: e.Lost,
-		AcceptedAt: e.AcceptedAt, Parked: e.Parked, Catalog: e.Catalog, Tables: e.Tables, Horizon: e.Horizon, Server: e.Server, WrittenAt: e.WrittenAt,
-		Overlaps: e.Overlaps,
+		Source:       e.Source,
+		Identity:     e.Identity,
+		Streams:      e.Streams,
+		Subjects:     e.Subjects,
+		Phase:        e.Phase,
+		InitialFrom:  e.InitialFrom,
+		Fingerprints: e.Fingerprints,
+		ForeignUpTo:  e.ForeignUpTo,
+		Lost:         e.Lost,
+		AcceptedAt:   e.AcceptedAt,
+		Parked:       e.Parked,
+		Catalog:      e.Catalog,
+		Tables:       e.Tables,
+		Horizon:      e.Horizon,
+		Server:       e.Server,
+		WrittenAt:    e.WrittenAt,
+		Overlaps:     e.Overlaps,
 	}
 	if e.Version == 1 {
 		if err := cp.decodeFormat1(data); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -17,14 +18,18 @@ const Bucket = "tidegate"
 // Checkpoints reads and writes the checkpoint of one source. Verify may run concurrently with Save, but nothing may run
 // concurrently with Load.
 type Checkpoints struct {
-	conn   *Conn
-	kv     jetstream.KeyValue
-	writer string // identifies this process
+	conn *Conn
+	kv   jetstream.KeyValue
+	// writer identifies this process.
+	writer string
 
-	lock     chan struct{} // held during the requests of Save and Verify; unlike a mutex, it lets a fake clock advance meanwhile
-	source   string
-	revision uint64      // of the entry that was last read or written
-	known    *Checkpoint // the entry that was last read or written; an older one means that NATS has lost writes
+	// lock is held during the requests of Save and Verify. Unlike a mutex, it lets a fake clock advance meanwhile.
+	lock   chan struct{}
+	source string
+	// revision belongs to the entry that was last read or written.
+	revision uint64
+	// known is that entry. To find an older one means that NATS has lost writes.
+	known *Checkpoint
 }
 
 // OpenCheckpoints opens the bucket. If it does not exist, it is created with replicas and storage.
@@ -217,11 +222,15 @@ func (k *Checkpoints) read(ctx context.Context) (data []byte, revision uint64, e
 func checkSource(name string) error {
 	for i := range len(name) {
 		c := name[i]
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.') {
+		isLetter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		isDigit := c >= '0' && c <= '9'
+		isSeparator := c == '-' || c == '_' || c == '.'
+		if !isLetter && !isDigit && !isSeparator {
 			return fmt.Errorf("check source name %q: %q is not allowed; use letters, digits, '-', '_' and '.' in source.name", name, c)
 		}
 	}
-	if name == "" || name[0] == '.' || name[len(name)-1] == '.' || strings.Contains(name, "..") {
+	hasEmptyToken := slices.Contains(strings.Split(name, "."), "")
+	if hasEmptyToken {
 		return fmt.Errorf("check source name %q: source.name must not be empty, begin or end with '.', or contain '..'", name)
 	}
 	return nil

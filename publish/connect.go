@@ -22,9 +22,12 @@ import (
 
 // Config holds how to connect to NATS. Set at most one way to authenticate, and none with a context, which brings its own.
 type Config struct {
-	Name        string // shown by the server
-	URL         string // or several, separated by commas
-	Context     string // name or absolute path of a natscli context, which holds servers, credentials and prefixes
+	// Name is the name under which the server shows the connection.
+	Name string
+	// URL names one server, or several that are separated by commas.
+	URL string
+	// Context is the name or absolute path of a natscli context, which holds servers, credentials and prefixes.
+	Context     string
 	CredsFile   string
 	NKeyFile    string
 	User        string
@@ -32,13 +35,15 @@ type Config struct {
 	Token       string
 	TLS         TLS
 	InboxPrefix string
-	Domain      string // of JetStream
+	// Domain is the JetStream domain.
+	Domain string
 	// Streams names the streams of events. A new bucket gets at least as many replicas as those of them that exist.
 	Streams []string
 	// Bounds holds, for each stream whose rows choose their subjects, the subjects that they may choose. Unless StreamConfig.Create is
 	// set, the stream may take only a part of them. A message outside either is a *LimitError.
 	Bounds map[string][]string
-	// The sizes of new buckets. 0 means no limit, or a size that fits if the account requires one.
+	// CheckpointsMaxBytes and ParkedMaxBytes are the sizes of new buckets. 0 means no limit, or a size that fits if
+	// the account requires one.
 	CheckpointsMaxBytes, ParkedMaxBytes int64
 	// WriteTimeout is how long the server may take to accept 16 KiB before the write fails; 0 means 4 s.
 	WriteTimeout time.Duration
@@ -67,24 +72,33 @@ type Hooks struct {
 // Conn is a connection to NATS that reconnects until it is closed. While it is disconnected, publishing fails at once: nothing is
 // buffered to be sent later.
 type Conn struct {
-	nc     *nats.Conn
-	js     jetstream.JetStream
-	log    *slog.Logger
-	prefix string // of JetStream API subjects, with the final dot
+	nc  *nats.Conn
+	js  jetstream.JetStream
+	log *slog.Logger
+	// prefix begins the subjects of the JetStream API. It includes the final dot.
+	prefix string
 	dialer *dialer
-	dialed atomic.Pointer[nats.Conn] // nc, for callbacks that may run before it is set
+	// dialed holds nc for callbacks, which may run before that field is set.
+	dialed atomic.Pointer[nats.Conn]
 
-	streams                       []string // see Config
+	// streams and the next fields are copied from Config.
+	streams                       []string
 	bounds                        map[string][]string
 	checkpointsBytes, parkedBytes int64
 
-	answered atomic.Bool            // JetStream has answered a request
-	domain   atomic.Pointer[string] // of the JetStream that answers
-	asking   sync.Map               // open optional requests: the function that ends one, and its quoted subject
-	avoided  sync.Map               // kinds of requests, and until when they are avoided
+	// answered is set once JetStream has answered a request.
+	answered atomic.Bool
+	// domain is the domain of the JetStream that answers.
+	domain atomic.Pointer[string]
+	// asking holds the open optional requests. It maps the function that ends one to its quoted subject.
+	asking sync.Map
+	// avoided maps a kind of request to the time until which it is avoided.
+	avoided sync.Map
 
-	smallFrom sync.Map      // patterns of ParkedBucket, and the revision from which their entries are within MaxEntry
-	consuming chan struct{} // full during getConsumed
+	// smallFrom maps a pattern of ParkedBucket to the revision from which its entries are within MaxEntry.
+	smallFrom sync.Map
+	// consuming is full during getConsumed, so that only one such read runs at a time.
+	consuming chan struct{}
 
 	mu     sync.Mutex
 	closed bool

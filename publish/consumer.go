@@ -20,9 +20,10 @@ const consumerSpread = 2 * time.Second
 
 // reader is a temporary consumer.
 type reader struct {
-	conn         *Conn
-	info         *jetstream.ConsumerInfo
-	newUntil     time.Time // until then a request may find no responder; zero after the first message
+	conn *Conn
+	info *jetstream.ConsumerInfo
+	// newUntil is the time until which a request may find no responder. It is zero after the first message.
+	newUntil     time.Time
 	batch        int
 	subscription *nats.Subscription
 	replies      chan *nats.Msg
@@ -32,7 +33,10 @@ type reader struct {
 func (c *Conn) newReader(ctx context.Context, stream string, config jetstream.ConsumerConfig, batch int) (*reader, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	config.AckPolicy, config.MemoryStorage, config.Replicas, config.InactiveThreshold = jetstream.AckNonePolicy, true, 1, consumerGrace
+	config.AckPolicy = jetstream.AckNonePolicy
+	config.MemoryStorage = true
+	config.Replicas = 1
+	config.InactiveThreshold = consumerGrace
 	consumer, err := c.js.CreateConsumer(ctx, stream, config)
 	if hasCode(err, codeInactiveThreshold) {
 		config.InactiveThreshold = 0 // the stream's limit
@@ -56,7 +60,8 @@ func (r *reader) close(ctx context.Context) {
 	_ = r.subscription.Unsubscribe()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	c, request := r.conn, deleteConsumer+r.info.Stream
+	c := r.conn
+	request := deleteConsumer + r.info.Stream
 	if !c.avoids(request) {
 		asking, done := c.optional(ctx, request+"."+r.info.Name)
 		defer done()

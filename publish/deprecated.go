@@ -116,7 +116,8 @@ type Copy struct {
 	Seq     uint64
 	Subject string
 	Headers nats.Header
-	At      time.Time // when it was stored, by the server's clock
+	// At is when the message was stored, by the server's clock.
+	At time.Time
 }
 
 // Find returns the messages with an id that a stream holds under a subject after a stream sequence, and the stream's state.
@@ -223,7 +224,9 @@ func (c *Conn) ReadMessages(ctx context.Context, s *Stream, after, last uint64, 
 			continue
 		}
 		m.Left, m.Run = id.Left, id.Run
-		m.StoredAt, m.Table, m.Late = m.At, id.Table, m.Header.Get(event.HeaderLate)
+		m.StoredAt = m.At
+		m.Table = id.Table
+		m.Late = m.Header.Get(event.HeaderLate)
 		m.AggregateType, m.AggregateID, _ = m.Aggregate()
 		if err := each(m); err != nil {
 			return err

@@ -14,10 +14,12 @@ import (
 type dialer struct {
 	open  natsdial.Func
 	stall time.Duration
-	fence func() error // may be nil
+	// fence is Config.Fence, and may be nil.
+	fence func() error
 
-	mu      sync.Mutex
-	conn    net.Conn // the newest
+	mu sync.Mutex
+	// conn is the newest connection.
+	conn    net.Conn
 	severed bool
 }
 
@@ -88,7 +90,8 @@ func (c *guarded) Write(p []byte) (written int, err error) {
 				return written, err
 			}
 		}
-		size, limit := min(len(p), most), c.limit
+		size := min(len(p), most)
+		limit := c.limit
 		if size > pieceSize {
 			limit /= 16
 		}
@@ -97,10 +100,12 @@ func (c *guarded) Write(p []byte) (written int, err error) {
 		}
 		n, err := c.Conn.Write(p[:size])
 		if size > pieceSize && errors.Is(err, os.ErrDeadlineExceeded) {
-			most, err = pieceSize, nil
+			most = pieceSize
+			err = nil
 		}
 		written += n
-		if p = p[n:]; err != nil || len(p) == 0 {
+		p = p[n:]
+		if err != nil || len(p) == 0 {
 			return written, err
 		}
 	}

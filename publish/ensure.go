@@ -18,13 +18,15 @@ import (
 // StreamConfig holds the settings of a stream that the bridge creates. A stream that exists keeps its own settings: the bridge only
 // adds subjects.
 type StreamConfig struct {
-	Name            string
-	Create          bool // create the stream if it does not exist, and add missing subjects
+	Name string
+	// Create allows the bridge to create the stream if it does not exist, and to add missing subjects.
+	Create          bool
 	Replicas        int
 	MaxAge          time.Duration
 	DuplicateWindow time.Duration
 	Storage         jetstream.StorageType
-	MaxBytes        int64 // 0 means no limit, or a size that fits if the account requires one
+	// MaxBytes limits the size. 0 means no limit, or a size that fits if the account requires one.
+	MaxBytes int64
 }
 
 // EnsureStream returns a stream that accepts all of the subjects. If s.Create is set, it creates the stream or adds the missing
@@ -67,7 +69,11 @@ func withWildcardFix(err error, subjects []string) error {
 		api     *jetstream.APIError
 	)
 	i := slices.IndexFunc(subjects, func(s string) bool { return strings.HasPrefix(s, "*.") || s == ">" })
-	if i >= 0 && errors.As(err, &refused) && (refused.Err == nil || errors.As(err, &api) && api.ErrorCode == codeInvalidConfig) {
+	if i < 0 || !errors.As(err, &refused) {
+		return err
+	}
+	refusedByBridge := refused.Err == nil
+	if refusedByBridge || (errors.As(err, &api) && api.ErrorCode == codeInvalidConfig) {
 		refused.Reason += fmt.Sprintf("; subject %s begins with a wildcard, because streams[].subjects is not set", subjects[i])
 		refused.Fix = "list the stream's subjects in streams[].subjects, such as [shop.>], or begin the subject template with a prefix, such as events."
 	}

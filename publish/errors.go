@@ -37,7 +37,8 @@ const enableJetStream = "enable JetStream: start nats-server with -js. If it has
 type LimitError struct {
 	What        string
 	Size, Limit int
-	Of          string // where the limit is set
+	// Of says where the limit is set.
+	Of string
 }
 
 func (e *LimitError) Error() string {
@@ -65,9 +66,10 @@ func (e *NotCoveredError) Hint() string {
 // LostError means that a stream no longer holds what it acknowledged. The messages at stream sequences From to To may be lost. They
 // were stored at After or later, and the last of them at Until or later.
 type LostError struct {
-	Stream       string
-	From, To     uint64
-	After, Until time.Time // zero if unknown
+	Stream   string
+	From, To uint64
+	// After and Until are zero if they are not known.
+	After, Until time.Time
 	Reason       string
 }
 
@@ -87,8 +89,10 @@ func (e *LostError) Hint() string {
 // LostCheckpointError means that the checkpoint was deleted, or is older than the one that was last read or written.
 type LostCheckpointError struct {
 	Source, Reason string
-	Known          *Checkpoint // as it was last read or written
-	Now            *Checkpoint // as it is now, nil if it was deleted
+	// Known is the checkpoint as it was last read or written.
+	Known *Checkpoint
+	// Now is the checkpoint as it is now. It is nil if it was deleted.
+	Now *Checkpoint
 }
 
 func (e *LostCheckpointError) Error() string {
@@ -176,7 +180,8 @@ func (e *ForgedAckError) Hint() string {
 
 // ConnectError means that no connection to NATS could be made.
 type ConnectError struct {
-	Servers string // without credentials
+	// Servers names the servers, without credentials.
+	Servers string
 	Fix     string
 	Err     error
 }
@@ -205,7 +210,8 @@ func (e *StreamError) Hint() string { return e.Fix }
 
 // RefusedError means that the server refuses an operation, or refuses to let the client reconnect.
 type RefusedError struct {
-	Doing string // what was refused, such as "use NATS"
+	// Doing says what was refused, such as "use NATS".
+	Doing string
 	Fix   string
 	Err   error
 }

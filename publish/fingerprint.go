@@ -9,7 +9,8 @@ import (
 // Fingerprint describes a stream and one of the bridge's messages in it. A later check uses it to detect that the stream was
 // replaced or purged: the stream must still hold the message, or have limits that may have removed it.
 type Fingerprint struct {
-	Created time.Time `json:"created"` // when the stream was created
+	// Created is when the stream was created.
+	Created time.Time `json:"created"`
 	// First is the lowest sequence that the stream had, and FirstAt is when the message there was stored. The removal of the
 	// messages before it was already checked, so it is not checked again under other limits.
 	First   uint64    `json:"first,omitempty"`
@@ -31,7 +32,9 @@ func (w *Fingerprint) seen(i *streamInfo) {
 	w.Created = i.created
 	w.First, w.FirstAt = i.state.First, i.state.FirstAt
 	w.MaxAge = c.MaxAge
-	w.Limited = c.MaxMsgsPerSubject > 0 || c.AllowRollup || c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0)
+	supersedes := c.MaxMsgsPerSubject > 0 || c.AllowRollup
+	dropsOldest := c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0)
+	w.Limited = supersedes || dropsOldest
 	w.Consumed = c.Retention != jetstream.LimitsPolicy
 }
 
@@ -43,7 +46,9 @@ func (w *Fingerprint) about(i *streamInfo, seq uint64, storedAt time.Time) Finge
 		other.seen(i)
 		other.First = 0
 	}
-	other.Seq, other.MsgID, other.StoredAt = seq, "", storedAt
+	other.Seq = seq
+	other.MsgID = ""
+	other.StoredAt = storedAt
 	return other
 }
 
@@ -57,11 +62,18 @@ func (w *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 // isEnough reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single
 // messages have to be checked.
 func (w *Fingerprint) isEnough(i *streamInfo, m Mark) bool {
-	if w.Seq == 0 && m.MsgID != "" || !w.hasLimitsOf(i) {
+	needsFirstMessage := w.Seq == 0 && m.MsgID != ""
+	if needsFirstMessage || !w.hasLimitsOf(i) {
 		return false
 	}
-	begins := i.state.Messages > 0 && (w.Limited || i.state.First <= max(w.First, 1))
-	return w.Created.Equal(i.created) && i.state.Last >= m.Seq && (w.Consumed || begins)
+	if !w.Created.Equal(i.created) || i.state.Last < m.Seq {
+		return false
+	}
+	if w.Consumed { // consumers may remove every message, so the beginning shows nothing
+		return true
+	}
+	keepsItsBeginning := i.state.First <= max(w.First, 1)
+	return i.state.Messages > 0 && (w.Limited || keepsItsBeginning)
 }
 
 const (

@@ -36,7 +36,8 @@ func (cp *Checkpoint) Format1() (parkedUpTo event.Position, ok bool) {
 func (cp *Checkpoint) decodeFormat1(data []byte) error {
 	var e struct{ Witnesses map[string]Fingerprint }
 	err := json.Unmarshal(data, &e)
-	cp.Fingerprints, cp.format1 = e.Witnesses, true
+	cp.Fingerprints = e.Witnesses
+	cp.format1 = true
 	return err
 }
 
@@ -47,12 +48,12 @@ func (m *Message) encodedID() string {
 		return msgID
 	}
 	parts := strings.SplitN(msgID, "/", 3)
-	marks, plain := strings.CutPrefix(parts[len(parts)-1], id)
+	suffix, plain := strings.CutPrefix(parts[len(parts)-1], id)
 	raw, ok := event.DecodeHeaderValue(id)
 	if len(parts) < 3 || !plain || !ok {
 		return msgID
 	}
-	return parts[0] + "/" + parts[1] + "/" + string(event.AppendKey(nil, []byte(raw), event.Undated)) + marks
+	return parts[0] + "/" + parts[1] + "/" + string(event.AppendKey(nil, []byte(raw), event.Undated)) + suffix
 }
 
 // undatedID returns a message id without the time in its key, as format 1 wrote it. ok is false if it has no time.

@@ -17,8 +17,10 @@ import (
 // interest is what is known about the consumers of a stream with retention interest. Such a stream acknowledges a message that no
 // consumer's filter matches, and drops it.
 type interest struct {
-	reading sync.Mutex // so that an older answer never replaces a newer one
-	denied  bool       // the user may not list consumers
+	// reading is held during ReadInterest, so that an older answer never replaces a newer one.
+	reading sync.Mutex
+	// denied is set if the user may not list consumers.
+	denied  bool
 	filters atomic.Pointer[[]string]
 	missed  atomic.Pointer[missedSubject]
 }
@@ -30,9 +32,12 @@ type missedSubject struct {
 
 // Interest describes what a stream keeps for its consumers.
 type Interest struct {
-	Filters []string // messages at other subjects are dropped
-	Unknown string   // why the filters could not be compared; any consumer then counts for all subjects
-	Missed  string   // a subject for which Keeps returned false in the last minute, and still does
+	// Filters holds the subjects that consumers want. Messages at other subjects are dropped.
+	Filters []string
+	// Unknown says why the filters could not be compared. Any consumer then counts for all subjects.
+	Unknown string
+	// Missed is a subject for which Keeps returned false in the last minute, and still does.
+	Missed string
 }
 
 // Keeps reports whether the stream would keep a message at subject, according to the last call of ReadInterest. It returns true
@@ -74,7 +79,8 @@ func (s *Stream) readFilters(ctx context.Context) (filters []string, unknown str
 	if !s.transformed && !s.interest.denied {
 		filters, err = s.conn.listFilters(ctx, s.Name)
 		notImported := errors.Is(err, nats.ErrNoResponders) && !strings.HasPrefix(s.conn.prefix, "$JS.")
-		if s.interest.denied = notImported || errors.Is(err, nats.ErrPermissionViolation); !s.interest.denied {
+		s.interest.denied = notImported || errors.Is(err, nats.ErrPermissionViolation)
+		if !s.interest.denied {
 			return filters, "", err
 		}
 	}
@@ -107,11 +113,13 @@ func (c *Conn) listFilters(ctx context.Context, stream string) (filters []string
 			return nil, err
 		}
 		for _, consumer := range page.Consumers {
-			if filters = append(filters, consumer.Config.Many...); len(consumer.Config.Many) == 0 {
+			filters = append(filters, consumer.Config.Many...)
+			if len(consumer.Config.Many) == 0 {
 				filters = append(filters, cmp.Or(consumer.Config.One, ">"))
 			}
 		}
-		if offset += len(page.Consumers); offset >= page.Total || len(page.Consumers) == 0 {
+		offset += len(page.Consumers)
+		if offset >= page.Total || len(page.Consumers) == 0 {
 			return filters, nil
 		}
 	}

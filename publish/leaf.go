@@ -47,7 +47,10 @@ func (c *Conn) MaxEntry() int { return c.MaxPayload() / 10 * 7 }
 // mayOverflow returns the stream's state if the leader's answer to q may be too large for a leaf node, and otherwise nil. A stream's
 // max_msg_size proves nothing: it may hold messages from before that was lowered.
 func (c *Conn) mayOverflow(ctx context.Context, stream string, q msgGet) (*streamInfo, error) {
-	if stream == "KV_"+Bucket || !c.BehindLeaf() || stream == ParkedStream && c.isSmall(q) {
+	if stream == "KV_"+Bucket || !c.BehindLeaf() {
+		return nil, nil
+	}
+	if stream == ParkedStream && c.isSmall(q) {
 		return nil, nil
 	}
 	info, err := c.streamInfo(ctx, stream)
@@ -105,14 +108,21 @@ func (c *Conn) getMsg(ctx context.Context, stream string, q msgGet) (*Message, e
 	return nil, fmt.Errorf("read message %d of stream %s: a replica lags: %w", q.Seq, stream, errIncomplete)
 }
 
-// isOutside and isInside report whether a stream's state shows that q finds nothing, or that it finds a message.
+// isOutside reports whether a stream's state shows that q finds nothing.
 func (q msgGet) isOutside(s State) bool {
-	return s.Messages == 0 || q.Seq > s.Last || q.LastFor == "" && q.NextFor == "" && q.Seq < s.First
+	if s.Messages == 0 || q.Seq > s.Last {
+		return true
+	}
+	return !q.searches() && q.Seq < s.First
 }
 
+// isInside reports whether a stream's state shows that q finds a message.
 func (q msgGet) isInside(s State) bool {
 	return !q.isOutside(s) && s.Deleted == 0 && cmp.Or(q.LastFor, q.NextFor, ">") == ">"
 }
+
+// searches reports whether q asks by subject, so that a message after q.Seq may answer it.
+func (q msgGet) searches() bool { return q.LastFor != "" || q.NextFor != "" }
 
 // currentEntry asks the leader, because keys are overwritten, unless the entry that a replica has returned is too large for that.
 func (c *Conn) currentEntry(ctx context.Context, q msgGet, m *Message) (*Message, error) {
@@ -192,7 +202,8 @@ func takeLast(h nats.Header, name string) string {
 	if len(values) == 0 {
 		return ""
 	}
-	if h[name] = values[:len(values)-1]; len(values) == 1 {
+	h[name] = values[:len(values)-1]
+	if len(values) == 1 {
 		delete(h, name)
 	}
 	return values[len(values)-1]
@@ -221,7 +232,7 @@ func (c *Conn) getConsumed(ctx context.Context, stream *jetstream.StreamConfig, 
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errIncomplete, err)
 		}
-		if seq := meta.Sequence.Stream; seq == q.Seq || seq > q.Seq && cmp.Or(q.LastFor, q.NextFor) != "" {
+		if seq := meta.Sequence.Stream; seq == q.Seq || (seq > q.Seq && q.searches()) {
 			return &Message{Stream: stream.Name, Seq: seq, Subject: m.Subject, Header: m.Header, Data: m.Data, At: meta.Timestamp.UTC()}, nil
 		}
 	}

@@ -63,7 +63,11 @@ func (s *Stream) read(ctx context.Context, after, last uint64, each func(*Messag
 		return err
 	}
 	wanted := func(m *Message) bool {
-		return s.bucket && len(s.filter) > 0 && !coveredByAny(s.filter, m.Subject) || each(m)
+		isOtherKey := s.bucket && len(s.filter) > 0 && !coveredByAny(s.filter, m.Subject)
+		if isOtherKey {
+			return true // read on
+		}
+		return each(m)
 	}
 	if s.Retention == jetstream.LimitsPolicy {
 		err = s.consume(ctx, subjects, after, end, wanted)
@@ -195,7 +199,8 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 			if meta.Sequence.Consumer != delivered+1 {
 				return fmt.Errorf("%w: delivery %d came after %d", errIncomplete, meta.Sequence.Consumer, delivered)
 			}
-			delivered, after = meta.Sequence.Consumer, meta.Sequence.Stream
+			delivered = meta.Sequence.Consumer
+			after = meta.Sequence.Stream
 			if after <= end && !each(&Message{Stream: s.Name, Seq: after, Subject: m.Subject, Header: m.Header, At: meta.Timestamp}) {
 				return nil
 			}
@@ -248,7 +253,8 @@ func (c *Conn) walk(ctx context.Context, stream, subject string, after, end uint
 			if m == nil || m.Seq > end || !each(m) {
 				return nil
 			}
-			after, found = m.Seq, found+1
+			after = m.Seq
+			found++
 		}
 	}
 	return nil

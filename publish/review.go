@@ -17,8 +17,9 @@ type Review struct {
 	// Subjects are those that the stream would have after EnsureStream. For a stream that does not exist yet, overlapping ones
 	// are not merged here.
 	Subjects []string
-	Config   jetstream.StreamConfig // as it is, or as it would be created
-	State    State
+	// Config is the configuration that the stream has, or with which it would be created.
+	Config jetstream.StreamConfig
+	State  State
 	// Unsynced is set if the server acknowledges messages before it has written them (persist_mode async).
 	Unsynced bool
 	// Now is the server's time when it answered. It is zero before nats-server 2.10.
@@ -38,7 +39,8 @@ func (c *Conn) ReviewStream(ctx context.Context, s StreamConfig, subjects []stri
 	}
 	r := &Review{Exists: true, Config: info.config, State: info.state, Now: info.now}
 	r.Unsynced = info.config.PersistMode == jetstream.AsyncPersistMode
-	if r.Refused = usable(&info.config); r.Refused == nil {
+	r.Refused = usable(&info.config)
+	if r.Refused == nil {
 		r.Subjects, r.Refused = widened(s, info.config.Subjects, c.required(s, info.config.Subjects, subjects))
 	}
 	return r, nil
@@ -89,7 +91,8 @@ type Grants struct {
 
 // Grant holds the permissions for one direction, as subjects with wildcards.
 type Grant struct {
-	Everything  bool // there is no list of allowed subjects
+	// Everything is set if there is no list of allowed subjects.
+	Everything  bool
 	Allow, Deny []string
 }
 

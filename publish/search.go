@@ -47,7 +47,10 @@ func (c *Conn) LastEvent(ctx context.Context, stream string, subjects []string, 
 		return nil, err
 	}
 	take := func(m *Message) {
-		if _, own := m.ID(source); own && !m.Position().IsZero() && (last == nil || m.Seq > last.Seq) {
+		if _, own := m.ID(source); !own || m.Position().IsZero() {
+			return
+		}
+		if last == nil || m.Seq > last.Seq {
 			last = m
 		}
 	}

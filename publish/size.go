@@ -10,9 +10,11 @@ import (
 
 // sizing chooses max_bytes where the account requires it and none is configured.
 type sizing struct {
-	key   string // of the configuration
-	most  int64
-	share int64 // at most this fraction of the account's free storage
+	// key is the configuration key that sets the size.
+	key  string
+	most int64
+	// share limits the size to 1/share of the account's free storage.
+	share int64
 }
 
 func sizingOf(stream string) sizing {

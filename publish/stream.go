@@ -14,41 +14,55 @@ import (
 // Stream is a JetStream stream, with the configuration that it had when EnsureStream or OpenStream read it. Any number of
 // goroutines may use it after ReadOnly, SetWritten, IgnoreOrderUpTo and SetLostUpTo were called, if they are needed.
 type Stream struct {
-	Name              string
-	Subjects          []string
-	MaxMsgSize        int // of headers and body, in bytes; -1 means no limit
+	Name     string
+	Subjects []string
+	// MaxMsgSize limits headers and body together, in bytes. -1 means no limit.
+	MaxMsgSize        int
 	DuplicateWindow   time.Duration
 	Retention         jetstream.RetentionPolicy
 	Storage           jetstream.StorageType
 	Discard           jetstream.DiscardPolicy
 	Replicas          int
 	MaxMsgsPerSubject int64
-	AtomicBatches     bool // the stream accepts batches, and keeps all of their messages
+	// AtomicBatches is set if the stream accepts batches, and keeps all of their messages.
+	AtomicBatches bool
 
-	conn      *Conn
-	own       []string // subjects to which the bridge publishes
-	bounds    []string // see Config.Bounds
-	filter    []string // subjects from which a tail is read; nil means all
-	foreign   uint64   // see IgnoreOrderUpTo
-	unordered uint64   // see IgnoreOrderUpTo and SetLostUpTo
-	lost      uint64   // see SetLostUpTo
-	replyLen  int
-	settings  settings
-	interest  *interest // nil unless the retention is interest
+	conn *Conn
+	// own holds the subjects to which the bridge publishes.
+	own []string
+	// bounds holds the subjects that rows may choose: see Config.Bounds.
+	bounds []string
+	// filter holds the subjects from which a tail is read. nil means all.
+	filter []string
+	// foreign is the sequence up to which messages may belong to another history: see IgnoreOrderUpTo.
+	foreign uint64
+	// unordered is the higher of foreign and lost. Up to it, a message does not prove that earlier rows were stored.
+	unordered uint64
+	// lost is the sequence up to which an operator has accepted a loss: see SetLostUpTo.
+	lost uint64
+	// replyLen is the length of the longest reply subject.
+	replyLen int
+	settings settings
+	// interest is nil unless the retention is interest.
+	interest *interest
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
 	transformed bool
 	behindLeaf  bool
-	bucket      bool // the bucket of parked rows: each message id is used once, and identifies its message alone
+	// bucket is set for the bucket of parked rows. There each message id is used once, and identifies its message alone.
+	bucket bool
 
-	written      []string // see SetWritten
+	// written and acknowledged are what SetWritten has declared.
+	written      []string
 	acknowledged uint64
 }
 
 // State describes what a stream holds. First and Last are stream sequences. Removing messages never lowers Last.
 type State struct {
 	First, Last, Messages uint64
-	Deleted               uint64    // messages that were removed between First and Last
-	FirstAt, LastAt       time.Time // when the messages at First and Last were stored, by the server's clock
+	// Deleted counts the messages that were removed between First and Last.
+	Deleted uint64
+	// FirstAt and LastAt are when the messages at First and Last were stored, by the server's clock.
+	FirstAt, LastAt time.Time
 }
 
 // Covers reports whether the stream accepts messages at subject.
@@ -71,7 +85,8 @@ func (s *Stream) removes() bool {
 // empty, all subjects are read, which is the default. All are also read while the stream transforms subjects. Messages that a
 // subject mapping of the server has stored under other subjects are missed.
 func (s *Stream) ReadOnly(written []string) {
-	if s.filter = nil; len(written) > 0 {
+	s.filter = nil
+	if len(written) > 0 {
 		s.filter = widen(widen(nil, s.own...), written...)
 	}
 }
@@ -141,16 +156,21 @@ func (s *Stream) checkOwn(info *streamInfo) error {
 }
 
 func (s *Stream) take(c *jetstream.StreamConfig) {
-	s.Subjects, s.bounds = c.Subjects, s.conn.bounds[s.Name]
+	s.Subjects = c.Subjects
+	s.bounds = s.conn.bounds[s.Name]
 	s.MaxMsgSize = int(c.MaxMsgSize)
 	s.DuplicateWindow = c.Duplicates
-	s.Retention, s.Storage, s.Discard = c.Retention, c.Storage, c.Discard
+	s.Retention = c.Retention
+	s.Storage = c.Storage
+	s.Discard = c.Discard
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
-	s.AtomicBatches = c.AllowAtomicPublish && !s.removes() && c.RePublish == nil && !s.conn.OlderThan(BatchesSince())
+	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil
+	s.AtomicBatches = suitsBatches && !s.conn.OlderThan(BatchesSince())
 	s.behindLeaf = s.conn.BehindLeaf()
 	s.transformed = c.SubjectTransform != nil
-	s.settings, s.interest = settingsOf(c), interestOf(c)
+	s.settings = settingsOf(c)
+	s.interest = interestOf(c)
 }
 
 // settings holds what the bridge relies on in a stream's configuration, apart from subjects and max_msg_size.

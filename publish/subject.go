@@ -10,7 +10,7 @@ func covers(pattern, s string) bool {
 		if p == ">" {
 			return true
 		}
-		if t == ">" || p != "*" && p != t {
+		if t == ">" || (p != "*" && p != t) {
 			return false
 		}
 		if !patternMore || !more {
@@ -39,8 +39,11 @@ func widen(list []string, subjects ...string) []string {
 		for i := 0; i < len(list); i++ {
 			if joint, overlap := join(list[i], subject); !overlap {
 				apart = append(apart, list[i])
-			} else if joint != subject { // it may overlap subjects before this one
-				subject, apart, i = joint, nil, -1
+			} else if joint != subject {
+				// The wider subject may overlap those that were passed already, so begin again.
+				subject = joint
+				apart = nil
+				i = -1
 			}
 		}
 		list = append(apart, subject)

@@ -21,29 +21,39 @@ type Tail struct {
 	// Newest is Highest without the messages whose order proves nothing: see Stream.IgnoreOrderUpTo and Stream.SetLostUpTo.
 	Newest event.Position
 
-	source  string
-	stored  map[place]uint64          // the stream sequence of each message
-	inserts map[insert]uint64         // the same, of rows from the WAL
-	highest map[string]event.Position // of each aggregate, by its key
-	left    map[string]event.Position // the same, of messages that remain where others were lost: see Stream.SetLostUpTo
-	markers map[string]event.Position // of the last marker of each published table
-	removed bool                      // the stream may have removed messages that it stored after the mark
-	lastID  string                    // the id of the message at Last, if it is the source's
+	source string
+	// stored holds the stream sequence of each message.
+	stored map[place]uint64
+	// inserts holds the stream sequence of each row from the WAL, for HasInsert.
+	inserts map[insert]uint64
+	// highest holds the highest position of each aggregate, by its key.
+	highest map[string]event.Position
+	// survivors is like highest, for the messages that remain where others were lost: see Stream.SetLostUpTo.
+	survivors map[string]event.Position
+	// markers holds the position of the last marker of each published table.
+	markers map[string]event.Position
+	// removed is set if the stream may have removed messages that it stored after the Mark.
+	removed bool
+	// lastID is the id of the message at Last, if that belongs to the source.
+	lastID  string
 	scratch []byte
 }
 
 // place identifies a row's message: by its id and position, or by its id and aggregate if the row was read from its table.
 type place struct {
-	msgID     string // without what ordered.Publisher.Rename adds: see event.OwnMsgID
-	position  event.Position
-	aggregate string // event.AggregateKey
+	// msgID lacks what ordered.Publisher.Rename adds: see event.OwnMsgID.
+	msgID    string
+	position event.Position
+	// aggregate is the row's event.AggregateKey.
+	aggregate string
 }
 
 // insert identifies a row from the WAL without the time in its message id. A restore can repeat its position, but not its commit time.
 type insert struct {
-	id        string
-	position  event.Position
-	committed int64 // microseconds
+	id       string
+	position event.Position
+	// committed is the commit time in microseconds since 1970.
+	committed int64
 }
 
 // ReadTail reads the headers of the source's messages that s holds after a stream sequence. It reads up to the last sequence that
@@ -67,11 +77,18 @@ func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Ta
 	return t, nil
 }
 
+// NewTail returns an empty tail for what a stream in this state holds after a stream sequence. Add fills it.
 func NewTail(s *Stream, source string, after uint64, state State) *Tail {
 	return &Tail{
-		Stream: s, Last: state.Last, source: source, inserts: make(map[insert]uint64),
-		stored: make(map[place]uint64), highest: make(map[string]event.Position), left: make(map[string]event.Position),
-		markers: make(map[string]event.Position), removed: s.removes() || state.First > after+1 || state.Deleted > 0,
+		Stream:    s,
+		Last:      state.Last,
+		source:    source,
+		inserts:   make(map[insert]uint64),
+		stored:    make(map[place]uint64),
+		highest:   make(map[string]event.Position),
+		survivors: make(map[string]event.Position),
+		markers:   make(map[string]event.Position),
+		removed:   s.removes() || state.First > after+1 || state.Deleted > 0,
 	}
 }
 
@@ -135,7 +152,7 @@ func (t *Tail) Overtaken(aggregate []byte, p event.Position) (removed, yes bool)
 	case p.Compare(t.highest[string(aggregate)]) < 0:
 		return t.removed, true
 	}
-	return t.Stream.MaxMsgsPerSubject > 0, p.Compare(t.left[string(aggregate)]) < 0
+	return t.Stream.MaxMsgsPerSubject > 0, p.Compare(t.survivors[string(aggregate)]) < 0
 }
 
 // RemovedAtMarker reports whether the change or marker of a published table at outbox position p was stored and removed since. A later
@@ -181,7 +198,7 @@ func (t *Tail) Add(m *Message) {
 	t.Highest = later(t.Highest, p)
 	reached := t.highest
 	if m.Seq <= t.Stream.unordered {
-		reached = t.left
+		reached = t.survivors
 	} else {
 		t.Newest = later(t.Newest, p)
 		if m.Header.Get(event.HeaderMarker) != "" {

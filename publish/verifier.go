@@ -16,7 +16,8 @@ import (
 type Verifier struct {
 	stream      *Stream
 	fingerprint Fingerprint
-	state       State // at the last check
+	// state is what the stream held at the last check.
+	state State
 	// began and from are the time and the stream's last sequence at the first check. They are used until there is a fingerprint.
 	began time.Time
 	from  uint64
@@ -40,7 +41,8 @@ func (w *Verifier) Check(ctx context.Context, m Mark) error {
 	if err != nil {
 		return err
 	}
-	if w.fingerprint.Seq == m.Seq && w.stream.checkOwn(info) == nil && info.state == w.state && w.fingerprint.isEnough(info, m) {
+	unchanged := w.fingerprint.Seq == m.Seq && w.stream.checkOwn(info) == nil && info.state == w.state
+	if unchanged && w.fingerprint.isEnough(info, m) {
 		return nil
 	}
 	if err := w.compare(ctx, info, m); err != nil {
@@ -93,9 +95,9 @@ func (w *Verifier) lost(m Mark, reason string) *LostError {
 // compare checks the stream's state against the mark and the fingerprint.
 func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error {
 	known := w.fingerprint.Seq > 0 || m.MsgID != ""
-	again := known && !w.fingerprint.Created.IsZero() && !w.fingerprint.Created.Equal(info.created)
+	createdAgain := known && !w.fingerprint.Created.IsZero() && !w.fingerprint.Created.Equal(info.created)
 	switch {
-	case info.state.Last < m.Seq && again:
+	case info.state.Last < m.Seq && createdAgain:
 		return w.lost(m, fmt.Sprintf("it was recreated at %s: its last sequence is %d and it has acknowledged %d",
 			info.created.UTC().Format(time.RFC3339), info.state.Last, m.Seq))
 	case info.state.Last < m.Seq:
@@ -103,7 +105,7 @@ func (w *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error 
 	case w.fingerprint.Seq == 0:
 		return w.sinceBegun(info, m)
 	}
-	return w.checkFingerprint(ctx, info, m, again)
+	return w.checkFingerprint(ctx, info, m, createdAgain)
 }
 
 // sinceBegun checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
@@ -137,7 +139,7 @@ func (w *Verifier) setBack(ctx context.Context, info *streamInfo, m Mark) error 
 }
 
 // checkFingerprint checks whether the stream still has the fingerprint's message, or a reason for not having it.
-func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mark, again bool) error {
+func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mark, createdAgain bool) error {
 	stored, err := w.stream.get(ctx, w.fingerprint.Seq)
 	switch {
 	case err != nil:
@@ -146,7 +148,7 @@ func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mar
 		return nil // this includes a stream that was restored completely
 	case stored != nil:
 		return w.recreated(ctx, m, w.lost(m, isAnother(stored, w.fingerprint.MsgID)))
-	case again:
+	case createdAgain:
 		return w.recreated(ctx, m, w.lost(m, fmt.Sprintf("it was recreated at %s", info.created.UTC().Format(time.RFC3339))))
 	case w.fingerprint.isPurged(info, m):
 		return w.purged(info, m, w.fingerprint.Seq)

@@ -1,0 +1,113 @@
+package publish
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/event"
+)
+
+// ErrForgotten means that a stream reports a row as a duplicate of a message that it has lost. The row is not stored, and the
+// stream refuses it until its duplicate window has passed.
+var ErrForgotten = errors.New("the stream rejects the row as a duplicate of a message that it has lost")
+
+// VerifyDuplicate reports whether the message at stream sequence seq is r's own event, after the stream has acknowledged r as a
+// duplicate of it. The id alone proves nothing: applications can use an id again, and other clients can write any id. If the
+// message was removed since, it counts as r's own, because some streams remove consumed or superseded messages within seconds.
+// But if it was lost or purged, or r is known to be missing, the error is ErrForgotten.
+func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same bool, err error) {
+	stored, err := s.get(ctx, seq)
+	switch {
+	case err != nil:
+		return false, err
+	case stored == nil && (seq <= s.lost || r.Missing):
+		return false, ErrForgotten
+	case stored == nil:
+		return s.hasRemovedItself(ctx, seq)
+	case !r.isIn(stored):
+		return false, nil
+	case r.Varies || stored.Subject == r.Outgoing().Subject || s.isRerouted(r, stored):
+		return true, nil
+	}
+	return s.transforms(ctx)
+}
+
+// hasRemovedItself returns ErrForgotten if a message that is younger than the duplicate window can only have been purged. No fingerprint
+// shows that if the stream was empty at the last checkpoint.
+func (s *Stream) hasRemovedItself(ctx context.Context, seq uint64) (bool, error) {
+	info, err := s.conn.streamInfo(ctx, s.Name)
+	if err != nil {
+		return false, err
+	}
+	var limits Fingerprint
+	limits.seen(info)
+	expires := limits.MaxAge > 0 && limits.MaxAge <= s.DuplicateWindow+ageSlack
+	removes := limits.Consumed || limits.Limited || expires
+	if !removes && seq < info.state.First {
+		return false, ErrForgotten
+	}
+	return true, nil
+}
+
+// isRerouted reports whether an edited template or a subject mapping explains why a message with r's content has another subject.
+// Otherwise two rows with one id may have chosen different subjects.
+func (s *Stream) isRerouted(r *Row, stored *Message) bool {
+	if r.DerivedSubject {
+		return true
+	}
+	if at := stored.Position(); !at.IsZero() && !r.Position.IsZero() {
+		return at == r.Position
+	}
+	return len(s.own) > 0 && !coveredByAny(s.own, stored.Subject)
+}
+
+// isIn reports whether a stored message has the headers and the body of the message that r is about to send. It ignores
+// headers that may differ, and the body if that varies.
+func (r *Row) isIn(stored *Message) bool {
+	m := r.Outgoing()
+	// same counts the compared headers of m. The stored message must have no others.
+	same := 0
+	for _, h := range m.Headers {
+		switch {
+		case r.mayDiffer(h.Name):
+		case !slices.Contains(stored.Header[h.Name], h.Value):
+			return false
+		default:
+			same++
+		}
+	}
+	for name, values := range stored.Header {
+		if !r.mayDiffer(name) {
+			same -= len(values)
+		}
+	}
+	return same == 0 && (r.Varies || bytes.Equal(stored.Data, m.Body))
+}
+
+// mayDiffer reports whether a header is ignored when r is compared with a stored message.
+func (r *Row) mayDiffer(header string) bool {
+	if strings.HasPrefix(header, "ce-") { // derived from the others, and absent before a change of the format
+		return true
+	}
+	return varyingHeaders[header] || slices.ContainsFunc(r.VaryingHeaders, func(h event.HeaderField) bool { return strings.EqualFold(h.Name, header) })
+}
+
+// varyingHeaders holds the headers in which two messages of one row may differ. They depend on when and from where the row was
+// read, and on whether it was sent in a batch.
+//
+// A new header usually belongs here. Messages of earlier releases lack it, so if it were compared, their rows would count as other
+// events after an upgrade, and be stored again under a new id. TestEveryHeaderIsComparedOrIgnored asks for the decision.
+var varyingHeaders = map[string]bool{
+	event.HeaderPosition: true, event.HeaderCommittedAt: true, event.HeaderLate: true,
+	HeaderBatchID: true, HeaderBatchSequence: true, HeaderBatchCommit: true,
+}
+
+// Headers of the messages of an atomic batch. The stream stores them.
+const (
+	HeaderBatchID       = "Nats-Batch-Id"
+	HeaderBatchSequence = "Nats-Batch-Sequence"
+	HeaderBatchCommit   = "Nats-Batch-Commit"
+)
