@@ -59,8 +59,9 @@ const (
 
 // failure is an error of the handler, or of the commit of its work. All other errors are the consumer's own.
 type failure struct {
-	err       error
-	transient bool // a deadlock, a serialization failure or a lost connection: worth another attempt at once
+	err error
+	// transient is set after a deadlock, a serialization failure or a lost connection. They are worth another attempt at once.
+	transient bool
 }
 
 func (f *failure) Error() string { return f.err.Error() }
@@ -83,10 +84,10 @@ func (s *session) work(starting, handling context.Context) error {
 	}
 }
 
-// turn works on a lane, and on others that are ready, up to the first stored one.
+// turn works on a lane, and on others that are ready, up to the first parked one.
 func (s *session) turn(starting, handling context.Context, l *lane) (err error) {
 	switch {
-	case l.stored:
+	case l.parked:
 	case s.store.batches():
 		l, err = s.batch(starting, handling, l)
 	default:
@@ -106,12 +107,13 @@ func (s *session) settle(ctx context.Context, e *Event, err error) error {
 
 // repeat calls again for as long as that may help against err. A failure that lasts parks e.
 func (s *session) repeat(ctx context.Context, e *Event, err error, again func() error) error {
-	for attempt := 1; ; attempt, err = attempt+1, again() {
+	for attempt := 1; ; attempt++ {
 		var failed *failure
-		if errors.As(err, &failed) && (!failed.transient || attempt >= 3) {
-			failed, err = nil, s.park(ctx, e, failed)
+		if errors.As(err, &failed) && failed.lasts(attempt) {
+			err = s.park(ctx, e, failed)
+			failed = nil
 		}
-		if err == nil || errors.Is(err, errTakenOver) || attempt == 10 || failed == nil && explain(err) != nil {
+		if !worthRepeating(err, failed != nil, attempt) {
 			return err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -120,7 +122,21 @@ func (s *session) repeat(ctx context.Context, e *Event, err error, again func() 
 		if !wait(ctx, time.Duration(attempt*attempt)*5*time.Millisecond) {
 			return ctx.Err()
 		}
+		err = again()
 	}
+}
+
+// lasts reports whether the event is parked after this attempt, which is counted from 1.
+func (f *failure) lasts(attempt int) bool { return !f.transient || attempt >= 3 }
+
+// worthRepeating reports whether another attempt follows one that ended with err. ofHandler means that err is a transient failure.
+func worthRepeating(err error, ofHandler bool, attempt int) bool {
+	const lastAttempt = 10
+	if err == nil || errors.Is(err, errTakenOver) || attempt == lastAttempt {
+		return false
+	}
+	// Only the consumer's own errors can need an operator. The handler's end with a parked event.
+	return ofHandler || explain(err) == nil
 }
 
 // apply handles an event, or stores it behind the parked ones of its aggregate.
@@ -167,8 +183,13 @@ func (s *session) handle(ctx context.Context, tx transaction, events []*Event, c
 		err = commit(ctx)
 	}
 	if err != nil {
-		lost := tx.rollback(ctx) != nil
-		return &failure{err, ctx.Err() == nil && (lost || committing || strings.HasPrefix(sqlState(err), "40"))}
+		connectionLost := tx.rollback(ctx) != nil
+		if ended(ctx) {
+			return &failure{err: err}
+		}
+		// Class 40 holds deadlocks and serialization failures.
+		transient := connectionLost || committing || strings.HasPrefix(sqlState(err), "40")
+		return &failure{err: err, transient: transient}
 	}
 	s.stats.stale.Add(uint64(len(events) - len(fresh)))
 	s.stats.handled.Add(uint64(len(fresh)))
@@ -246,7 +267,8 @@ func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
 	var attempts int
 	var reason, pause any = nil, 0.0
 	if failed != nil {
-		attempts, pause = 1, s.next(1)
+		attempts = 1
+		pause = s.next(1)
 		if reason, err = s.errorText(ctx, failed); err != nil {
 			return err
 		}

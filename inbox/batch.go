@@ -52,9 +52,9 @@ type batchRow struct {
 	Body      []byte `json:"body,omitzero"`
 }
 
-// batch applies events of a lane, and of others that are ready, together. If it comes upon a stored lane, it returns that.
-func (s *session) batch(starting, handling context.Context, l *lane) (stored *lane, err error) {
-	events, taken, stored := s.gather(l)
+// batch applies events of a lane, and of others that are ready, together. If it comes upon a parked lane, it returns that.
+func (s *session) batch(starting, handling context.Context, l *lane) (parked *lane, err error) {
+	events, taken, parked := s.gather(l)
 	slices.SortFunc(events, func(a, b *Event) int { return cmp.Compare(a.seq, b.seq) })
 	var together []*Event
 	seen := make(map[string]bool, len(events))
@@ -77,20 +77,22 @@ func (s *session) batch(starting, handling context.Context, l *lane) (stored *la
 	for l, n := range taken {
 		s.queue.finishFirst(l, n)
 	}
-	return stored, nil
+	return parked, nil
 }
 
 // gather returns the events of a batch, and how many are from each lane.
-func (s *session) gather(l *lane) (events []*Event, taken map[*lane]int, stored *lane) {
+func (s *session) gather(l *lane) (events []*Event, taken map[*lane]int, parked *lane) {
 	taken = map[*lane]int{}
-	for bytes := 0; l != nil && !l.stored; l = s.queue.another() {
+	for bytes := 0; l != nil && !l.parked; l = s.queue.another() {
 		first := s.queue.peek(l, s.cfg.BatchSize-len(events))
 		if !s.inTheWay(first[0]) && s.queue.hold(l) {
 			continue
 		}
 		for _, e := range first {
-			events, bytes = append(events, e), bytes+e.size
-			if taken[l]++; len(events) == s.cfg.BatchSize || bytes >= batchBytes {
+			events = append(events, e)
+			bytes += e.size
+			taken[l]++
+			if len(events) == s.cfg.BatchSize || bytes >= batchBytes {
 				return events, taken, nil
 			}
 		}
@@ -183,7 +185,7 @@ func (s *session) parkAll(ctx context.Context, events []*Event, chosen func(*Eve
 	return [][]*Event{others}, nil
 }
 
-// takeMore returns first, which tx has taken from a stored lane, with events that wait behind it. An error ends tx.
+// takeMore returns first, which tx has taken from a parked lane, with events that wait behind it. An error ends tx.
 func (s *session) takeMore(ctx context.Context, tx transaction, l *lane, first *Event) ([]*Event, error) {
 	var rows []batchRow
 	if err := tx.row(ctx, []any{fromJSON{&rows}}, takeMoreSQL, s.cfg.Name, l.aggregate, first.markers, l.extra, batchBytes-first.size); err != nil {

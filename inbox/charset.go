@@ -14,9 +14,11 @@ import (
 // charset knows which text the consumer's database can store. That depends on its encoding and on client_encoding, so the database is
 // asked. Text that it can store is never changed: rows of every release have it in that form.
 type charset struct {
-	unicode atomic.Bool // it can store all UTF-8
+	// unicode is set if the database can store all UTF-8.
+	unicode atomic.Bool
 	mu      sync.Mutex
-	known   map[string]bool // for matches of unusual
+	// known remembers for matches of unusual whether the database can store them.
+	known map[string]bool
 }
 
 const (

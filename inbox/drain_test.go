@@ -17,7 +17,7 @@ func (c *Consumer) Drain(ctx context.Context, messages []*nats.Msg) error {
 	if err != nil {
 		return err
 	}
-	s := &session{Consumer: c, lease: l, queue: newQueue(mark{}, len(messages)+1)}
+	s := &session{Consumer: c, lease: l, queue: newQueue(streamPlace{}, len(messages)+1)}
 	for i, m := range messages {
 		e := newEvent(m.Subject, m.Header, m.Data, "")
 		e.seq = uint64(i + 1)

@@ -45,7 +45,9 @@ func parkedEvent(row batchRow) *Event {
 		row.Subject, header = published[0], headerOf(published[1:])
 	}
 	e := newEvent(row.Subject, header, row.Body, row.ID)
-	e.key, e.aggregate, e.markers = row.ID, row.Aggregate, markers
+	e.key = row.ID
+	e.aggregate = row.Aggregate
+	e.markers = markers
 	return e
 }
 

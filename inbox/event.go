@@ -13,26 +13,38 @@ import (
 
 // Event is one event of the outbox, read from its message. A field is empty if the message lacks its header.
 type Event struct {
-	ID            string // Nats-Msg-Id: identifies the event in all streams and for all time
-	Type          string
-	AggregateType string // of a feature: the collection
+	// ID is the Nats-Msg-Id. It identifies the event in all streams and for all time.
+	ID   string
+	Type string
+	// AggregateType is the collection if the event concerns a feature.
+	AggregateType string
 	AggregateID   string
-	Version       int64     // of the aggregate; 0: unknown
-	SchemaVersion int       // of the payload; 0: unknown
-	CommittedAt   time.Time // when the producer's transaction was committed
-	Late          string    // why the event is out of its place: see Tidegate-Late in docs/messages.md
-	Subject       string
-	Header        nats.Header // all headers, decoded
-	Data          []byte      // the payload; nil: NULL
+	// Version is the version of the aggregate, or 0 if it is unknown.
+	Version int64
+	// SchemaVersion is the version of the payload, or 0 if it is unknown.
+	SchemaVersion int
+	// CommittedAt is when the producer's transaction was committed.
+	CommittedAt time.Time
+	// Late says why the event is out of its place: see Tidegate-Late in docs/messages.md.
+	Late    string
+	Subject string
+	// Header holds all headers, decoded.
+	Header nats.Header
+	// Data is the payload. It is nil for NULL.
+	Data []byte
 	// Marker is "truncated", "snapshot_begin" or "snapshot_end" if the event concerns a whole table, and otherwise empty. A marker is
 	// applied after all earlier events of its table, and before all later ones.
 	Marker string
 
-	aggregate string      // events with the same value are applied in order
-	markers   string      // the aggregate of its table's markers
-	key       string      // the ID as the database stores it
-	raw       nats.Header // as published
-	mark
+	// aggregate is the same for events that are applied in order.
+	aggregate string
+	// markers is the aggregate of the markers of the event's table.
+	markers string
+	// key is the ID as the database stores it.
+	key string
+	// raw holds the headers as they were published.
+	raw nats.Header
+	streamPlace
 	size     int
 	read     time.Time
 	finished bool
@@ -51,7 +63,9 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 		e.ID = fallback
 	}
 	get := e.Header.Get
-	e.Type, e.AggregateType, e.AggregateID = get("Tidegate-Event-Type"), get("Tidegate-Aggregate-Type"), get("Tidegate-Aggregate-Id")
+	e.Type = get("Tidegate-Event-Type")
+	e.AggregateType = get("Tidegate-Aggregate-Type")
+	e.AggregateID = get("Tidegate-Aggregate-Id")
 	e.Version, _ = strconv.ParseInt(get("Tidegate-Version"), 10, 64) // 0 if it is no number
 	e.SchemaVersion, _ = strconv.Atoi(get("Schema-Version"))
 	e.CommittedAt, _ = time.Parse(time.RFC3339Nano, get("Tidegate-Committed-At"))
@@ -61,10 +75,12 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	} else if data == nil {
 		e.Data = []byte{}
 	}
-	e.key, e.aggregate = storable(e.ID), storable(aggregate(e.ID, subject, header))
+	e.key = storable(e.ID)
+	e.aggregate = storable(aggregate(e.ID, subject, header))
 	e.markers = markersOf(header.Get(nats.MsgIdHdr))
 	if marker := get("Tidegate-Marker"); marker != "" && e.markers != "" {
-		e.Marker, e.aggregate = marker, e.markers
+		e.Marker = marker
+		e.aggregate = e.markers
 	}
 	return e
 }

@@ -15,17 +15,22 @@ import (
 //
 // Ids and parked events belong to the consumer, so owning a partition, like the lease, only prevents double work.
 type group struct {
-	Members    []member    `json:"members"` // the oldest first
+	// Members lists the instances, the oldest first.
+	Members    []member    `json:"members"`
 	Partitions []partition `json:"partitions"`
 
-	holder   string // of the lease; "": it needs a new one, which stops all who work under the present one
-	subjects string // as stored
-	now      time.Time
+	// holder identifies the lease. If it is empty, saving takes a new one, which stops all who work under the present one.
+	holder string
+	// subjects is Config.Subjects as the table reader has it.
+	subjects string
+	// now is the database's time when the group was read.
+	now time.Time
 }
 
 type member struct {
-	ID   string    `json:"id"`
-	Beat time.Time `json:"beat"` // its last sign of life, by the database's clock
+	ID string `json:"id"`
+	// Beat is the member's last sign of life, by the database's clock.
+	Beat time.Time `json:"beat"`
 }
 
 var errDisagree = errors.New("the active instances have other partitions or subjects")
@@ -86,8 +91,11 @@ func (c *Consumer) updateGroup(ctx context.Context, conn Store, id string, chang
 		}
 	case !agree:
 		return nil, fmt.Errorf("%w: %d partitions of %q", errDisagree, len(g.Partitions), g.subjects)
-	case g.remove(func(m member) bool { return g.now.Sub(m.Beat).Abs() > c.expiry }):
-		g.holder = "" // it may only be frozen
+	default:
+		expired := g.remove(func(m member) bool { return g.now.Sub(m.Beat).Abs() > c.expiry })
+		if expired {
+			g.holder = "" // the member may only be frozen, and must not continue under the old lease
+		}
 	}
 	change(&g)
 	if state, err = json.Marshal(g); err != nil {
@@ -155,9 +163,11 @@ func (g *group) balance(id string) {
 	for i := range g.Partitions {
 		switch p := &g.Partitions[i]; {
 		case due > 0 && p.Owner == "":
-			p.Owner, due = id, due-1
+			p.Owner = id
+			due--
 		case due < 0 && p.Owner == id:
-			p.Owner, due = "", due+1
+			p.Owner = ""
+			due++
 		}
 	}
 }
@@ -168,7 +178,7 @@ func (g *group) advance(at partition) {
 		if p.Owner != at.Owner {
 			continue
 		}
-		if p.covers(at.Stream, mark{at.Seq, at.Stored}) && p.Seq > at.Seq {
+		if p.covers(at.Stream, streamPlace{at.Seq, at.Stored}) && p.Seq > at.Seq {
 			g.Partitions[i].Marker = at.Marker
 		} else {
 			g.Partitions[i] = at

@@ -37,7 +37,8 @@ const StartAtEnd = ^uint64(0)
 
 // Config configures a Consumer. Name and Stream are required.
 type Config struct {
-	Name   string // identifies the consumer in its database, for one stream at a time. A consumer with another name starts over
+	// Name identifies the consumer in its database, for one stream at a time. A consumer with another name starts over.
+	Name   string
 	Stream string
 	// Subjects selects messages, such as "outbox.order.>". They must not overlap. Empty: the whole stream. Several need nats-server 2.10.
 	// A subject that is added later begins at the consumer's present position. To read it from the start, use another Name.
@@ -70,7 +71,8 @@ type Config struct {
 	// removed is applied again. Ids are always kept for the stream's max_age plus a day. If the stream has no max_age, the
 	// default is to keep them without limit.
 	KeepIDs time.Duration
-	Logger  *slog.Logger // default: slog.Default()
+	// Logger receives the log. Default: slog.Default().
+	Logger *slog.Logger
 	// BatchSize is the most events that a handler of PgxBatch or SQLBatch gets at once. A batch also ends with the event that
 	// brings it to 4 MiB, and never waits for more events. Default: 500; at most 10,000.
 	BatchSize int
@@ -85,24 +87,37 @@ type Consumer struct {
 	stats stats
 	tuning
 
-	streams  map[string]bool // the streamIDs that Config.Stream has had for this instance
-	admitted tenure          // what admit found last
+	// streams holds the streamIDs that Config.Stream has had for this instance.
+	streams map[string]bool
+	// admitted is what admit found last.
+	admitted tenure
 	charset  charset
-	subjects string // Config.Subjects as the table reader has them
+	// subjects is Config.Subjects as the table reader has it.
+	subjects string
 }
 
 // tuning holds the intervals of background work, and the limits of memory. Tests make them smaller.
 type tuning struct {
-	beat     time.Duration // saving the position, and looking for parked events that are due
-	expiry   time.Duration // a standby takes over from an instance that has not saved anything for this long
-	standby  time.Duration // looking whether to take over
-	notice   time.Duration // how long an active instance may take to notice another stream; the waits of admit are multiples
-	watch    time.Duration // looking at the stream
-	clean    time.Duration // removing old ids
-	pause    time.Duration // before the second attempt of a failed event
-	silence  time.Duration // of the stream, after which it is read through another JetStream consumer
-	patience time.Duration // how long a slow aggregate may block reading when the queue is full
-	events   int           // in memory
+	// beat is how often the position is saved, and parked events that are due are looked for.
+	beat time.Duration
+	// expiry is how long an instance may save nothing before a standby takes over.
+	expiry time.Duration
+	// standby is how often a standby looks whether to take over.
+	standby time.Duration
+	// notice is how long an active instance may take to notice another stream. The waits of admit are multiples of it.
+	notice time.Duration
+	// watch is how often the stream is looked at.
+	watch time.Duration
+	// clean is how often old ids are removed.
+	clean time.Duration
+	// pause is the delay before the second attempt of a failed event.
+	pause time.Duration
+	// silence is how long the stream may send nothing before it is read through another JetStream consumer.
+	silence time.Duration
+	// patience is how long a slow aggregate may block reading when the queue is full.
+	patience time.Duration
+	// events limits the events in memory.
+	events int
 }
 
 // validSubject matches tokens between dots. The last one may be ">".
@@ -157,8 +172,16 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 	return &Consumer{
 		js: js, store: store, cfg: cfg, log: log, streams: map[string]bool{},
 		tuning: tuning{
-			beat: time.Second, expiry: 5 * time.Second, standby: 500 * time.Millisecond, notice: 5 * time.Second,
-			watch: 5 * time.Second, clean: time.Minute, pause: time.Second, silence: 2 * time.Second, patience: 5 * time.Second, events: events,
+			beat:     time.Second,
+			expiry:   5 * time.Second,
+			standby:  500 * time.Millisecond,
+			notice:   5 * time.Second,
+			watch:    5 * time.Second,
+			clean:    time.Minute,
+			pause:    time.Second,
+			silence:  2 * time.Second,
+			patience: 5 * time.Second,
+			events:   events,
 		},
 	}, nil
 }
@@ -183,7 +206,10 @@ func (c *Consumer) Run(ctx context.Context) error {
 	}()
 	err := c.runSessions(running)
 	stop()
-	err = cmp.Or(err, <-watched)
+	connectionErr := <-watched
+	if err == nil {
+		err = connectionErr
+	}
 	if err == nil || ended(ctx) {
 		c.setProblem(notRunning)
 		return nil

@@ -16,11 +16,16 @@ import (
 type lease struct {
 	consumer string
 	holder   string
-	stream   string // streamID of the stream that the sequences belong to
-	done     mark   // at the start every event up to this one was applied or parked,
-	seen     uint64 // and the stream had nothing more for this consumer up to this sequence
-	subjects string // of the instance that was active before
-	saved    uint64 // the sequence that the table must have, unless it was restored
+	// stream is the streamID of the stream that the sequences belong to.
+	stream string
+	// done is the message up to which every event was applied or parked when the session began.
+	done streamPlace
+	// seen is the sequence up to which the stream then had nothing more for this consumer.
+	seen uint64
+	// subjects holds the subjects of the instance that was active before.
+	subjects string
+	// saved is the sequence that the table must have, unless it was restored.
+	saved uint64
 }
 
 const (
@@ -76,7 +81,7 @@ func (c *Consumer) acquire(ctx context.Context, conn Store) (*lease, error) {
 
 // save stores how far all events are finished. It returns errTakenOver if this instance is no longer the active one. last
 // releases the lease.
-func (l *lease) save(ctx context.Context, conn Store, done mark, seen uint64, last bool) error {
+func (l *lease) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	var seq uint64
 	err := query(ctx, conn, []any{&seq}, saveSQL, l.consumer, l.holder, l.stream, done.seq, done.stored, seen, last, l.saved)
 	if err == nil {

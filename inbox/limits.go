@@ -11,8 +11,11 @@ import (
 // createConsumer creates an ephemeral consumer without acknowledgements. At max_consumers it deletes those of this inbox from which
 // nobody pulls, as killed instances leave them. An instance that was only busy creates another one.
 func (c *Consumer) createConsumer(ctx context.Context, stream jetstream.Stream, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
-	cfg.Description, cfg.InactiveThreshold = "tidegate inbox "+c.cfg.Name, inactiveThreshold(stream)
-	cfg.AckPolicy, cfg.MemoryStorage, cfg.Replicas = jetstream.AckNonePolicy, true, 1
+	cfg.Description = "tidegate inbox " + c.cfg.Name
+	cfg.InactiveThreshold = inactiveThreshold(stream)
+	cfg.AckPolicy = jetstream.AckNonePolicy
+	cfg.MemoryStorage = true
+	cfg.Replicas = 1
 	consumer, err := stream.CreateConsumer(ctx, cfg)
 	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) && deleteAbandoned(ctx, stream, cfg.Description) {
 		return stream.CreateConsumer(ctx, cfg)
@@ -26,8 +29,13 @@ func deleteAbandoned(ctx context.Context, stream jetstream.Stream, description s
 	defer cancel()
 	for info := range stream.ListConsumers(ctx).Info() {
 		started := info.TimeStamp.Sub(info.Created) > natsTimeout // a new one has had no pull yet
-		if info.Config.Description == description && info.Config.Durable == "" && info.NumWaiting == 0 && started {
-			deleted = stream.DeleteConsumer(ctx, info.Name) == nil || deleted
+		own := info.Config.Description == description && info.Config.Durable == ""
+		abandoned := info.NumWaiting == 0 && started
+		if !own || !abandoned {
+			continue
+		}
+		if err := stream.DeleteConsumer(ctx, info.Name); err == nil {
+			deleted = true
 		}
 	}
 	return deleted
@@ -38,7 +46,7 @@ func deleteAbandoned(ctx context.Context, stream jetstream.Stream, description s
 func behindLeaf(js jetstream.JetStream) bool {
 	enabled, _ := js.Conn().ConnectedServerJetStream()
 	domain := js.Options().Domain
-	return !enabled || domain != "" && domain != js.Conn().ConnectedDomain()
+	return !enabled || (domain != "" && domain != js.Conn().ConnectedDomain())
 }
 
 // first returns the metadata of the first message that a consumer with cfg gets, or jetstream.ErrMsgNotFound.

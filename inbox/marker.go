@@ -19,16 +19,19 @@ const markersSQL = `(split_part(headers->'Nats-Msg-Id'->>0, '/', 1) || '/' || sp
 
 // barrier holds the events of a table that wait for a marker, and the markers that wait for earlier events.
 type barrier struct {
-	open    int  // events in lanes
-	marker  bool // the last of them is a marker
+	// open counts the table's events in lanes.
+	open int
+	// marker is set if the last of them is a marker.
+	marker  bool
 	waiting []*Event
 }
 
 // admit moves the waiting events of a table into their lanes, as far as its markers allow. The caller holds q.mu.
 func (q *queue) admit(b *barrier) {
-	for len(b.waiting) > 0 && (b.open == 0 || !b.marker && b.waiting[0].Marker == "") {
+	for len(b.waiting) > 0 && b.lets(b.waiting[0]) {
 		e := b.waiting[0]
-		b.waiting[0], b.waiting = nil, b.waiting[1:]
+		b.waiting[0] = nil
+		b.waiting = b.waiting[1:]
 		b.open++
 		b.marker = e.Marker != ""
 		if l := q.lanes[e.aggregate]; l != nil {
@@ -39,4 +42,12 @@ func (q *queue) admit(b *barrier) {
 		q.lanes[e.aggregate] = l
 		q.ready <- l
 	}
+}
+
+// lets reports whether the next event of the table may enter its lane. A marker is never there together with another event of its table.
+func (b *barrier) lets(next *Event) bool {
+	if b.open == 0 {
+		return true
+	}
+	return !b.marker && next.Marker == ""
 }

@@ -13,7 +13,8 @@ import (
 
 // tenure is the stream and the holder in a consumer's row. The holder changes whenever an instance takes a free lease.
 type tenure struct {
-	stream string // "" while the partitions are in different streams
+	// stream is empty while the partitions are in different streams.
+	stream string
 	holder string
 }
 
@@ -40,7 +41,7 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 	for {
 		var found tenure
 		var beat string
-		var at mark
+		var at streamPlace
 		if err := query(ctx, conn, []any{&found.stream, &found.holder, &beat, &at.seq, &at.stored}, tenureSQL, c.cfg.Name); err != nil {
 			return err
 		}
@@ -53,14 +54,17 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 			c.admitted = found
 			return nil
 		case began.IsZero() || found.stream != before.stream:
-			began, changed, silence = now, now, 2*c.notice
+			began = now
+			changed = now
+			silence = 2 * c.notice
 			c.log.Warn("the position belongs to another stream: waiting to see whether its instances have stopped",
 				"stream", own, "owner_stream", found.stream)
 		case found != before || beat != beatBefore:
 			if now.Sub(began) > 3*c.notice { // by now they would have followed a stream that was created again
 				return c.refuse(ctx, conn, found, own)
 			}
-			changed, silence = now, 6*c.notice // they were just active, and may only be restarting
+			changed = now
+			silence = 6 * c.notice // they were just active, and may only be restarting
 		case now.Sub(changed) > silence:
 			c.admitted = found
 			return nil
@@ -73,7 +77,7 @@ func (c *Consumer) admit(ctx context.Context, conn Store) error {
 }
 
 // compare adds the stream of a stored position to c.streams if this instance reads it. It describes the one that this instance reads.
-func (c *Consumer) compare(ctx context.Context, id string, at mark) (string, error) {
+func (c *Consumer) compare(ctx context.Context, id string, at streamPlace) (string, error) {
 	if c.streams[id] {
 		return id, nil
 	}

@@ -8,15 +8,20 @@ import (
 
 // Parked is an event that has failed, the first unfinished one of its aggregate.
 type Parked struct {
-	ID        int64      `json:"id"` // for Retry and Discard
-	Event     string     `json:"msg_id"`
-	Aggregate string     `json:"aggregate"` // source, table, aggregate type and aggregate id
-	Subject   string     `json:"subject"`
-	Error     string     `json:"error"`
-	Attempts  int        `json:"attempts"`
-	Waiting   int        `json:"waiting"`   // later events of the aggregate
-	ParkedAt  time.Time  `json:"parked_at"` // when it failed first
-	RetryAt   *time.Time `json:"retry_at"`  // nil: not before Retry
+	// ID is the argument for Retry and Discard.
+	ID    int64  `json:"id"`
+	Event string `json:"msg_id"`
+	// Aggregate consists of source, table, aggregate type and aggregate id.
+	Aggregate string `json:"aggregate"`
+	Subject   string `json:"subject"`
+	Error     string `json:"error"`
+	Attempts  int    `json:"attempts"`
+	// Waiting counts the later events of the aggregate.
+	Waiting int `json:"waiting"`
+	// ParkedAt is when the event failed first.
+	ParkedAt time.Time `json:"parked_at"`
+	// RetryAt is when the event is tried again. If it is nil, the event waits for Retry.
+	RetryAt *time.Time `json:"retry_at"`
 }
 
 const (

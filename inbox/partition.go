@@ -31,7 +31,8 @@ func (cfg *Config) resolvePartitions() error {
 			if cfg.Partitions != 0 && cfg.Partitions != n {
 				return fmt.Errorf("inbox: Config names both %d and %d partitions: use one number", cfg.Partitions, n)
 			}
-			cfg.Partitions, tokens[j] = n, "*"
+			cfg.Partitions = n
+			tokens[j] = "*"
 		}
 		cfg.Subjects[i] = strings.Join(tokens, ".")
 	}
@@ -61,12 +62,21 @@ type partition struct {
 	Seq    uint64 `json:"seq"`
 	Stored int64  `json:"stored"`
 	Seen   uint64 `json:"seen"`
-	Marker uint64 `json:"marker,omitempty"` // the owner has finished all events before the marker with this sequence
+	// Marker is the sequence of a marker before which the owner has finished all events.
+	Marker uint64 `json:"marker,omitempty"`
 }
 
 // covers reports whether the partition is finished up to m. In a restored stream, new messages have old sequences but later times.
-func (p partition) covers(stream string, m mark) bool {
+func (p partition) covers(stream string, m streamPlace) bool {
 	return p.Stream == stream && m.seq <= p.Seq && m.stored <= p.Stored
+}
+
+// hasReached reports whether all events of the partition before a marker are finished: it is past the marker, or its owner waits there.
+func (p partition) hasReached(stream string, marker streamPlace) bool {
+	if p.covers(stream, marker) {
+		return true
+	}
+	return p.Stream == stream && p.Marker >= marker.seq
 }
 
 // earliest returns a position up to which all partitions are finished. If some are from before a restore of the stream, it matches
@@ -74,7 +84,9 @@ func (p partition) covers(stream string, m mark) bool {
 func earliest(partitions []partition) partition {
 	first := partitions[0]
 	for _, p := range partitions {
-		first.Seq, first.Stored, first.Seen = min(first.Seq, p.Seq), min(first.Stored, p.Stored), min(first.Seen, p.Seen)
+		first.Seq = min(first.Seq, p.Seq)
+		first.Stored = min(first.Stored, p.Stored)
+		first.Seen = min(first.Seen, p.Seen)
 		if p.Stream != first.Stream {
 			first.Stream = ""
 		}

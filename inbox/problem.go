@@ -12,7 +12,8 @@ const notRunning = "not running"
 
 // condition is what an instance last found out about itself.
 type condition struct {
-	problem string // "": it worked, or stood by
+	// problem is empty if the instance worked, or stood by.
+	problem string
 	at      time.Time
 }
 

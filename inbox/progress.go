@@ -8,11 +8,13 @@ import (
 
 // Progress says how long an instance has until the stream removes events that it has not read: until ReadUntil plus MaxAge.
 type Progress struct {
-	Name, Stream string // as in Config
+	// Name and Stream are those of the Config.
+	Name, Stream string
 	// ReadUntil is a time before which every stored event is applied or parked. It moves on also while no event arrives. It is zero unless
 	// the instance has been active for a few seconds. With partitions, it covers those of this instance.
 	ReadUntil time.Time
-	MaxAge    time.Duration // of the stream; 0: no limit, or not known yet
+	// MaxAge is the stream's max_age. It is 0 if there is no limit, or if it is not known yet.
+	MaxAge time.Duration
 }
 
 // Progress returns how far this instance has read.

@@ -77,7 +77,8 @@ func (r *replies) pull(ctx context.Context, of *jetstream.ConsumerInfo, single b
 		}
 		switch status, text := m.Header.Get("Status"), m.Header.Get("Description"); {
 		case m.Reply != "": // an answer of the server has none
-			count, size = count+1, size+m.Size()
+			count++
+			size += m.Size()
 			if err := each(m); err != nil {
 				return false, err
 			}

@@ -8,49 +8,61 @@ import (
 )
 
 const (
-	maxBytes  = 32 << 20 // the size of all events in memory, unless a single one is larger
-	maxStored = 100      // aggregates with parked events that are released at the same time
+	maxBytes     = 32 << 20 // the size of all events in memory, unless a single one is larger
+	maxReleasing = 100      // aggregates with parked events that are released at the same time
 )
 
-// mark is a message in a stream. stored distinguishes it from a later message with the same sequence, as in
+// streamPlace is a message in a stream. stored distinguishes it from a later message with the same sequence, as in
 // a restored stream.
-type mark struct {
-	seq    uint64
-	stored int64 // time in ns since 1970; 0: unknown
+type streamPlace struct {
+	seq uint64
+	// stored is when the message was stored, in ns since 1970. It is 0 if that is unknown.
+	stored int64
 }
 
 // lane holds the unfinished events of one aggregate. At most one worker has it.
 type lane struct {
 	aggregate string
 	events    []*Event
-	stored    bool // the events are in the table parked
-	extra     int  // if stored: how many events to release together with the first
+	// parked is set if the events are in the table parked.
+	parked bool
+	// extra is how many events of a parked lane are released together with the first.
+	extra int
 }
 
 // queue holds the events that were read and are not finished. It hands out lanes, and each aggregate keeps its order.
 type queue struct {
-	ready chan *lane    // large enough for every lane
-	freed chan struct{} // signals that there may be room again
+	// ready holds the lanes that wait for a worker. It is large enough for every lane.
+	ready chan *lane
+	// freed signals that there may be room again.
+	freed chan struct{}
 
-	max int // events in memory
+	// max limits the events in memory.
+	max int
 
-	mu       sync.Mutex
-	lanes    map[string]*lane
-	barriers map[string]*barrier // by Event.markers
-	stored   map[string]bool
-	held     map[string]*lane // lanes that wait while parked events of their aggregate are released
-	due      []string         // aggregates with parked events that wait for a place in stored
-	unsaved  []*Event         // in stream order; the first one is not finished
-	done     mark             // the last event before unsaved
-	count    int
-	bytes    int
-	paused   bool
+	mu    sync.Mutex
+	lanes map[string]*lane
+	// barriers holds the barrier of each table, by Event.markers.
+	barriers map[string]*barrier
+	// releasing holds the aggregates whose parked events are being released.
+	releasing map[string]bool
+	// held holds the lanes that wait while parked events of their aggregate are released.
+	held map[string]*lane
+	// due lists the aggregates with parked events that wait for room in releasing.
+	due []string
+	// unsaved holds the events after done, in stream order. The first one is not finished.
+	unsaved []*Event
+	// done is the last event up to which all are finished.
+	done   streamPlace
+	count  int
+	bytes  int
+	paused bool
 }
 
-func newQueue(done mark, limit int) *queue {
+func newQueue(done streamPlace, limit int) *queue {
 	return &queue{
-		max: limit, ready: make(chan *lane, limit+maxStored), freed: make(chan struct{}, 1),
-		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, stored: map[string]bool{}, held: map[string]*lane{}, done: done,
+		max: limit, ready: make(chan *lane, limit+maxReleasing), freed: make(chan struct{}, 1),
+		lanes: map[string]*lane{}, barriers: map[string]*barrier{}, releasing: map[string]bool{}, held: map[string]*lane{}, done: done,
 	}
 }
 
@@ -157,10 +169,10 @@ func (q *queue) another() *lane {
 func (q *queue) hold(l *lane) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.stored[l.aggregate] {
+	if q.releasing[l.aggregate] {
 		q.held[l.aggregate] = l
 	}
-	return q.stored[l.aggregate]
+	return q.releasing[l.aggregate]
 }
 
 // remove removes the first event of a lane. The caller holds q.mu.
@@ -172,20 +184,21 @@ func (q *queue) remove(l *lane) {
 	q.count--
 	q.bytes -= e.size
 	for len(q.unsaved) > 0 && q.unsaved[0].finished {
-		q.done = q.unsaved[0].mark
+		q.done = q.unsaved[0].streamPlace
 		q.unsaved[0] = nil
 		q.unsaved = q.unsaved[1:]
 	}
 	b := q.barriers[e.markers]
 	b.open--
-	if q.admit(b); b.open == 0 {
+	q.admit(b)
+	if b.open == 0 {
 		delete(q.barriers, e.markers)
 	}
 	q.signal()
 }
 
 // position returns the last event up to which every event is finished.
-func (q *queue) position() mark {
+func (q *queue) position() streamPlace {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.done
@@ -205,7 +218,7 @@ func (q *queue) blocks(e *Event, workers int, patience time.Duration) bool {
 	return q.full() && len(q.lanes) < workers && time.Since(e.read) > patience
 }
 
-// release hands out a lane for the parked events of each aggregate that has none, maxStored at a time.
+// release hands out a lane for the parked events of each aggregate that has none, maxReleasing at a time.
 func (q *queue) release(due ...string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -214,10 +227,10 @@ func (q *queue) release(due ...string) {
 }
 
 func (q *queue) releaseDue() {
-	for ; len(q.due) > 0 && len(q.stored) < maxStored; q.due = q.due[1:] {
-		if aggregate := q.due[0]; !q.stored[aggregate] {
-			q.stored[aggregate] = true
-			q.ready <- &lane{aggregate: aggregate, stored: true}
+	for ; len(q.due) > 0 && len(q.releasing) < maxReleasing; q.due = q.due[1:] {
+		if aggregate := q.due[0]; !q.releasing[aggregate] {
+			q.releasing[aggregate] = true
+			q.ready <- &lane{aggregate: aggregate, parked: true}
 		}
 	}
 }
@@ -233,7 +246,7 @@ func (q *queue) released(l *lane, more bool) {
 	if more {
 		q.ready <- l
 	} else {
-		delete(q.stored, l.aggregate)
+		delete(q.releasing, l.aggregate)
 		q.releaseDue()
 	}
 }

@@ -9,9 +9,9 @@ func TestQueueIsBoundedByEventsAndBytes(t *testing.T) {
 	for name, test := range map[string]struct{ size, fit int }{
 		"by events": {1, 10}, "by bytes": {maxBytes / 4, 4}, "a single larger event": {2 * maxBytes, 1},
 	} {
-		q := newQueue(mark{}, 10)
+		q := newQueue(streamPlace{}, 10)
 		n := 0
-		for q.tryAdd(&Event{aggregate: fmt.Sprint(n % 2), size: test.size, mark: mark{seq: uint64(n + 1)}}) {
+		for q.tryAdd(&Event{aggregate: fmt.Sprint(n % 2), size: test.size, streamPlace: streamPlace{seq: uint64(n + 1)}}) {
 			n++
 		}
 		if n != test.fit {
@@ -25,9 +25,9 @@ func TestQueueIsBoundedByEventsAndBytes(t *testing.T) {
 }
 
 func TestPositionStopsBeforeTheOldestUnfinishedEvent(t *testing.T) {
-	q := newQueue(mark{seq: 4}, 10)
+	q := newQueue(streamPlace{seq: 4}, 10)
 	for seq := uint64(5); seq < 8; seq++ {
-		q.tryAdd(&Event{aggregate: fmt.Sprint(seq), mark: mark{seq: seq}})
+		q.tryAdd(&Event{aggregate: fmt.Sprint(seq), streamPlace: streamPlace{seq: seq}})
 	}
 	first, second, third := <-q.ready, <-q.ready, <-q.ready
 	for _, step := range []struct {

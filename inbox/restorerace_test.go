@@ -27,7 +27,7 @@ func TestRestoreIsNoticedWhileTheStreamGrows(t *testing.T) {
 	server := testkit.NATS(t)
 	js := server.JetStream(t)
 	s := &session{Consumer: &Consumer{js: js}, stream: growingStream{server.Stream(t, jetstream.StreamConfig{Name: "S"}), js}}
-	if same, err := s.unchanged(t.Context(), s.stream, mark{seq: 1, stored: 1}); same || err != nil {
+	if same, err := s.unchanged(t.Context(), s.stream, streamPlace{seq: 1, stored: 1}); same || err != nil {
 		t.Errorf("unchanged = %v, %v, although the sequence has another message", same, err)
 	}
 }

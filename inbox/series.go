@@ -9,8 +9,8 @@ import (
 
 // series applies the first event of a lane and then others that are ready, each in a transaction of its own. It saves a round trip
 // by sending each commit together with the next claim. That keeps the connection from others, also in a pooler, so a series is
-// short. It also ends at a stored lane, which it returns.
-func (s *session) series(starting, handling context.Context, l *lane) (stored *lane, err error) {
+// short. It also ends at a parked lane, which it returns.
+func (s *session) series(starting, handling context.Context, l *lane) (parked *lane, err error) {
 	end := time.Now().Add(s.beat / 10)
 	ctx, cancel := context.WithDeadline(handling, end.Add(s.cfg.Timeout)) // database/sql ends the transaction with it
 	defer cancel()
@@ -35,7 +35,7 @@ func (s *session) series(starting, handling context.Context, l *lane) (stored *l
 		})
 		cancel()
 		if following == nil {
-			stored = next
+			parked = next
 			break
 		}
 		if err != nil {
@@ -49,21 +49,23 @@ func (s *session) series(starting, handling context.Context, l *lane) (stored *l
 		} else {
 			s.queue.finish(l)
 		}
-		if l, e = next, following; claimed == 0 {
+		l, e = next, following
+		if claimed == 0 {
 			_ = tx.rollback(ctx) // it has written nothing
-			tx, err = nil, s.park(handling, e, nil)
+			tx = nil
+			err = s.park(handling, e, nil)
 		}
 	}
 	if err = s.settle(handling, e, err); err == nil {
 		s.queue.finish(l)
 	}
-	return stored, err
+	return parked, err
 }
 
-// following returns what to apply after the first event of l: a lane that is ready, or else l again. A stored lane has no event.
+// following returns what to apply after the first event of l: a lane that is ready, or else l again. A parked lane has no event.
 func (s *session) following(l *lane) (*lane, *Event) {
 	if next := s.queue.another(); next != nil {
-		if next.stored {
+		if next.parked {
 			return next, nil
 		}
 		return next, s.queue.first(next)

@@ -16,18 +16,26 @@ import (
 // session is the time during which this instance is the active one.
 type session struct {
 	*Consumer
-	lease     *lease
-	share     *share // nil without partitions
-	stream    jetstream.Stream
-	until     uint64 // the stream's last sequence at the start
-	queue     *queue
-	keepIDs   time.Duration // 0: no limit
-	block     int64         // of the table processed: where removeIDs continues
-	blocks    int64         // its size
-	reader    atomic.Pointer[reader]
-	seen      atomic.Uint64 // the next lease.seen; what was dropped up to here is counted
-	reported  uint64        // stats.missed as last logged
-	contested bool          // at the last beat
+	lease *lease
+	// share is nil without partitions.
+	share  *share
+	stream jetstream.Stream
+	// until is the stream's last sequence when the session began.
+	until uint64
+	queue *queue
+	// keepIDs is how long the ids of events are kept. 0 means no limit.
+	keepIDs time.Duration
+	// block is the block of the table processed at which removeIDs continues.
+	block int64
+	// blocks is the size of that table.
+	blocks int64
+	reader atomic.Pointer[reader]
+	// seen is the next lease.seen. What the stream has dropped up to here is counted already.
+	seen atomic.Uint64
+	// reported is stats.missed as it was last logged.
+	reported uint64
+	// contested is set if another instance was being refused at the last beat.
+	contested bool
 }
 
 // session stands by until this instance is the active one, and then applies events until ctx ends or an error occurs.
@@ -70,8 +78,9 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
-	if left := s.save(ctx, conn, done, seen, true); err == nil {
-		err = left
+	saveErr := s.save(ctx, conn, done, seen, true)
+	if err == nil {
+		err = saveErr
 	}
 	return err
 }
@@ -178,7 +187,7 @@ const removeSQL = `WITH old AS (DELETE FROM tidegate_inbox.processed
 // removeIDs removes old ids from the next part of the table processed, so that a day covers all of it. It waits until the
 // events that a former instance may have applied without saving the position have been read again.
 func (s *session) removeIDs(ctx context.Context) error {
-	finished := s.queue.position().seq >= s.until || s.seen.Load() >= s.until && s.queue.length() == 0
+	finished := s.hasCaughtUp()
 	if s.keepIDs == 0 || !finished || s.share.behind(min(s.until, s.queue.position().seq)) {
 		return nil
 	}
@@ -190,10 +199,21 @@ func (s *session) removeIDs(ctx context.Context) error {
 		s.log.Warn("remove old ids", "error", err)
 		return nil
 	}
-	if s.block, s.blocks = next, blocks; next >= blocks {
+	s.block = next
+	s.blocks = blocks
+	if next >= blocks {
 		s.block = 0
 	}
 	return nil
+}
+
+// hasCaughtUp reports whether every event is finished that the stream had for this session when it began.
+func (s *session) hasCaughtUp() bool {
+	if s.queue.position().seq >= s.until {
+		return true
+	}
+	// The last messages may have other subjects, so that the position never reaches them.
+	return s.seen.Load() >= s.until && s.queue.length() == 0
 }
 
 func tid(block int64) string { return fmt.Sprintf("(%d,0)", block) }

@@ -15,11 +15,14 @@ import (
 // other partitions. When its share is to change, it finishes the events that it has begun, and another session follows.
 type share struct {
 	member string
-	start  *group // when the session began
+	// start is the group as it was when the session began.
+	start  *group
 	latest atomic.Pointer[group]
-	marker atomic.Uint64 // the next partition.Marker
+	// marker is the next partition.Marker to be saved.
+	marker atomic.Uint64
 	end    context.CancelFunc
-	ending bool // save has called end
+	// ending is set once save has called end.
+	ending bool
 }
 
 // participate makes this instance a member of the group, and applies the events of its partitions until ctx ends or an error occurs.
@@ -68,12 +71,12 @@ func (c *Consumer) serveShare(ctx context.Context, conn Store, g *group, id stri
 	sh := &share{member: id, start: g, end: end}
 	sh.latest.Store(g)
 	at := earliest(own)
-	l := &lease{consumer: c.cfg.Name, holder: g.holder, stream: at.Stream, done: mark{at.Seq, at.Stored}, seen: at.Seen, subjects: g.subjects}
+	l := &lease{consumer: c.cfg.Name, holder: g.holder, stream: at.Stream, done: streamPlace{at.Seq, at.Stored}, seen: at.Seen, subjects: g.subjects}
 	return c.serve(ctx, conn, l, sh)
 }
 
 // save is lease.save for a session with or without partitions. It ends a session whose share is to change.
-func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, last bool) error {
+func (s *session) save(ctx context.Context, conn Store, done streamPlace, seen uint64, last bool) error {
 	sh := s.share
 	if sh == nil {
 		return s.lease.save(ctx, conn, done, seen, last)
@@ -93,11 +96,14 @@ func (s *session) save(ctx context.Context, conn Store, done mark, seen uint64, 
 			s.stats.partitions.Store(0)
 		}
 	})
-	if errors.Is(err, errDisagree) || errors.Is(err, errOtherStream) || err == nil && len(g.owned(sh.member)) == 0 {
+	if errors.Is(err, errDisagree) || errors.Is(err, errOtherStream) {
 		return errTakenOver
 	}
 	if err != nil {
 		return err
+	}
+	if len(g.owned(sh.member)) == 0 {
+		return errTakenOver
 	}
 	sh.latest.Store(g)
 	if g.holder != s.lease.holder || g.due(sh.member) != 0 {
@@ -135,8 +141,9 @@ func (sh *share) behind(seq uint64) bool {
 
 // wants reports whether the session has to queue a message. At a marker it waits for all partitions to get there. Then every
 // instance queues the marker, so that its later events wait for it, and the first one to claim it applies it.
-func (s *session) wants(ctx context.Context, m *nats.Msg, at mark) (bool, error) {
-	sh, id := s.share, m.Header.Get(nats.MsgIdHdr)
+func (s *session) wants(ctx context.Context, m *nats.Msg, at streamPlace) (bool, error) {
+	sh := s.share
+	id := m.Header.Get(nats.MsgIdHdr)
 	if sh == nil {
 		return true, nil
 	}
@@ -145,8 +152,8 @@ func (s *session) wants(ctx context.Context, m *nats.Msg, at mark) (bool, error)
 		p := sh.partition(stored)
 		return p.Owner == sh.member && !p.covers(s.lease.stream, at), err
 	}
-	before := func(p partition) bool {
-		return p.Owner != sh.member && !p.covers(s.lease.stream, at) && (p.Stream != s.lease.stream || p.Marker < at.seq)
+	isAwaited := func(p partition) bool {
+		return p.Owner != sh.member && !p.hasReached(s.lease.stream, at)
 	}
 	defer s.reportStall(func() {
 		s.log.Warn("a table marker waits until all instances have applied the events before it", "event", id)
@@ -154,7 +161,7 @@ func (s *session) wants(ctx context.Context, m *nats.Msg, at mark) (bool, error)
 	for {
 		if s.queue.length() == 0 {
 			sh.marker.Store(at.seq)
-			if !slices.ContainsFunc(sh.latest.Load().Partitions, before) {
+			if !slices.ContainsFunc(sh.latest.Load().Partitions, isAwaited) {
 				return true, nil
 			}
 		}
@@ -165,15 +172,15 @@ func (s *session) wants(ctx context.Context, m *nats.Msg, at mark) (bool, error)
 }
 
 // pass lets the position move over a message that is not queued, once the events before it are finished.
-func (q *queue) pass(m mark) {
+func (q *queue) pass(m streamPlace) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch n := len(q.unsaved); {
 	case n == 0:
 		q.done = m
 	case q.unsaved[n-1].finished:
-		q.unsaved[n-1].mark = m
+		q.unsaved[n-1].streamPlace = m
 	default:
-		q.unsaved = append(q.unsaved, &Event{mark: m, finished: true})
+		q.unsaved = append(q.unsaved, &Event{streamPlace: m, finished: true})
 	}
 }

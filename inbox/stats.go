@@ -7,33 +7,56 @@ import (
 
 // Stats are numbers for a metrics library. Totals count since New, and only what this instance did.
 type Stats struct {
-	Active     bool          // false: standing by, unless there is a Problem
-	Handled    uint64        // events that were applied
-	Duplicates uint64        // events that had been applied before
-	Stale      uint64        // events that were skipped: see Config.DiscardStale
-	Failures   uint64        // failed attempts
-	Missed     uint64        // messages that the stream dropped before they were read; with Config.Subjects an upper bound
-	Parked     int64         // events that failed, and wait for the next attempt or an operator
-	Waiting    int64         // events that wait behind parked ones
-	Lag        uint64        // messages in the stream that are neither applied nor parked
-	Delay      time.Duration // of the last event, from the producer's commit to the consumer's
-	Stalled    int64         // handlers, or a start, that are still running after Config.Timeout; the log names them
-	Partitions int           // how many this instance has: see Config.Partitions
-	Contested  uint64        // times that an instance of this Name was seen being refused, because it reads another stream
-	Problem    string        // why this instance can neither apply events nor take over at present, or "". The wording may change
+	// Active is false while the instance stands by, and may be false while there is a Problem.
+	Active bool
+	// Handled counts the events that were applied.
+	Handled uint64
+	// Duplicates counts the events that had been applied before.
+	Duplicates uint64
+	// Stale counts the events that were skipped: see Config.DiscardStale.
+	Stale uint64
+	// Failures counts the failed attempts.
+	Failures uint64
+	// Missed counts the messages that the stream dropped before they were read. With Config.Subjects it is an upper bound.
+	Missed uint64
+	// Parked is the number of events that failed, and wait for the next attempt or an operator.
+	Parked int64
+	// Waiting is the number of events that wait behind parked ones.
+	Waiting int64
+	// Lag is the number of messages in the stream that are neither applied nor parked.
+	Lag uint64
+	// Delay is the time of the last event from the producer's commit to the consumer's.
+	Delay time.Duration
+	// Stalled is the number of handlers, or starts, that are still running after Config.Timeout. The log names them.
+	Stalled int64
+	// Partitions is how many partitions this instance has: see Config.Partitions.
+	Partitions int
+	// Contested counts how often an instance of this Name was seen being refused, because it reads another stream.
+	Contested uint64
+	// Problem says why this instance can neither apply events nor take over at present, or is empty. The wording may change.
+	Problem string
 }
 
 // Stats returns the current numbers. While the instance stands by, Parked, Waiting and Lag are 0.
 // With partitions, add them up over the instances: one reports Parked and Waiting for all, and each estimates its part of Lag.
 func (c *Consumer) Stats() Stats {
 	s := Stats{
-		Active: c.stats.active.Load(), Handled: c.stats.handled.Load(), Duplicates: c.stats.duplicates.Load(), Stale: c.stats.stale.Load(),
-		Failures: c.stats.failures.Load(), Missed: c.stats.missed.Load(), Delay: time.Duration(c.stats.delay.Load()),
-		Stalled: c.stats.stalled.Load(), Partitions: int(c.stats.partitions.Load()), Contested: c.stats.contested.Load(),
-		Problem: c.problem(),
+		Active:     c.stats.active.Load(),
+		Handled:    c.stats.handled.Load(),
+		Duplicates: c.stats.duplicates.Load(),
+		Stale:      c.stats.stale.Load(),
+		Failures:   c.stats.failures.Load(),
+		Missed:     c.stats.missed.Load(),
+		Delay:      time.Duration(c.stats.delay.Load()),
+		Stalled:    c.stats.stalled.Load(),
+		Partitions: int(c.stats.partitions.Load()),
+		Contested:  c.stats.contested.Load(),
+		Problem:    c.problem(),
 	}
 	if s.Active {
-		s.Parked, s.Waiting, s.Lag = c.stats.parked.Load(), c.stats.waiting.Load(), c.stats.lag.Load()
+		s.Parked = c.stats.parked.Load()
+		s.Waiting = c.stats.waiting.Load()
+		s.Lag = c.stats.lag.Load()
 	}
 	return s
 }

@@ -96,8 +96,9 @@ func (s *pgxStore) begin(ctx context.Context, dest []any, query string, args ...
 	if err == nil {
 		err = results.QueryRow().Scan(dest...)
 	}
-	if closed := results.Close(); err == nil {
-		err = closed
+	closeErr := results.Close()
+	if err == nil {
+		err = closeErr
 	}
 	if err != nil {
 		_ = tx.rollback(ctx) // err is the cause

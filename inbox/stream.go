@@ -58,7 +58,7 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := c.newReader(ctx, stream, mark{seq: info.State.LastSeq})
+	r, err := c.newReader(ctx, stream, streamPlace{seq: info.State.LastSeq})
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,9 @@ func (s *session) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.stream, s.until, s.keepIDs = stream, info.State.LastSeq, s.cfg.KeepIDs
+	s.stream = stream
+	s.until = info.State.LastSeq
+	s.keepIDs = s.cfg.KeepIDs
 	if info.Config.MaxAge > 0 {
 		s.keepIDs = max(s.keepIDs, info.Config.MaxAge+24*time.Hour)
 	}
@@ -143,12 +145,16 @@ func (s *session) open(ctx context.Context) error {
 	s.seen.Store(max(done.seq, min(seen, info.State.LastSeq)))
 	s.missed(0, dropped(info))
 	s.reportMissed()
-	s.streams[streamID(info)], s.streams[""] = true, true // "": a group that is following a new stream keeps its members
-	s.lease.stream, s.lease.done, s.queue = streamID(info), done, newQueue(done, s.events)
+	s.streams[streamID(info)] = true
+	// A group has no single stream while it follows a new one. It must keep its members meanwhile.
+	s.streams[""] = true
+	s.lease.stream = streamID(info)
+	s.lease.done = done
+	s.queue = newQueue(done, s.events)
 	return nil
 }
 
-// timeOf returns mark.stored for a sequence.
+// timeOf returns streamPlace.stored for a sequence.
 func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
 	if seq == 0 {
 		return 0, nil
@@ -161,7 +167,7 @@ func (s *session) timeOf(ctx context.Context, seq uint64) (int64, error) {
 }
 
 // unchanged returns false if the stream has another message at this place, or none yet, because it was restored from a backup.
-func (c *Consumer) unchanged(ctx context.Context, stream jetstream.Stream, m mark) (bool, error) {
+func (c *Consumer) unchanged(ctx context.Context, stream jetstream.Stream, m streamPlace) (bool, error) {
 	if m.stored == 0 {
 		return true, nil
 	}
@@ -185,15 +191,18 @@ func (c *Consumer) unchanged(ctx context.Context, stream jetstream.Stream, m mar
 // reader is a JetStream consumer, and the last message of it that was queued.
 type reader struct {
 	jetstream.Consumer
-	last     mark
-	received atomic.Uint64 // messages
-	reached  atomic.Uint64 // last.seq, for other goroutines
+	last streamPlace
+	// received counts the messages so far.
+	received atomic.Uint64
+	// reached is last.seq, for other goroutines.
+	reached atomic.Uint64
 }
 
 // read fills the queue in stream order until ctx ends. Whenever messages may have been lost on the way, it begins again behind
 // the last one that it has.
 func (s *session) read(ctx context.Context) error {
-	last, silence := s.lease.done, s.silence
+	last := s.lease.done
+	silence := s.silence
 	for {
 		r, err := s.resume(ctx, last)
 		if err != nil {
@@ -219,7 +228,7 @@ func (s *session) read(ctx context.Context) error {
 
 // resume returns a reader that continues after last. A JetStream consumer does not outlive a restore, so the stream is compared after
 // it is there, unless the comparison needs the only free consumer.
-func (s *session) resume(ctx context.Context, last mark) (*reader, error) {
+func (s *session) resume(ctx context.Context, last streamPlace) (*reader, error) {
 	r, err := s.newReader(ctx, s.stream, last)
 	if err != nil {
 		return nil, err
@@ -238,7 +247,7 @@ func (s *session) resume(ctx context.Context, last mark) (*reader, error) {
 }
 
 // newReader creates an ephemeral consumer without acknowledgements: the position is in PostgreSQL.
-func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last mark) (*reader, error) {
+func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last streamPlace) (*reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 	cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: last.seq + 1}
@@ -275,7 +284,7 @@ func (s *session) receive(ctx context.Context, r *reader, silence time.Duration)
 	return err
 }
 
-// enqueue waits for room in the queue, and adds the next message of a reader. first: of its pull.
+// enqueue waits for room in the queue, and adds the next message of a reader. first is set for the first message of a pull.
 func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first bool) error {
 	meta, err := m.Metadata()
 	if err != nil {
@@ -294,14 +303,15 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 		}
 		s.missed(r.last.seq, min(seq-1, dropped(info)))
 	}
-	at := mark{seq, meta.Timestamp.UnixNano()}
+	at := streamPlace{seq, meta.Timestamp.UnixNano()}
 	wanted, err := s.wants(ctx, m, at)
 	if err != nil {
 		return err
 	}
 	if wanted {
 		e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
-		e.mark, e.read = at, time.Now()
+		e.streamPlace = at
+		e.read = time.Now()
 		if err := s.fitEvent(ctx, e); err != nil {
 			return err
 		}
@@ -319,7 +329,8 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 
 // missed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
 func (s *session) missed(last, upTo uint64) {
-	if last = max(last, s.seen.Load()); upTo > last {
+	last = max(last, s.seen.Load())
+	if upTo > last {
 		s.stats.missed.Add(upTo - last)
 		s.seen.Store(upTo)
 	}

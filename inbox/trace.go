@@ -13,7 +13,8 @@ func (e *Event) Context(ctx context.Context) context.Context {
 	carrier := propagation.MapCarrier{}
 	for name, values := range e.Header {
 		for _, key := range [...]string{"traceparent", "tracestate"} {
-			if name == key || carrier[key] == "" && strings.EqualFold(name, key) {
+			// The exact name takes precedence over other spellings.
+			if name == key || (carrier[key] == "" && strings.EqualFold(name, key)) {
 				carrier[key] = strings.Join(values, ",")
 			}
 		}

@@ -1,0 +1,65 @@
+package inbox
+
+import (
+	"io"
+	"testing"
+)
+
+func TestWhenAnAttemptIsRepeated(t *testing.T) {
+	needsOperator := &configError{io.EOF, "hint"}
+	for _, c := range []struct {
+		name      string
+		err       error
+		ofHandler bool
+		attempt   int
+		want      bool
+	}{
+		{"a success is final", nil, false, 1, false},
+		{"a lost connection is tried again", io.EOF, false, 9, true},
+		{"the tenth attempt is the last", io.EOF, false, 10, false},
+		{"an instance that was taken over stops", errTakenOver, false, 1, false},
+		{"what needs an operator is not tried again", needsOperator, false, 1, false},
+		{"the same error of a handler does not stop the consumer", needsOperator, true, 1, true},
+	} {
+		if got := worthRepeating(c.err, c.ofHandler, c.attempt); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
+func TestWhenAnEventPassesTheBarrier(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		barrier barrier
+		marker  string
+		want    bool
+	}{
+		{"events do not wait for each other", barrier{open: 1}, "", true},
+		{"a marker waits for earlier events", barrier{open: 1}, "truncated", false},
+		{"a marker passes when they are finished", barrier{}, "truncated", true},
+		{"an event waits for an earlier marker", barrier{open: 1, marker: true}, "", false},
+		{"an event passes when that is finished", barrier{marker: true}, "", true},
+	} {
+		if got := c.barrier.lets(&Event{Marker: c.marker}); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
+func TestWhenAPartitionHasReachedAMarker(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		at   partition
+		want bool
+	}{
+		{"it is past the marker", partition{Stream: "s", Seq: 6, Stored: 60}, true},
+		{"its owner waits there", partition{Stream: "s", Seq: 4, Stored: 40, Marker: 5}, true},
+		{"its owner waits at an earlier marker", partition{Stream: "s", Marker: 4}, false},
+		{"a sequence from before a restore shows nothing", partition{Stream: "s", Seq: 6, Stored: 10}, false},
+		{"another stream shows nothing", partition{Stream: "t", Seq: 6, Stored: 60, Marker: 5}, false},
+	} {
+		if got := c.at.hasReached("s", streamPlace{seq: 5, stored: 50}); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
