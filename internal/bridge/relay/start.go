@@ -141,7 +141,8 @@ func (b *Relay) checkSlotIsOurs(ctx context.Context, found *findings) error {
 			return err
 		}
 	}
-	if found.lost != nil { // nobody can read it, and decideMode deals with the loss
+	isLost := found.lost != nil
+	if isLost { // nobody can read it, and decideMode deals with the loss
 		return nil
 	}
 	if found.checkpoint == nil {

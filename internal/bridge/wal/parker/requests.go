@@ -89,7 +89,7 @@ func (s *Parker) startRequest(now time.Time) {
 			if err != nil && ctx.Err() == nil {
 				s.session.Log.Warn("cannot read requests of commands; retrying", "error", err)
 			}
-			if err != nil || next == nil {
+			if next == nil { // there is none, or the read has failed
 				return nil
 			}
 			// A request that has to wait is read again soon.
