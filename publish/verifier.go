@@ -181,6 +181,8 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 	if m.MsgID != "" && (m.Seq != next.Seq || m.MsgID != next.MsgID) {
 		next = Fingerprint{}
 		stored, err := w.stream.get(ctx, m.Seq)
+		wasLastInStream := info.state.Last == m.Seq
+		followsFingerprint := w.fingerprint.Seq > 0 && w.fingerprint.Seq < m.Seq
 		switch {
 		case err != nil:
 			return err
@@ -188,9 +190,9 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 			return w.lost(m, isAnother(stored, m.MsgID))
 		case stored != nil:
 			next = Fingerprint{Seq: m.Seq, MsgID: m.MsgID, StoredAt: stored.At}
-		case info.state.Last == m.Seq, w.fingerprint.Seq > 0 && w.fingerprint.Seq < m.Seq:
+		case wasLastInStream || followsFingerprint:
 			gone := w.fingerprint.about(info, m.Seq, w.fingerprint.StoredAt)
-			if info.state.Last == m.Seq {
+			if wasLastInStream {
 				gone.StoredAt = info.state.LastAt
 			}
 			if gone.isPurged(info, m) {

@@ -62,9 +62,9 @@ type Outbox struct {
 	BodyOverhead int
 
 	// Rows that cannot be read as configured belong to one aggregate, UnreadableAggregate, so the whole table waits behind the
-	// first of them. UnreadableKey is its hash.
+	// first of them. TableQueueKey is its hash.
 	UnreadableAggregate []byte
-	UnreadableKey       string
+	TableQueueKey       string
 
 	// Changes is set for a published table, whose Config is then a result of Changes.Outbox. DescribeTables sets Shape or Refused, a
 	// *slot.RefusedError. Goroutines that outlive a session read only Changes and StreamName.
@@ -127,7 +127,7 @@ func (s *Source) newOutbox(c *config.Outbox, t *config.Table) (*Outbox, error) {
 		Config: c, Changes: t, Table: c.EventTable(), spec: SpecOf(s.Config, c),
 		StreamName: c.Stream, UnreadableAggregate: event.AggregateKey(nil, c.Table, nil, nil),
 	}
-	o.UnreadableKey = parking.AggregateOf(o.UnreadableAggregate)
+	o.TableQueueKey = parking.AggregateOf(o.UnreadableAggregate)
 	mapping, _ := json.Marshal(o.Table) //nolint:errchkjson // plain data
 	o.Mapping = fmt.Sprintf("%08x", crc32.ChecksumIEEE(mapping))
 	if t != nil {

@@ -111,7 +111,7 @@ func (b *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, err
 // another one.
 func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 	own := event.AggregateKey(nil, p.Table, r.Event.AggregateType, r.Event.AggregateID)
-	return p.Aggregate != r.Outbox.UnreadableKey && p.Aggregate != parking.AggregateOf(own)
+	return p.Aggregate != r.Outbox.TableQueueKey && p.Aggregate != parking.AggregateOf(own)
 }
 
 // contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, if a

@@ -63,7 +63,7 @@ func isUnfitForActive(ctx context.Context, conn *publish.Conn, cp *publish.Check
 		return true
 	}
 	parked, _ := parking.List(ctx, conn, cp.Source) // without an answer, nothing shows it
-	return slices.ContainsFunc(parked, func(r *parking.Row) bool { return r.State.Unresolved() && r.Aggregate == o.UnreadableKey })
+	return slices.ContainsFunc(parked, func(r *parking.Row) bool { return r.State.Unresolved() && r.Aggregate == o.TableQueueKey })
 }
 
 // checkTables describes the published tables, and checks that each is in the publication, or may be added to it.

@@ -50,9 +50,11 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	done, lost := make(chan struct{}), make(chan error, 1)
+	done := make(chan struct{})
+	lockErr := make(chan error, 1)
+	// This watchdog stops the sending as soon as the locks cannot be confirmed.
 	go func() {
-		defer close(lost)
+		defer close(lockErr)
 		for {
 			select {
 			case <-done:
@@ -63,7 +65,7 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 			if err := p.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
 				cancel(err)
 				p.res.Conn.Drop()
-				lost <- err
+				lockErr <- err
 				return
 			}
 			confirmed = asked
@@ -74,6 +76,7 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 		err = p.drain(ctx, err)
 	}
 	close(done)
+	// The acknowledgements before an error still count, unless the stream has lost messages.
 	if !publish.IsLoss(err) {
 		p.streams.byName[s.Name].acknowledged(p.publisher.Highest(s))
 	}
@@ -81,7 +84,9 @@ func (p *Poller) whileLocked(ctx context.Context, s *publish.Stream, send func(c
 	if err != nil {
 		p.resetPublisher()
 	}
-	if doubt := <-lost; doubt != nil && !publish.IsLoss(err) {
+	// Doubtful locks explain any error of send, except lost messages.
+	doubt := <-lockErr
+	if doubt != nil && !publish.IsLoss(err) {
 		return doubt
 	}
 	return err

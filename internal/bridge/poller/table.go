@@ -28,15 +28,18 @@ type table struct {
 	sql       *outboxsql.Polling
 	// indexAt is when sql was chosen, by whether the table has an index of unpublished rows.
 	indexAt time.Time
+	// mapping describes how this poller reads the table. All instances must agree on it: see mapping.go.
 	mapping string
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
 	agreement
 	*progress
+	// passed remembers the pages of blocked rows that a paged read can skip.
 	passed passed
 	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
 	limit int
-	seed  maphash.Seed
+	// seed is for the digests of rows.
+	seed maphash.Seed
 
 	// lastRows is the number of rows that the last batch has read.
 	lastRows int
@@ -81,8 +84,12 @@ func (p *Poller) checkIndex(ctx context.Context, t *table) error {
 		return err
 	}
 	access, err := t.described.Access(ctx, p.sql, order.Columns...)
-	t.sql, t.indexAt = t.described.Polling(access.Indexed), time.Now()
-	return err
+	if err != nil {
+		return err
+	}
+	t.sql = t.described.Polling(access.Indexed)
+	t.indexAt = time.Now()
+	return nil
 }
 
 // readStatement returns the statement and the arguments of readRows.

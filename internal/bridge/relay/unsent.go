@@ -68,7 +68,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	counter := unsent.Counter{Source: src, Timeout: unsentTimeout, Records: true}
+	counter := unsent.Counter{Source: src, Timeout: unsentTimeout, MayRecord: true}
 	var found []slotmonitor.Unsent
 	var warned time.Time
 	for b.unsent.await(ctx, unsentInterval) {

@@ -31,7 +31,8 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	return c.updateParts(ctx, sql, conn, o, t, b, attached)
 }
 
-// countBypassed counts the rows that the slot has not sent, and that the stream lacks. Once there are none, it settles the boundary.
+// countBypassed counts the rows that the slot has not sent, and that the stream lacks. The boundary describes these rows,
+// and also the unproven ones, of which no record shows whether they were sent.
 func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
 	b, err := c.Boundary(ctx, sql, conn, o, t)
 	if err != nil || b.Unknown.All {
@@ -40,7 +41,8 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
 	unproven := t.Unproven(b)
 	// The stream is searched only once for the same unproven rows.
-	proves := c.Records && unproven != "false" && unproven != last.searched
+	hasUnproven := unproven != "false" // it is an SQL condition
+	proves := c.MayRecord && hasUnproven && unproven != last.searched
 	if len(notSent(t, b)) == 0 && !proves {
 		last.found = nil
 		return nil
@@ -61,14 +63,23 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	if activity.Bytes > outboxsql.SmallTable && needsScan(b) {
 		last.scanned = activity.Bytes
 	}
-	if last.scanned > 0 && !c.Records { // a command cannot spread that over time
+	if last.scanned > 0 && !c.MayRecord { // a command cannot spread that over time
 		last.found = unscanned(t, b)
 		return nil
 	}
+	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b}
+	return x.recount(ctx, last, activity, proves)
+}
+
+// recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
+// With proves, it looks for the unproven rows too.
+func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, proves bool) error {
+	const unknown = -1
+	t := x.table
+	b := x.boundary
 	defer last.timed()()
 	last.boundary = b
-	last.updates = -1
-	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b}
+	last.updates = unknown
 	read, lacking, err := x.compare(ctx, nil)
 	if lacking != nil {
 		last.found = bypassed(t, b, lacking)
@@ -77,12 +88,12 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	listsUnsent := read > 0 || !b.Joined.IsZero() || hasUnsentPart(b)
 	outdated := listsUnsent || b.RewrittenBefore > 0
 	switch {
-	case err != nil || !c.Records:
+	case err != nil || !x.MayRecord:
 		return err
 	case len(last.found) > 0:
 		return errors.Join(x.recordRequeued(ctx, lacking), x.dropFound(ctx, lacking))
 	case outdated || proves || !b.Missing.IsZero():
-		last.searched = unproven
+		last.searched = t.Unproven(b)
 		return x.settle(ctx, proves)
 	}
 	return nil
@@ -111,7 +122,7 @@ func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.
 		parts, err = examineParts(ctx, tx, t, b, attached, c.Began)
 		return err
 	})
-	if err == nil && c.Records && !maps.Equal(parts, b.Parts) {
+	if err == nil && c.MayRecord && !maps.Equal(parts, b.Parts) {
 		err = c.Source.Records(conn).ChangeBoundary(ctx, o, withParts(b, parts))
 	}
 	for _, part := range parts {

@@ -21,10 +21,10 @@ type Counter struct {
 	Source *source.Source
 	// Timeout bounds each statement, and the reading of a stream.
 	Timeout time.Duration
-	// Records lets the counter update boundaries with what it finds. Only the active bridge may set it. Began is then the LSN at which its
+	// MayRecord lets the counter update boundaries with what it finds. Only the active bridge may set it. Began is then the LSN at which its
 	// walsender has begun.
-	Records bool
-	Began   decoder.LSN
+	MayRecord bool
+	Began     decoder.LSN
 	// StaleUntil is set by Count: the bridge needs a new walsender once it has confirmed this LSN. It is 0 if none is needed.
 	StaleUntil decoder.LSN
 	// Skipped is set by Count: the rows that a recent first start has left out on request.

@@ -86,7 +86,7 @@ func (p *Plan) reportOverlap(st Stream) {
 	default:
 		return
 	}
-	p.find("nothing. The slot sends rows again if they were replicated here after it was created. Those that the bridge finds in the stream are skipped. "+
+	p.addFinding("nothing. The slot sends rows again if they were replicated here after it was created. Those that the bridge finds in the stream are skipped. "+
 		"The others are stored twice unless the duplicate window still covers them, and may then follow later events of their aggregates",
 		"stream %s %s, so it may not show every row that was published from the former database", st.Name, why)
 }

@@ -47,6 +47,9 @@ type Plan struct {
 	From   string  `json:"continues_from"`
 
 	Next *publish.Checkpoint `json:"-"`
+
+	// readAfter holds, by stream, the message after which the next session reads. A stream without an entry is read from before the slot's rows.
+	readAfter map[string]publish.Mark
 }
 
 // Rebase reports what disagrees, and computes the checkpoint from which a bridge resumes: from the slot's position on, every row
@@ -58,19 +61,19 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		Source: source, Identity: s.Identity, Confirmable: s.Confirmed, AcceptedAt: now, WrittenAt: now,
 		Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{},
 	}
-	marks := map[string]publish.Mark{} // marks that are still valid
+	p.readAfter = map[string]publish.Mark{}
 	switch {
 	case cp == nil:
 		p.noCheckpoint(streams)
 	case !Relate(cp, s).OfDatabase():
-		p.otherDatabase(cp, s, streams, marks)
+		p.otherDatabase(cp, s, streams)
 	default:
 		p.keep(cp)
 		if s.Horizon(cp).XID != 0 {
 			p.Next.Horizon = cp.Horizon
 		}
-		marks = cp.Streams
-		p.sameDatabase(cp, s, streams, &marks)
+		p.readAfter = cp.Streams
+		p.sameDatabase(cp, s, streams)
 	}
 	if len(parked) > 0 {
 		const shown = 20
@@ -78,12 +81,12 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		if more := len(parked) - shown; more > 0 {
 			names += fmt.Sprintf(" and %d more", more)
 		}
-		p.find("these parked rows; they are discarded", "%d parked rows belong to transactions that this server does not have: %s", len(parked), names)
+		p.addFinding("these parked rows; they are discarded", "%d parked rows belong to transactions that this server does not have: %s", len(parked), names)
 		p.ignoreOrder(streams)
 	}
-	p.sendAgain(s, streams, &marks)
+	p.sendAgain(s, streams)
 	for _, st := range streams {
-		p.stream(st, marks)
+		p.stream(st)
 	}
 	return p
 }
@@ -91,7 +94,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 // sendAgain moves the checkpoint back to the slot's position if a stream was lost, so that rows that the slot still sends are
 // published again. The other streams already hold those rows, so their marks move back too: they are then read from before these
 // rows.
-func (p *Plan) sendAgain(s *Server, streams []Stream, marks *map[string]publish.Mark) {
+func (p *Plan) sendAgain(s *Server, streams []Stream) {
 	lost := slices.ContainsFunc(streams, func(st Stream) bool { return st.Lost != nil })
 	before := lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
 	if !lost || p.Next.Position.Compare(before) <= 0 {
@@ -102,26 +105,26 @@ func (p *Plan) sendAgain(s *Server, streams []Stream, marks *map[string]publish.
 			p.reportRemovals(st, s)
 		}
 	}
-	p.backToSlot(s, marks)
+	p.backToSlot(s)
 }
 
 // reportRemovals adds a finding if a stream removes messages by itself: it cannot show whether rows that the slot sends again were
 // stored.
 func (p *Plan) reportRemovals(st Stream, s *Server) {
 	if (st.Fingerprint.Consumed || st.Fingerprint.Limited) && st.Name != publish.ParkedStream {
-		p.find("nothing, but rows that the slot sends again are stored twice if the stream has removed their messages",
+		p.addFinding("nothing, but rows that the slot sends again are stored twice if the stream has removed their messages",
 			"stream %s removes messages that were consumed or exceed its limits, so it does not show whether rows from %s on were stored", st.Name, s.Confirmed)
 	}
 }
 
 // backToSlot sets the checkpoint's position to that of the slot. Rows before it were confirmed and are not sent again.
-func (p *Plan) backToSlot(s *Server, marks *map[string]publish.Mark) {
+func (p *Plan) backToSlot(s *Server) {
 	p.Next.Position = lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
 	p.Next.Confirmable = s.Confirmed
-	*marks = nil
+	p.readAfter = nil
 }
 
-func (p *Plan) find(lost, what string, args ...any) {
+func (p *Plan) addFinding(lost, what string, args ...any) {
 	p.Findings = append(p.Findings, Finding{fmt.Sprintf(what, args...), lost})
 }
 
@@ -140,7 +143,7 @@ func (p *Plan) keep(cp *publish.Checkpoint) {
 }
 
 func (p *Plan) noCheckpoint(streams []Stream) {
-	p.find("nothing, as far as the streams show: rows from the slot's position on are published unless a stream holds them. Rows whose messages a stream has removed are published again",
+	p.addFinding("nothing, as far as the streams show: rows from the slot's position on are published unless a stream holds them. Rows whose messages a stream has removed are published again",
 		"there is no checkpoint")
 	if len(p.Events) > 0 {
 		p.ignoreOrder(streams)
@@ -149,13 +152,13 @@ func (p *Plan) noCheckpoint(streams []Stream) {
 
 // otherDatabase starts afresh at the slot, because positions of another system cannot be compared. Rows that the slot sends again
 // are recognized by their ids: see Overlap.
-func (p *Plan) otherDatabase(cp *publish.Checkpoint, s *Server, streams []Stream, marks map[string]publish.Mark) {
-	p.find("rows committed before the slot's position that are not in the streams. Positions start over: they cannot be compared with those of stored events",
+func (p *Plan) otherDatabase(cp *publish.Checkpoint, s *Server, streams []Stream) {
+	p.addFinding("rows committed before the slot's position that are not in the streams. Positions start over: they cannot be compared with those of stored events",
 		"the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
 	p.ignoreOrder(streams)
 	p.Next.Overlaps = true
 	for _, st := range streams {
-		marks[st.Name] = publish.Mark{Seq: st.Last}
+		p.readAfter[st.Name] = publish.Mark{Seq: st.Last}
 		p.reportOverlap(st)
 	}
 }
@@ -171,20 +174,20 @@ func (p *Plan) ignoreOrder(streams []Stream) {
 	}
 }
 
-func (p *Plan) sameDatabase(cp *publish.Checkpoint, s *Server, streams []Stream, marks *map[string]publish.Mark) {
+func (p *Plan) sameDatabase(cp *publish.Checkpoint, s *Server, streams []Stream) {
 	if Relate(cp, s) == OtherSlot {
-		p.find("", "the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
+		p.addFinding("", "the checkpoint belongs to %s, this is %s", cp.Identity, s.Identity)
 	}
 	diverged := s.Diverged(cp)
 	switch {
 	case diverged != nil:
-		p.diverged(cp, s, diverged, streams, marks)
+		p.diverged(cp, s, diverged, streams)
 	case p.newlyLacking(cp) > 0: // published after the checkpoint, which itself belongs to this history
-		p.find("published events that this server does not have: they stay in the streams, and consumers must handle them",
+		p.addFinding("published events that this server does not have: they stay in the streams, and consumers must handle them",
 			"%d events published after the checkpoint's position %s belong to transactions that this server does not have", p.newlyLacking(cp), cp.Position)
 		p.ignoreOrder(streams)
 	case cp.Confirmable < s.Confirmed:
-		p.find("rows committed in that range that are not in the streams: the slot does not send them again",
+		p.addFinding("rows committed in that range that are not in the streams: the slot does not send them again",
 			"the checkpoint ends at %s (%s), but the slot was confirmed up to %s", cp.Confirmable, when(cp.CommittedAt), s.Confirmed)
 	}
 }
@@ -201,12 +204,12 @@ func (p *Plan) newlyLacking(cp *publish.Checkpoint) int {
 }
 
 // diverged continues in the server's history. Rows that both histories share are stored or parked.
-func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, streams []Stream, marks *map[string]publish.Mark) {
-	p.find(fmt.Sprintf("%d published events that this server does not have: they stay in the streams, and consumers must handle them", len(p.Events)), "%s", why.Why)
+func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, streams []Stream) {
+	p.addFinding(fmt.Sprintf("%d published events that this server does not have: they stay in the streams, and consumers must handle them", len(p.Events)), "%s", why.Why)
 	p.ignoreOrder(streams) // ids of lost rows may be used again
 	end, known := s.History.Switch(cp.Position.Timeline)
 	if known && s.Confirmed > end {
-		p.find("rows committed between the two: the slot does not send them, but they are in the outbox table",
+		p.addFinding("rows committed between the two: the slot does not send them, but they are in the outbox table",
 			"the slot starts at %s, after this server's timeline switch at %s", s.Confirmed, end)
 	}
 	if known {
@@ -215,7 +218,7 @@ func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, s
 		return
 	}
 	// The same position may stand for different rows in the two histories, so the checkpoint's position cannot be kept.
-	p.backToSlot(s, marks)
+	p.backToSlot(s)
 }
 
 // lastBefore returns the last position before an LSN.
@@ -224,9 +227,9 @@ func lastBefore(timeline uint32, lsn decoder.LSN) event.Position {
 }
 
 // stream sets the mark of a stream: the old mark if it is still valid, otherwise one before every event that may be sent again.
-func (p *Plan) stream(st Stream, marks map[string]publish.Mark) {
+func (p *Plan) stream(st Stream) {
 	if st.Lost != nil {
-		p.find(fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
+		p.addFinding(fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
 			"The bridge publishes again only the newest of them, which the slot still holds",
 			st.Lost.From, st.Lost.To, st.Name), "stream %s: %s", st.Name, st.Lost.Reason)
 	}
@@ -239,7 +242,7 @@ func (p *Plan) stream(st Stream, marks map[string]publish.Mark) {
 	if st.Lost != nil {
 		p.recordLoss(st)
 	}
-	mark, known := marks[st.Name]
+	mark, known := p.readAfter[st.Name]
 	if !known || st.Lost != nil {
 		mark = publish.Mark{Seq: st.Before}
 	}

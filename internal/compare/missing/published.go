@@ -38,6 +38,7 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 	if err != nil {
 		return next, err
 	}
+	// Without a record, OtherIDs means that an operator has deleted one to allow other ids. The old messages cannot be found then.
 	underOtherIDs := next.Unrecorded && p.OtherIDs
 	inOtherStream := !next.Unrecorded && p.Stream != stream
 	if underOtherIDs || inOtherStream {
@@ -73,9 +74,13 @@ func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.T
 // MayHaveHad reports whether the row with a key may have been published under the key former. Ids can be reused, so the caller
 // compares the aggregate or the content too.
 func (p PublishedAs) MayHaveHad(key, former string) bool {
-	if key == former || undated(key) != undated(former) {
-		return key == former
+	if key == former {
+		return true
 	}
+	if undated(key) != undated(former) {
+		return false
+	}
+	// Only the times differ. Either keys have none any more, or created_at has changed since the row was written.
 	return key == undated(key) || p.isRedated(key)
 }
 

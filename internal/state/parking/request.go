@@ -147,14 +147,19 @@ func storedAnswer(ctx context.Context, c *publish.Conn, source string, request u
 	return a, e.Seq, nil
 }
 
-// Fill turns m into the message that writes the answer to a subject.
-func (a *Answer) Fill(m *event.Message, source, subject string) {
-	for i, why := range a.Refused { // the answer has to fit into a message, as the request did
+// shortenRefusals makes the answer fit into a message. A request to publish can have more Keys than RowsOfRequest.
+func (a *Answer) shortenRefusals() {
+	for i, why := range a.Refused {
 		a.Refused[i] = short(why)
 		if len(a.Refused) > RowsOfRequest && i >= RowsOfRequest {
 			a.Refused[i] = "refused"
 		}
 	}
+}
+
+// Fill turns m into the message that writes the answer to a subject. It shortens the texts in a.Refused.
+func (a *Answer) Fill(m *event.Message, source, subject string) {
+	a.shortenRefusals()
 	m.Reset()
 	m.Subject, m.Body = subject, encode(a)
 	m.Headers = append(m.Headers, event.Header{Name: event.HeaderMsgID})

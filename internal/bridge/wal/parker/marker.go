@@ -9,12 +9,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-// A marker is parked in the queue of its whole table, so the table's later changes wait behind it. It leaves alone, once no aggregate
-// of the table has a queue. A change behind it that cannot be published then moves to the queue of its aggregate.
+// A marker is an event about a whole published table, such as "truncated". It is parked in the queue of that table, so the table's later
+// changes wait behind it. It is released only when it is first in its queue, and no aggregate of the table has a queue.
+// A change behind it that cannot be published then moves to the queue of its aggregate.
 
 // HasParked reports whether rows of a table are parked.
 func (s *Parker) HasParked(o *source.Outbox) bool {
-	return s.aggregates[o] > 0 || s.queues[o.UnreadableKey] != nil
+	return s.aggregates[o] > 0 || s.queues[o.TableQueueKey] != nil
 }
 
 // ofMarkers reports whether q is the queue of a whole published table.
@@ -26,7 +27,7 @@ func (q *parkedQueue) ofUnreadableTable() bool { return q.table && q.outbox.Chan
 // queueKey returns the key of the queue that r begins if it cannot be published.
 func queueKey(r *inflight.Row) string {
 	if r.IsMarker() {
-		return r.Outbox.UnreadableKey
+		return r.Outbox.TableQueueKey
 	}
 	return parking.AggregateOf(r.Pub.Aggregate)
 }
@@ -49,7 +50,8 @@ func (s *Parker) mayLeave(r *parkedRow) bool {
 	return r.State == parking.Waiting || r.isRequested()
 }
 
-// discarded tells the table's copy of a discarded row. Without a truncation, only the end of a full copy removes the consumers' old rows.
+// discarded tells the table's copy of a discarded row. If that was a truncation, consumers keep their old rows. So the table is
+// copied again, because the end of a full copy removes them.
 func (s *Parker) discarded(r *parking.Row) {
 	s.session.Discarded(r.Table)
 	if state, live := s.session.TableState(r.Table); live && r.EventType == string(changes.Truncated) {
@@ -68,7 +70,7 @@ func (s *Parker) endQueue(q *parkedQueue, now time.Time) {
 		return
 	}
 	s.aggregates[q.outbox]--
-	if whole := s.queues[q.outbox.UnreadableKey]; whole != nil && whole.ofMarkers() {
+	if whole := s.queues[q.outbox.TableQueueKey]; whole != nil && whole.ofMarkers() {
 		s.advanceQueue(whole, now)
 	}
 }

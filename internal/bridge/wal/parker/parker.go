@@ -53,7 +53,7 @@ type Parker struct {
 
 // parkedQueue holds the unresolved rows of an aggregate, or of a table that cannot be read as configured or has a parked marker.
 type parkedQueue struct {
-	// key is the hash of the aggregate, the outbox's UnreadableKey for a whole table, or the name of a row whose aggregate is unknown.
+	// key is the hash of the aggregate, the outbox's TableQueueKey for a whole table, or the name of a row whose aggregate is unknown.
 	key string
 	// outbox is nil if the table is not configured.
 	outbox *source.Outbox
@@ -134,7 +134,7 @@ func (s *Parker) queueOf(r *inflight.Row) *parkedQueue {
 	if len(s.queues) == 0 || r.Outbox == nil {
 		return nil
 	}
-	if q := s.queues[r.Outbox.UnreadableKey]; q != nil {
+	if q := s.queues[r.Outbox.TableQueueKey]; q != nil {
 		return q
 	}
 	return s.ownQueue(r)
@@ -147,7 +147,7 @@ func (s *Parker) ownQueue(r *inflight.Row) *parkedQueue {
 
 // newQueue creates the queue of an aggregate. A row whose aggregate is unknown gets a queue of its own.
 func (s *Parker) newQueue(o *source.Outbox, aggregate, name string) *parkedQueue {
-	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.UnreadableKey}
+	q := &parkedQueue{key: aggregate, outbox: o, table: o != nil && aggregate == o.TableQueueKey}
 	if aggregate == "" {
 		q.key = name
 	}

@@ -110,7 +110,7 @@ func (s *Parker) awaitsRegroup(q *parkedQueue) bool {
 	if len(q.rows) == 0 || len(q.waiting) > 0 {
 		return false
 	}
-	whole := s.queues[q.outbox.UnreadableKey]
+	whole := s.queues[q.outbox.TableQueueKey]
 	if whole == nil || len(whole.rows) == 0 {
 		return false
 	}
