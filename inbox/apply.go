@@ -15,6 +15,9 @@ const (
 	// claimSQL claims an event for its transaction. It returns no row if the event was claimed before, has to wait behind parked
 	// ones, or is no longer for this instance. If another open transaction has claimed it, the statement waits for the outcome.
 	// The server ends the transaction of an instance that is frozen, so that this takes no longer than a slow handler.
+	//
+	// $3 is the event's id, $4 its aggregate, and $6 the aggregate of its table's markers, which ends with /$all. So $4 = $6 for a marker.
+	// An event waits for its own aggregate and for markers. A marker waits for all parked events of its table.
 	claimSQL = `INSERT INTO tidegate_inbox.processed (consumer, msg_id) SELECT consumer, $3 FROM tidegate_inbox.active
 		WHERE consumer = $1 AND holder = $2::uuid AND server = pg_postmaster_start_time()
 			AND NOT EXISTS (SELECT FROM tidegate_inbox.parked WHERE consumer = $1 AND aggregate IN ($4, $6))

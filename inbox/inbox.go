@@ -6,7 +6,8 @@
 //
 //   - Effects outside the transaction, such as an e-mail, happen at least once: the transaction may have to be repeated.
 //   - An event whose handler fails is parked in the table tidegate_inbox.parked and tried again, with growing pauses. Later
-//     events of its aggregate wait behind it. Other aggregates continue.
+//     events of its aggregate wait behind it. Other aggregates continue, until Config.MaxParked is reached or a marker of
+//     their table has to wait.
 //   - Any number of instances may run under one name. One is active, the others stand by and take over. With
 //     Config.Partitions they share the work.
 //

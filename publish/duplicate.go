@@ -32,6 +32,7 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 	case r.Varies || stored.Subject == r.Outgoing().Subject || s.isRerouted(r, stored):
 		return true, nil
 	}
+	// Only the subject differs. The message is r's own if the stream has changed that subject itself.
 	return s.transforms(ctx)
 }
 

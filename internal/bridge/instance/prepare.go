@@ -154,6 +154,10 @@ func mayBeReadFromTable(r *inflight.Row) bool {
 
 // SkipStored deduplicates after a restart. It sets Done on a row that counts as stored, even if the current mapping could not publish
 // it, and reports whether it did. A row counts as stored if its stream holds its message, or must have held it and removed it since.
+// A row that later ones have passed over is not skipped, but gets Event.Late.
+//
+// Rows are skipped in four other places: receiver.insert (the checkpoint covers them), Session.dispatch (they are parked),
+// skipOverlapping (a former database has published them), and the poller's skipStored.
 func (p *Preparer) SkipStored(r *inflight.Row) bool {
 	tail := p.tails[r.Pub.Stream]
 	if tail == nil || p.knowsNoMessage(tail) || r.Event.ID == nil {

@@ -10,7 +10,8 @@ type facts struct {
 	parked bool
 	// superseded means that a later row of its aggregate is stored, in a stream that keeps only the newest.
 	superseded bool
-	// mayHaveExpired means that the row is at the edge of the stream.
+	// mayHaveExpired means that the row is at the edge of the stream. The query gives each candidate the state early, its record
+	// has the doubt nearEdge, and isAtEdge decides.
 	mayHaveExpired bool
 }
 

@@ -137,7 +137,8 @@ func (g *Guard) watchFor(claimant, here *Server, age time.Duration) time.Duratio
 	return max(left, shortestWatch)
 }
 
-// mayReplace reports whether this process may write its claim over a stored one, which is zero if there is none.
+// mayReplace reports whether this process may write its claim over a stored one, which is zero if there is none. Only polling
+// asks this, after Check has watched the claim expire. With a slot, Check and the relay's checkNoCopy decide alone.
 func (g *Guard) mayReplace(stored *claim) bool {
 	return stored.Started.IsZero() || g.knows(stored) || g.hasOutlived(stored)
 }

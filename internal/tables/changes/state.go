@@ -52,7 +52,9 @@ type State struct {
 	// Problem says why its changes are not published. It is empty if they are.
 	Problem string `json:"problem,omitempty"`
 	// Wanted is the reason why the whole table must be copied; "" if it need not. The copier then abandons the copy that is under way,
-	// begins a new one, and clears the field.
+	// begins a new one, and clears the field. A new session sets it by whyCopy, changed partitions and labels by Follow and Take, a
+	// recovery by Rebase or RepeatDamagedCopies, and the parker if a truncation is discarded. A copy also begins without it: after
+	// CopyState.Overflow, and when a command or a noticed restore requests one.
 	Wanted string    `json:"wanted,omitempty"`
 	Copy   CopyState `json:"copy,omitzero"`
 

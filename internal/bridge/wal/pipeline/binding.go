@@ -10,7 +10,8 @@ import (
 )
 
 // tableRole says why the slot sends a table. That decides whether its inserts count in outbox positions, which must be the same each
-// time that a transaction is sent: see receiver.position.
+// time that a transaction is sent: see receiver.position. For example, a transaction inserts a feature and then an outbox row. That row
+// must have index 0, whether or not the session reads the features' publication.
 type tableRole uint8
 
 const (

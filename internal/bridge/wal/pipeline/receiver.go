@@ -260,7 +260,8 @@ func (s *receiver) position(b *tableBinding) (at event.Position, isEvent bool, e
 	return at, b.outbox != nil, nil
 }
 
-// insert makes a row of an insert into an outbox, unless the filter excludes it or the checkpoint covers it.
+// insert makes a row of an insert into an outbox, unless the filter excludes it or the checkpoint covers it. Rows that were stored
+// after the checkpoint are skipped later, by Preparer.SkipStored.
 func (s *receiver) insert(m *decoder.Message) error {
 	b := s.bind(m.Relation)
 	if b.features != nil {
