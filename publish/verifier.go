@@ -150,8 +150,25 @@ func (w *Verifier) checkFingerprint(ctx context.Context, info *streamInfo, m Mar
 		return w.recreated(ctx, m, w.lost(m, isAnother(stored, w.fingerprint.MsgID)))
 	case createdAgain:
 		return w.recreated(ctx, m, w.lost(m, fmt.Sprintf("it was recreated at %s", info.created.UTC().Format(time.RFC3339))))
-	case w.fingerprint.isPurged(info, m):
-		return w.purged(info, m, w.fingerprint.Seq)
+	}
+	return w.checkGone(ctx, w.fingerprint, info, m)
+}
+
+// checkGone returns an error if the message of a fingerprint, which was just found missing, was purged. info was read before that, so
+// it does not show a purge in between. Such a purge must be noticed now, because the fingerprint is about to be replaced.
+func (w *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *streamInfo, m Mark) error {
+	mayBeOutdated := info.state.Messages > 0 && info.state.First <= gone.Seq
+	if mayBeOutdated {
+		now, err := w.ask(ctx, m)
+		if err != nil {
+			return err
+		}
+		if now.created.Equal(info.created) { // otherwise it is another stream, whose beginning shows no purge
+			info = now
+		}
+	}
+	if gone.isPurged(info, m) {
+		return w.purged(info, m, gone.Seq)
 	}
 	return nil
 }
@@ -195,8 +212,8 @@ func (w *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 			if wasLastInStream {
 				gone.StoredAt = info.state.LastAt
 			}
-			if gone.isPurged(info, m) {
-				return w.purged(info, m, m.Seq)
+			if err := w.checkGone(ctx, gone, info, m); err != nil {
+				return err
 			}
 		}
 	}
