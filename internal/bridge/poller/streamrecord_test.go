@@ -1,8 +1,12 @@
 package poller
 
 import (
+	"log/slog"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -26,5 +30,43 @@ func TestStreamRecordIsSavedOnceMoreAfterItsMessageWasRemoved(t *testing.T) {
 		if got := tc.own.isAheadOf(tc.stored); got != tc.want {
 			t.Errorf("%s: got %t", tc.name, got)
 		}
+	}
+}
+
+func TestAPurgeDuringTheFirstBatchIsNoticed(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	conn, err := publish.Connect(ctx, publish.Config{URL: testkit.NATS(t).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	check(err)
+	t.Cleanup(conn.Close)
+	stream, err := conn.EnsureStream(ctx, publish.StreamConfig{Name: "S", Create: true}, []string{"s"}, false)
+	check(err)
+	_, err = conn.EnsureParkedBucket(ctx, 1, false)
+	check(err)
+	handle, err := conn.JetStream().Stream(ctx, "S")
+	check(err)
+	store := func(id string) publish.Mark {
+		ack, err := conn.JetStream().Publish(ctx, "s", nil, jetstream.WithMsgID(id))
+		check(err)
+		return publish.Mark{Seq: ack.Sequence, MsgID: id}
+	}
+	w := &watched{conn: conn, key: "record"}
+	check(w.check(ctx, stream, true))
+
+	store("of another writer")
+	check(handle.Purge(ctx))
+	check(w.check(ctx, stream, false))
+
+	store("first")
+	check(handle.Purge(ctx))
+	w.acknowledged(store("second"))
+	if err := w.check(ctx, stream, false); !publish.IsLoss(err) {
+		t.Errorf("got %v, want a loss", err)
 	}
 }

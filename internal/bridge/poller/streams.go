@@ -87,7 +87,10 @@ const fully, quickly verification = true, false
 
 // verify returns a *publish.LostError if the stream has lost what the stream record records. Otherwise it updates the fingerprint.
 func (r *streamRecord) verify(ctx context.Context, s *publish.Stream, how verification) error {
-	v := s.NewVerifier(r.Fingerprint)
+	return r.verifyWith(ctx, s.NewVerifier(r.Fingerprint), how)
+}
+
+func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how verification) error {
 	check := v.QuickCheck
 	if how == fully {
 		check = v.Check
@@ -118,6 +121,17 @@ type watched struct {
 	checkedAt time.Time
 	// used is set if this process has used the stream, and no loss was accepted since.
 	used bool
+	// verifier has made the last check of own. It is nil before the first.
+	verifier *publish.Verifier
+}
+
+// verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
+func (w *watched) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
+	isCurrent := w.verifier != nil && w.verifier.Stream() == s && w.verifier.Fingerprint() == w.own.Fingerprint
+	if !isCurrent || w.own.Fingerprint.Seq > 0 {
+		w.verifier = s.NewVerifier(w.own.Fingerprint)
+	}
+	return w.own.verifyWith(ctx, w.verifier, how)
 }
 
 // checkEvery is the interval between full checks of a stream.
@@ -233,7 +247,7 @@ func (w *watched) check(ctx context.Context, s *publish.Stream, idle bool) (err 
 	case w.stored.Disputed || time.Since(w.checkedAt) >= checkEvery:
 		err = w.checkFully(ctx, s)
 	case !idle:
-		err = w.own.verify(ctx, s, quickly)
+		err = w.verifyOwn(ctx, s, quickly)
 	}
 	if err == nil {
 		err = w.save(ctx)
@@ -245,7 +259,7 @@ func (w *watched) checkFully(ctx context.Context, s *publish.Stream) error {
 	if err := w.read(ctx); err != nil {
 		return err
 	}
-	if err := w.own.verify(ctx, s, fully); err != nil {
+	if err := w.verifyOwn(ctx, s, fully); err != nil {
 		return err
 	}
 	if other := w.stored; other.Disputed || other.Mark.Seq > w.own.Mark.Seq {
