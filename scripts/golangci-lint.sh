@@ -9,6 +9,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p bin/tools
 if conda_install "$work/conda" "golangci-lint=$version"; then
+	rm -f bin/tools/golangci-lint # an earlier copy may be a hard link to the same file, which mv refuses
 	mv "$work/conda/bin/golangci-lint" bin/tools/
 else
 	printf 'golangci-lint: building it, because conda-forge is not available\n'
