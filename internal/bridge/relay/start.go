@@ -141,9 +141,8 @@ func (b *Relay) checkSlotIsOurs(ctx context.Context, found *findings) error {
 			return err
 		}
 	}
-	isLost := found.lost != nil
-	if isLost { // nobody can read it, and decideMode deals with the loss
-		return nil
+	if found.lost != nil {
+		return nil //nolint:nilerr // nobody can read a lost slot, and decideMode reports the loss
 	}
 	if found.checkpoint == nil {
 		if err := b.checkCheckpointNotLost(ctx, srv.Slot); err != nil {
