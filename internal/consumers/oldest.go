@@ -65,6 +65,7 @@ func (s *survey) findOldest(ctx context.Context) {
 	for i, key := range keys {
 		s.reader.oldest[key] = found[i]
 		for _, c := range groups[key] {
+			c.OldestSequence = found[i].seq
 			c.setOldest(found[i].at, failed[i])
 		}
 	}

@@ -75,6 +75,22 @@ type Consumer struct {
 	Waiting int64  `json:"waiting"`         // behind parked events
 	Error   string `json:"error,omitempty"` // of the oldest parked event
 
+	// OldestSequence is the stream sequence of the first unfinished message, or 0.
+	OldestSequence uint64 `json:"oldest_unread_sequence,omitempty"`
+	// GivenUp counts the events that NATS no longer delivers, because they have reached max_deliver.
+	GivenUp int64 `json:"given_up,omitempty"`
+	// ProbablyLost is set with Lost if the consumer may have finished the events just before the stream removed them.
+	ProbablyLost bool `json:"probably_lost,omitempty"`
+	// LostSince is a time before which no lost event was stored. It is zero if that is not known.
+	LostSince time.Time `json:"lost_since,omitzero"`
+	// PausedUntil is when the pause of a durable consumer ends.
+	PausedUntil time.Time `json:"paused_until,omitzero"`
+
+	// Advice is the next step for a consumer in trouble.
+	Advice string `json:"advice,omitempty"`
+	// Next is the command for that step.
+	Next string `json:"next,omitempty"`
+
 	MaxAge time.Duration `json:"-"`
 
 	after   uint64 // no message up to this stream sequence is unread
