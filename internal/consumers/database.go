@@ -26,6 +26,7 @@ type Database struct {
 	Conn  *pgx.Conn
 	Named bool // by one of Reader.URLs
 
+	url            string
 	identity, role string
 	found          bool // it has the tables
 	readable       bool
@@ -69,7 +70,7 @@ func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen
 func connect(ctx context.Context, c slot.Config) (db *Database, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	db = &Database{Name: config.Address(c.URL)}
+	db = &Database{Name: config.Address(c.URL), url: c.URL}
 	if at, err := pgconn.ParseConfig(c.URL); err == nil {
 		db.Name = fmt.Sprintf("%s at %s:%d", cmp.Or(at.Database, at.User), at.Host, at.Port)
 	}

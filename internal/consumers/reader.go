@@ -46,6 +46,7 @@ func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	s.findOldest(ctx)
 	s.At = time.Now().UTC()
 	s.judge()
+	s.advise()
 	return new(s.Report)
 }
 
