@@ -9,3 +9,9 @@ func TestPythonConsumersSharePartitions(t *testing.T) {
 	python := absolute(t, "../bin/venv/bin/python")
 	sharePartitions(t, []string{python, absolute(t, "python/producer.py")}, []string{python, "-B", absolute(t, "python/consumer.py")})
 }
+
+func TestPythonConsumerInProduction(t *testing.T) {
+	python := absolute(t, "../bin/venv/bin/python")
+	copied := copyAsReturns(t, "python/consumer.py", "python/shipping.py")
+	inProduction(t, []string{python, "-B"}, absolute(t, "python/consumer.py"), copied+"/consumer.py")
+}

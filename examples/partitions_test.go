@@ -25,8 +25,8 @@ func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 	sharePartitions(t, []string{"node", absolute(t, "typescript/dist/producer.js")}, []string{"node", absolute(t, "typescript/dist/consumer.js")})
 }
 
-// startShop starts a bridge that publishes the shop's events in four partitions. It returns the URL of the database.
-func startShop(t *testing.T) (string, *testkit.NATSServer) {
+// startShop starts a bridge that publishes the shop's events in four partitions. It returns the URL of the database, NATS and the bridge.
+func startShop(t *testing.T) (string, *testkit.NATSServer, *testkit.Process) {
 	t.Helper()
 	url, server, tidegate := testkit.Postgres(t).Database(t), testkit.NATS(t), testkit.PlainBinary(t)
 	tables, err := os.ReadFile("tables.sql")
@@ -38,14 +38,15 @@ func startShop(t *testing.T) (string, *testkit.NATSServer) {
 	if code, out := tidegate.Run(t, workTimeout, testkit.Call{Args: []string{"migrate", "up"}, Config: config}); code != 0 {
 		t.Fatalf("migrate up ended with %d: %s", code, out)
 	}
-	tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config}).WaitLog(t, startTimeout, `"msg":"streaming"`)
-	return url, server
+	bridge := tidegate.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
+	bridge.WaitLog(t, startTimeout, `"msg":"streaming"`)
+	return url, server, bridge
 }
 
 // sharePartitions runs two instances of a consumer, and kills one of them.
 func sharePartitions(t *testing.T, producer, consumer []string) {
 	t.Helper()
-	url, server := startShop(t)
+	url, server, _ := startShop(t)
 	start := func(command []string, arg string) *testkit.Process {
 		return testkit.Command(t, []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}, command[0], slices.Concat(command[1:], []string{arg})...)
 	}

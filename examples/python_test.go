@@ -31,7 +31,7 @@ asyncio.run(main())`
 
 // The events are those that the bridge has published for the Python producer.
 func TestPythonAppliesEachEventOnce(t *testing.T) {
-	url, server := startShop(t)
+	url, server, _ := startShop(t)
 	env := []string{"DATABASE_URL=" + url, "PYTHONPATH=" + absolute(t, "python"), "PGAPPNAME=shipping"}
 	python := func(args ...string) string {
 		t.Helper()
@@ -62,8 +62,8 @@ func TestPythonAppliesEachEventOnce(t *testing.T) {
 		return len(events) == 9
 	}, "9 events are stored")
 
-	// A payment fails before its order, and must not count as applied. Then the connection is lost, and every event comes three times.
-	deliveries := []map[string]string{payment, nil}
+	// A payment fails before its order, and must not count as applied. The next connection is lost, and every event comes three times.
+	deliveries := []map[string]string{payment, events[0], nil}
 	for _, e := range events {
 		deliveries = append(deliveries, e, e, e)
 	}

@@ -21,7 +21,11 @@ CREATE TABLE IF NOT EXISTS shop.parcels (
     sent     int    NOT NULL DEFAULT 0
 );
 
+-- The events that each consumer has applied. README.md says how to add the column consumer to a table that lacks it.
 CREATE TABLE IF NOT EXISTS shop.processed (
-    msg_id text        PRIMARY KEY,
-    at     timestamptz NOT NULL DEFAULT now()
+    consumer text        NOT NULL,
+    msg_id   text        NOT NULL,
+    at       timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (consumer, msg_id)
 );
+CREATE INDEX IF NOT EXISTS processed_at ON shop.processed (at);

@@ -5,6 +5,9 @@ Each event takes effect exactly once, and the events of an order in their order.
     python consumer.py
     python consumer.py 4    in parallel, for the subject "outbox.{aggregate_type}.{partition:4}"
 
+Run it under a supervisor: it ends with an error when its stream or its JetStream consumer is gone. An event that fails blocks its
+partition until you fix the cause, or skip it with the statement in the log. See "In production" in ../README.md.
+
 Needs Python 3.11 or later, and the packages of requirements.txt.
 """
 
@@ -13,23 +16,29 @@ import asyncio
 import os
 import signal
 import sys
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from datetime import timedelta
 
 import nats
+from nats.aio.msg import Msg
 from nats.js import JetStreamContext
 from nats.js.api import AckPolicy, ConsumerConfig
+from nats.js.errors import ServiceUnavailableError
 
-from shipping import Shipping
+from shipping import NAME, Shipping, delete_ids, skip_statement
 
 STREAM = "OUTBOX"
 PREFIX = "outbox.shop_order."
+# No row stays in the outbox for longer than this. With 0, rows may stay for ever, and so do their ids.
+OUTBOX_DAYS = int(os.environ.get("OUTBOX_KEEP_DAYS") or 0)
 
 
 async def main(partitions: int) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    subjects = {f"shipping-{i}": f"{PREFIX}{i}" for i in range(partitions)} or {"shipping": f"{PREFIX}*"}
+    subjects = {f"{NAME}-{i}": f"{PREFIX}{i}" for i in range(partitions)} or {NAME: f"{PREFIX}*"}
     connection = await nats.connect(os.environ["NATS_URL"], max_reconnect_attempts=-1)
     js = connection.jetstream()
     if partitions > 0:
@@ -38,7 +47,9 @@ async def main(partitions: int) -> None:
         for name, subject in subjects.items():
             tasks.create_task(work(js, name, subject, stop))
         if partitions > 0:
-            tasks.create_task(watch_partitions(js, set(subjects.values()), stop))
+            tasks.create_task(every_minute(lambda: check_partitions(js, set(subjects.values())), stop))
+        if OUTBOX_DAYS > 0:
+            tasks.create_task(every_minute(lambda: prune(js), stop))
     await connection.close()
 
 
@@ -49,16 +60,22 @@ async def check_partitions(js: JetStreamContext, subjects: set[str]) -> None:
         raise ValueError(f"{min(unread)} is in none of {len(subjects)} partitions: pass the N of {{partition:N}} in the subject")
 
 
-async def watch_partitions(js: JetStreamContext, subjects: set[str], stop: asyncio.Event) -> None:
-    """Repeats the check every minute, because the bridge's subject can change."""
-    while True:
+async def prune(js: JetStreamContext) -> None:
+    """Deletes the ids of events that cannot come again. A replay can publish a row on its last day, and the stream has it for max_age."""
+    info = await js.stream_info(STREAM)
+    if not info.config.max_age:
+        raise ValueError(f"no id is deleted, because stream {STREAM} has no max_age: set one, or unset OUTBOX_KEEP_DAYS")
+    await delete_ids(os.environ["DATABASE_URL"], timedelta(days=OUTBOX_DAYS + 1, seconds=info.config.max_age))
+
+
+async def every_minute(job: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
+    while not stop.is_set():
+        try:
+            await job()
+        except Exception as error:
+            print(repr(error), file=sys.stderr)
         with suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), 60)
-            return
-        try:
-            await check_partitions(js, subjects)
-        except Exception as error:
-            print(error, file=sys.stderr)
 
 
 async def work(js: JetStreamContext, name: str, subject: str, stop: asyncio.Event) -> None:
@@ -69,17 +86,38 @@ async def work(js: JetStreamContext, name: str, subject: str, stop: asyncio.Even
     shipping = Shipping(os.environ["DATABASE_URL"])
     while not stop.is_set():
         try:
-            [message] = await subscription.fetch(1, timeout=1)
-        except TimeoutError:  # no message has come
-            continue
-        try:
-            await shipping.once(message.headers or {})
-        except Exception as error:
-            print(f"{message.subject}: {error!r}", file=sys.stderr)
-            await message.nak(delay=1)  # the same message again in a second
+            [message] = await subscription.fetch(1, timeout=5)
+        except (TimeoutError, ServiceUnavailableError):
+            await check_consumer(js, name)
         else:
-            await message.ack()  # after the commit: if it gets lost, the message comes again, and is recognised
+            await handle(shipping, message)
     await shipping.close()
+
+
+async def check_consumer(js: JetStreamContext, name: str) -> None:
+    """Fails if the consumer or its stream is gone. To fetch, that looks like an idle stream or an outage."""
+    try:
+        await js.consumer_info(STREAM, name)
+    except (TimeoutError, ServiceUnavailableError):
+        print(f"{name}: JetStream does not answer. Trying again.", file=sys.stderr)
+        await asyncio.sleep(1)
+
+
+async def handle(shipping: Shipping, message: Msg) -> None:
+    headers = message.headers or {}
+    if not headers.get("Nats-Msg-Id"):
+        sequence = message.metadata.sequence.stream
+        print(f"{message.subject}: message {sequence} is skipped: it has no Nats-Msg-Id, so it is not from tidegate", file=sys.stderr)
+        await message.ack()
+        return
+    try:
+        await shipping.once(headers)
+    except Exception as error:
+        skip = skip_statement(headers["Nats-Msg-Id"])
+        print(f"{message.subject}: {error!r}\n  Trying again. Only if this event can never be applied, skip it: {skip}", file=sys.stderr)
+        await message.nak(delay=1)  # the same message again in a second
+    else:
+        await message.ack()  # after the commit: if it gets lost, the message comes again, and is recognised
 
 
 if __name__ == "__main__":
