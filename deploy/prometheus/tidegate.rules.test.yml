@@ -998,3 +998,138 @@ tests:
             exp_annotations:
               summary: 'Consumer gone of S is about to lose unread events, or has lost some'
               runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+
+  - name: a pause pages only if it outlasts max_age
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="tidegate",stream="S",consumer="short"}'
+        values: '0x40'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="short"}'
+        values: '86400x40'
+      - series: 'tidegate_consumer_paused_until_timestamp_seconds{job="tidegate",stream="S",consumer="short"}'
+        values: '1800x40'
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="tidegate",stream="S",consumer="long"}'
+        values: '0x40'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="long"}'
+        values: '86400x40'
+      - series: 'tidegate_consumer_paused_until_timestamp_seconds{job="tidegate",stream="S",consumer="long"}'
+        values: '90000x40'
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="long"}', value: 1}
+      - eval_time: 36m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="long"}', value: 1}
+          - {labels: '{alertname="TidegateConsumerStalled",consumer="short"}', value: 1}
+
+  - name: a new consumer pages only if it does not catch up
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="tidegate",stream="S",consumer="fast"}'
+        values: '-86000+60x9'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="fast"}'
+        values: '86400x9'
+      - series: 'tidegate_consumer_catching_up{job="tidegate",stream="S",consumer="fast"}'
+        values: '1x9'
+      - series: 'tidegate_consumer_oldest_unread_timestamp_seconds{job="tidegate",stream="S",consumer="slow"}'
+        values: '-86000+60x9'
+      - series: 'tidegate_consumer_max_age_seconds{job="tidegate",stream="S",consumer="slow"}'
+        values: '86400x9'
+      - series: 'tidegate_consumer_catching_up{job="tidegate",stream="S",consumer="slow"}'
+        values: '1 1 stale'
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="slow"}', value: 1}
+          - {labels: '{alertname="TidegateUnreadEventsAgeing",consumer="slow"}', value: 1}
+
+  - name: so does a new inbox that reports itself
+    interval: 1m
+    input_series:
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="fast"}'
+        values: '_x50 1+90x9'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="fast"}'
+        values: '_x50 3100x9'
+      - series: 'tidegate_inbox_read_until_timestamp_seconds{job="app",stream="S",consumer="slow"}'
+        values: '_x50 1+50x9'
+      - series: 'tidegate_inbox_max_age_seconds{job="app",stream="S",consumer="slow"}'
+        values: '_x50 3100x9'
+    alert_rule_test:
+      - eval_time: 51m
+        alertname: TidegateUnreadEventsExpiring
+        exp_alerts: []
+    promql_expr_test:
+      - eval_time: 57m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="slow"}', value: 1}
+          - {labels: '{alertname="TidegateUnreadEventsAgeing",consumer="slow"}', value: 1}
+
+  - name: losses outlast a restart of the bridge
+    interval: 1m
+    input_series:
+      - series: 'tidegate_consumer_lost_events{job="tidegate",stream="S",consumer="late"}'
+        values: '20x5 stale'
+      - series: 'tidegate_consumer_given_up_events{job="tidegate",stream="S",consumer="picky"}'
+        values: '1x5 stale'
+      - series: 'tidegate_consumers_unseen{job="tidegate"}'
+        values: '1x70'
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (alertname, consumer) (ALERTS{alertstate="firing",consumer!=""})
+        exp_samples:
+          - {labels: '{alertname="TidegateUnreadEventsExpiring",consumer="late"}', value: 1}
+          - {labels: '{alertname="TidegateEventsGivenUp",consumer="picky"}', value: 1}
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: TidegateEventsGivenUp
+        exp_alerts:
+          - exp_labels: {job: tidegate, stream: S, consumer: picky, severity: warning}
+            exp_annotations:
+              summary: 'NATS has given up events of consumer picky of S'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateeventsgivenup
+      - eval_time: 20m
+        alertname: TidegateEventsGivenUp
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: TidegateUnreadEventsExpiring
+        exp_alerts: []
+      - eval_time: 59m
+        alertname: TidegateConsumersUnseen
+        exp_alerts: []
+      - eval_time: 61m
+        alertname: TidegateConsumersUnseen
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: warning}
+            exp_annotations:
+              summary: 'tidegate cannot see all consumers, and would not notice their losses'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumersunseen
+
+  - name: an inbox misses events before its first scrape, later, or never
+    interval: 1m
+    input_series:
+      - series: 'tidegate_inbox_missed_total{job="app",stream="S",consumer="first"}'
+        values: '3x380'
+      - series: 'tidegate_inbox_missed_total{job="app",stream="S",consumer="later"}'
+        values: '0x5 3x375'
+      - series: 'tidegate_inbox_missed_total{job="app",stream="S",consumer="never"}'
+        values: '0x380'
+    alert_rule_test:
+      - eval_time: 5h
+        alertname: TidegateInboxMissedEvents
+        exp_alerts:
+          - exp_labels: {job: app, stream: S, consumer: first, severity: warning}
+            exp_annotations:
+              summary: 'Consumer first of S may have lost events'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+          - exp_labels: {job: app, stream: S, consumer: later, severity: warning}
+            exp_annotations:
+              summary: 'Consumer later of S may have lost events'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+      - eval_time: 370m
+        alertname: TidegateInboxMissedEvents
+        exp_alerts: []

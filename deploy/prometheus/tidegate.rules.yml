@@ -314,10 +314,21 @@ groups:
               or max by (namespace, job, stream, consumer) (max_over_time(tidegate_inbox_max_age_seconds[14d]))
           ) > 0)
 
+      # An inbox that reports itself is catching up in its first five minutes, and while it reads faster than time passes.
+      - record: tidegate:consumer_catching_up:info
+        expr: |
+          group by (namespace, job, stream, consumer) (tidegate_consumer_catching_up)
+            or (
+              group by (namespace, job, stream, consumer) (tidegate_inbox_read_until_timestamp_seconds > 0)
+                unless group by (namespace, job, stream, consumer) (tidegate_consumer_behind_events)
+                unless tidegate:consumer_read_until:timestamp - tidegate:consumer_read_until:timestamp offset 5m <= 330
+            )
+
       - alert: TidegateConsumerStalled
         expr: |
           time() - tidegate:consumer_read_until:timestamp > 900
             and tidegate:consumer_read_until:timestamp == tidegate:consumer_read_until:timestamp offset 10m
+            unless max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_paused_until_timestamp_seconds[5m])) > time() - 300
         labels: {severity: warning}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is not moving on'
@@ -334,15 +345,49 @@ groups:
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumerstalled-tidegateconsumerfailing
 
       - alert: TidegateUnreadEventsAgeing
-        expr: tidegate:consumer_max_age_used:ratio > 0.5
+        expr: tidegate:consumer_max_age_used:ratio > 0.5 unless tidegate:consumer_catching_up:info
         labels: {severity: warning}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is behind by half of max_age'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
 
+      # The bridge remembers a loss for six hours. The range covers its restart.
       - alert: TidegateUnreadEventsExpiring
-        expr: tidegate:consumer_max_age_used:ratio > 0.8 or max by (namespace, job, stream, consumer) (tidegate_consumer_lost_events)
+        expr: |
+          (tidegate:consumer_max_age_used:ratio > 0.8 unless tidegate:consumer_catching_up:info)
+            or max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_lost_events[10m]))
+            or max by (namespace, job, stream, consumer) (
+              tidegate_consumer_paused_until_timestamp_seconds - tidegate_consumer_oldest_unread_timestamp_seconds
+                >= (tidegate_consumer_max_age_seconds > 0)
+            )
         labels: {severity: critical}
         annotations:
           summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} is about to lose unread events, or has lost some'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateunreadeventsageing-tidegateunreadeventsexpiring
+
+      - alert: TidegateEventsGivenUp
+        expr: max by (namespace, job, stream, consumer) (last_over_time(tidegate_consumer_given_up_events[10m]))
+        labels: {severity: warning}
+        annotations:
+          summary: 'NATS has given up events of consumer {{ $labels.consumer }} of {{ $labels.stream }}'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateeventsgivenup
+
+      # A warning, because the count can include other subjects. An inbox counts at its start, so a series may begin above 0.
+      - alert: TidegateInboxMissedEvents
+        expr: |
+          max by (namespace, job, stream, consumer) (
+            increase(tidegate_inbox_missed_total[6h]) > 0
+              or (max_over_time(tidegate_inbox_missed_total[6h]) > 0 unless last_over_time(tidegate_inbox_missed_total[1h] offset 6h))
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: 'Consumer {{ $labels.consumer }} of {{ $labels.stream }} may have lost events'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateinboxmissedevents
+
+      - alert: TidegateConsumersUnseen
+        expr: max by (namespace, job) (tidegate_consumers_unseen) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} cannot see all consumers, and would not notice their losses'
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/deploy.md#tidegateconsumersunseen

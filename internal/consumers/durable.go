@@ -108,6 +108,9 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 	}
 	c.Behind = new(info.NumPending + uint64(info.NumAckPending))
 	c.Failing = int64(min(info.NumRedelivered, info.NumAckPending)) // NATS goes on counting those that it no longer redelivers
+	if info.Config.MaxDeliver > 0 {
+		c.GivenUp = int64(info.NumRedelivered) - c.Failing
+	}
 	c.after = info.Delivered.Stream
 	if info.NumAckPending > 0 {
 		c.after = max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)
@@ -124,6 +127,9 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 	switch {
 	case info.Paused:
 		c.State = Paused
+		if info.Config.PauseUntil != nil {
+			c.PausedUntil = info.Config.PauseUntil.UTC()
+		}
 	case info.PushBound || info.NumWaiting > 0 || delivering:
 		c.State = Running
 	default:

@@ -17,7 +17,6 @@ import (
 type inboxRow struct {
 	*Consumer
 	created string // of the stream
-	seq     uint64
 	stored  int64
 }
 
@@ -34,7 +33,7 @@ func (db *Database) inboxes(ctx context.Context) ([]inboxRow, error) {
 		r := inboxRow{Consumer: &Consumer{Identity: Identity{Kind: Inbox, Database: db.Name, ByURL: db.Named}, State: Stopped, db: db}}
 		var stream, subjects string
 		var running bool
-		err := row.Scan(&r.Name, &stream, &r.seq, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error)
+		err := row.Scan(&r.Name, &stream, &r.finished, &r.stored, &r.after, &subjects, &running, &r.Failing, &r.Waiting, &r.Error)
 		if at := strings.LastIndex(stream, "@"); at >= 0 {
 			r.Stream, r.created = stream[:at], stream[at+1:]
 		}
@@ -69,13 +68,13 @@ func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 	}
 	r.MaxAge = stream.Config.MaxAge
 	same := r.created == stream.Created.UTC().Format(time.RFC3339Nano) && r.after <= stream.State.LastSeq
-	verifiable := r.State == Stopped && r.stored != 0 && r.seq >= max(stream.State.FirstSeq, 1) // a running one compares by itself
+	verifiable := r.State == Stopped && r.stored != 0 && r.finished >= max(stream.State.FirstSeq, 1) // a running one compares by itself
 	if same && verifiable {
-		m, err := s.conn.NextMessage(ctx, r.Stream, ">", r.seq-1)
+		m, err := s.conn.NextMessage(ctx, r.Stream, ">", r.finished-1)
 		if err != nil {
 			r.unknown = err.Error()
 		}
-		same = m == nil || m.Seq != r.seq || m.At.UnixNano() == r.stored
+		same = m == nil || m.Seq != r.finished || m.At.UnixNano() == r.stored
 	}
 	if !same {
 		r.unknown = "its position is of another stream of this name: of another environment, or from before a restore"

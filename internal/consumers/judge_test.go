@@ -26,6 +26,12 @@ func TestHowUrgentAConsumerIs(t *testing.T) {
 		{"messages of unknown subjects were dropped", Consumer{Dropped: 3}, Warn, "may have had"},
 		{"an inbox has parked an event", Consumer{Identity: Identity{Kind: Inbox}, Failing: 1}, Warn, "parked"},
 		{"NATS has delivered an event again", Consumer{Failing: 1}, Warn, "delivered again"},
+		{"a loss is probable", Consumer{Dropped: 3, Lost: true, ProbablyLost: true}, Critical, "probably"},
+		{"an event has reached max_deliver", Consumer{GivenUp: 1}, Warn, "given up"},
+		{"a new consumer catches up", Consumer{Oldest: ago(59), MaxAge: time.Hour, CatchingUp: true}, OK, ""},
+		{"a pause ends in time", Consumer{Oldest: ago(20), MaxAge: time.Hour, PausedUntil: ago(-5)}, OK, ""},
+		{"a pause outlasts max_age", Consumer{Oldest: ago(1), MaxAge: time.Hour, PausedUntil: ago(-60)}, Critical, "pause"},
+		{"a pause without max_age", Consumer{Oldest: ago(20), PausedUntil: ago(-600)}, OK, ""},
 		{"its position is not known", Consumer{unknown: "denied"}, Unknown, "denied"},
 	} {
 		report := Report{At: now, Consumers: []*Consumer{&c.consumer}}

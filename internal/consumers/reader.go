@@ -20,7 +20,10 @@ type Reader struct {
 	// Background bounds the requests of each Read, for a caller that repeats it. It then creates no consumer, so the counts of inboxes
 	// are upper bounds. The ages of very many consumers become known only in later rounds.
 	Background bool
+	// Records makes each Read store what it has seen in NATS, where every other Reader finds it. Only the active bridge sets it.
+	Records bool
 
+	memory   memory
 	oldest   map[unread]position
 	deniedAt map[string]time.Time // by stream: when the list of its consumers was denied
 }
@@ -40,12 +43,24 @@ func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	for _, stream := range r.Source.Config.Streams {
 		names = append(names, stream.Name)
 	}
+	before, err := r.recall(ctx, conn) // first, so that no history is newer than what is read now
 	s := r.list(ctx, conn, names...)
+	if err != nil && len(s.Consumers) > 0 {
+		s.Unseen = append(s.Unseen, Unseen{Kind: Durable, What: "earlier losses of consumers: " + err.Error(), Hint: "tidegate doctor checks the access to NATS"})
+	}
 	defer Close(ctx, s.databases)
 	s.countInboxes(ctx)
 	s.findOldest(ctx)
 	s.At = time.Now().UTC()
+	after := s.compare(before)
 	s.judge()
+	recalled := err == nil // a record that could not be read must not be replaced
+	if r.Background && recalled {
+		r.memory = after
+	}
+	if r.Records && recalled {
+		s.Unrecorded = s.record(ctx, after)
+	}
 	s.advise()
 	return new(s.Report)
 }

@@ -83,6 +83,8 @@ type Consumer struct {
 	ProbablyLost bool `json:"probably_lost,omitempty"`
 	// LostSince is a time before which no lost event was stored. It is zero if that is not known.
 	LostSince time.Time `json:"lost_since,omitzero"`
+	// CatchingUp says that a new consumer is working off the events from before its start.
+	CatchingUp bool `json:"catching_up,omitempty"`
 	// PausedUntil is when the pause of a durable consumer ends.
 	PausedUntil time.Time `json:"paused_until,omitzero"`
 
@@ -95,8 +97,10 @@ type Consumer struct {
 
 	after   uint64 // no message up to this stream sequence is unread
 	unknown string // why its position cannot be judged
-	durable *jetstream.ConsumerInfo
-	db      *Database
+	// finished is the sequence of the last message that an inbox has applied or parked.
+	finished uint64
+	durable  *jetstream.ConsumerInfo
+	db       *Database
 }
 
 // Unseen is a place whose consumers could not be listed.
@@ -113,6 +117,8 @@ type Report struct {
 	At        time.Time   `json:"at"`
 	Consumers []*Consumer `json:"consumers"` // the worst first
 	Unseen    []Unseen    `json:"unseen"`
+	// Unrecorded is why a Reader with Records could not store what it has seen.
+	Unrecorded error `json:"-"`
 	// MaxAge is the shortest max_age of the streams, or 0.
 	MaxAge time.Duration `json:"-"`
 }
@@ -126,20 +132,28 @@ func (c *Consumer) used(now time.Time) float64 {
 }
 
 func (c *Consumer) judge(now time.Time) (Level, string) {
+	paused := !c.PausedUntil.IsZero()
+	expectedToLag := paused || c.CatchingUp
 	switch {
+	case c.ProbablyLost:
+		return Critical, fmt.Sprintf("it has probably lost up to %d events: it was not moving on when the stream dropped them", c.Dropped)
 	case c.Lost:
 		return Critical, fmt.Sprintf("the stream has dropped up to %d events before they were read", c.Dropped)
-	case c.used(now) > criticalAt:
+	case paused && c.used(c.PausedUntil) >= 1:
+		return Critical, "unread events will expire before its pause ends"
+	case c.used(now) > criticalAt && !c.CatchingUp:
 		return Critical, "unread events are about to expire"
+	case c.GivenUp > 0:
+		return Warn, fmt.Sprintf("NATS has given up at least %d of its events after max_deliver attempts", c.GivenUp)
 	case c.Dropped > 0:
 		return Warn, fmt.Sprintf("the stream has dropped %d unread messages, which may have had its subjects", c.Dropped)
-	case c.used(now) > warnAt:
+	case c.used(now) > warnAt && !c.CatchingUp:
 		return Warn, "unread events are older than half of max_age"
 	case c.Failing > 0 && c.Kind == Inbox:
 		return Warn, "its handler has failed, and events are parked"
 	case c.Failing > 0:
 		return Warn, "events were delivered again, and not acknowledged"
-	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter:
+	case !c.Oldest.IsZero() && now.Sub(c.Oldest) > stalledAfter && !expectedToLag:
 		return Warn, "events have been unread for more than 15 minutes"
 	case !c.Oldest.IsZero() && c.State == Stopped:
 		return Warn, "it is not running, and has unread events"

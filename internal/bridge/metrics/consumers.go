@@ -27,7 +27,10 @@ var (
 	consumersUnseen = prometheus.NewDesc("tidegate_consumers_unseen", "Streams and databases whose consumers cannot be listed; `tidegate consumers` says why.", nil, nil)
 	consumerBehind  = consumerDesc("behind_events", "Messages that a consumer has not finished; for an inbox an upper bound, which includes other subjects.")
 	consumerFailing = consumerDesc("failing_events", "Events that an inbox has parked, or that NATS has delivered again.")
-	consumerLost    = consumerDesc("lost_events", "At most this many messages were removed before they were read. Absent unless that is known.")
+	consumerLost    = consumerDesc("lost_events", "At most this many messages were removed before they were finished. Present for six hours after a certain or probable loss.")
+	consumerGivenUp = consumerDesc("given_up_events", "At least this many events have reached `max_deliver`. Absent if none is known.")
+	consumerPaused  = consumerDesc("paused_until_timestamp_seconds", "When the consumer's pause ends. Absent without one.")
+	consumerNew     = consumerDesc("catching_up", "1 while a new consumer gains on older events; otherwise absent.")
 	consumerOldest  = consumerDesc("oldest_unread_timestamp_seconds", "When the oldest unread message was stored. Absent if there is none.")
 	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
 )
@@ -37,7 +40,10 @@ func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
 
 // Describe sends the descriptions of the metrics.
 func (c *Consumers) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerLost, consumerOldest, consumerMaxAge} {
+	for _, d := range []*prometheus.Desc{
+		consumerLevels, consumersUnseen, consumerBehind, consumerFailing, consumerLost,
+		consumerGivenUp, consumerPaused, consumerNew, consumerOldest, consumerMaxAge,
+	} {
 		out <- d
 	}
 }
@@ -65,6 +71,15 @@ func (c *Consumers) Collect(out chan<- prometheus.Metric) {
 		gauge(consumerMaxAge, one.MaxAge.Seconds(), labels...)
 		if one.Lost {
 			gauge(consumerLost, float64(one.Dropped), labels...)
+		}
+		if one.GivenUp > 0 {
+			gauge(consumerGivenUp, float64(one.GivenUp), labels...)
+		}
+		if !one.PausedUntil.IsZero() {
+			gauge(consumerPaused, float64(one.PausedUntil.Unix()), labels...)
+		}
+		if one.CatchingUp {
+			gauge(consumerNew, 1, labels...)
 		}
 		if one.Behind != nil {
 			gauge(consumerBehind, float64(*one.Behind), labels...)

@@ -104,7 +104,7 @@ func sampled() *Metrics {
 	m.Tables.Set([]changes.Status{{Table: "x", State: changes.Copying, Copy: &changes.Progress{}}})
 	m.Verified.Set([]slotmonitor.Verification{{Table: "x", Reason: "x", UpTo: time.Now()}})
 	m.Unsent.Set([]slotmonitor.Unsent{{Table: "x", Reason: "x"}})
-	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true}}})
+	m.Consumers.Set(&consumers.Report{Consumers: []*consumers.Consumer{{Behind: new(uint64), Oldest: time.Now(), Lost: true, GivenUp: 1, PausedUntil: time.Now(), CatchingUp: true}}})
 	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)

@@ -17,7 +17,7 @@ const (
 	consumersShare = 20
 )
 
-// watchConsumers exports how far the consumers are, while this instance is active and until ctx ends. It affects nothing else.
+// watchConsumers exports how far the consumers are, while this instance is active and until ctx ends. It records their losses in NATS.
 func (b *Relay) watchConsumers(ctx context.Context) {
 	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
 	if err != nil {
@@ -25,6 +25,7 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 	}
 	reader := consumers.Reader{Source: src, Background: true}
 	logged := map[string]bool{}
+	recorded := true
 	for pause := 2 * time.Second; retry.Sleep(ctx, pause) == nil; {
 		conn := b.unsent.conn.Load()
 		active := b.health.Readiness().Role == health.RoleActive
@@ -33,11 +34,16 @@ func (b *Relay) watchConsumers(ctx context.Context) {
 			pause = time.Second
 			continue
 		}
+		reader.Records = b.isPublishing() // otherwise NATS may be damaged, or belong to another bridge
 		began := time.Now()
 		round, cancel := context.WithTimeout(ctx, time.Minute)
 		report := reader.Read(round, conn)
 		cancel()
 		b.metrics.Consumers.Set(report)
+		if recorded && report.Unrecorded != nil && ctx.Err() == nil {
+			b.log.Warn("cannot record the state of consumers in NATS: meanwhile, only the metrics of this instance show new losses", "error", report.Unrecorded)
+		}
+		recorded = report.Unrecorded == nil
 		for _, u := range report.Unseen {
 			if u.Hint != "" && !logged[u.Hint] { // the session reports a server that is down
 				logged[u.Hint] = true

@@ -147,6 +147,9 @@ func IDsKey(source, table string) string { return answerKey + source + ".ids." +
 // IDsKeys returns the pattern of these keys.
 func IDsKeys(source string) string { return answerKey + source + ".ids.*" }
 
+// ConsumersKey returns the key that describes the consumers that are late, or have lost events. Answers does not match it.
+func ConsumersKey(source string) string { return answerKey + source + ".consumers.history" }
+
 // GapKey returns the key of the record of a source's open gap.
 func GapKey(source string) string { return answerKey + source + ".gap" }
 
