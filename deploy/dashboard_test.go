@@ -90,6 +90,15 @@ func TestTilesShowEachEnvironment(t *testing.T) {
 		`tidegate_table_state{namespace="ill",instance="a",table="u",state="streaming"}`: "1x10",
 		`tidegate_unsent_rows{namespace="ill",instance="a",table="o",reason="r"}`:        "7x10",
 		`tidegate_slot_wal_status{namespace="ill",instance="a",slot="s",status="lost"}`:  "1x10",
+
+		`tidegate_consumers{level="ok"}`:                       "2x10",
+		`tidegate_consumers{level="critical"}`:                 "0x10",
+		`tidegate_consumers{namespace="ill",level="critical"}`: "4x10",
+		`tidegate_consumers{namespace="ill",level="warn"}`:     "1x10",
+		`tidegate_consumers{namespace="late",level="warn"}`:    "1x10",
+		`tidegate_consumers{namespace="blind",level="ok"}`:     "1x10",
+		`tidegate_consumers_unseen{namespace="blind"}`:         "1x10",
+		`tidegate_consumers_unseen{namespace="unread"}`:        "0x10",
 	} {
 		input = append(input, object{"series": series, "values": values})
 	}
@@ -100,6 +109,7 @@ func TestTilesShowEachEnvironment(t *testing.T) {
 		"Gaps and other restrictions": {``: 0, `namespace="ill",name="gap"`: 1},
 		"Suspended or stalled tables": {``: 0, `namespace="ill",table="t",state="suspended"`: 1},
 		"Rows that nothing publishes": {``: 0, `namespace="ill",table="o",reason="r"`: 7},
+		"Consumers in trouble":        {``: 0, `namespace="ill"`: 3, `namespace="late"`: 2, `namespace="blind"`: 1, `namespace="unread"`: 1},
 		"WAL status of the slot":      {`namespace="ill",slot="s"`: 3},
 	}
 	all := strings.NewReplacer("$namespace", ".*", "$job", ".*", "$slot", ".*", "$__range", "6h")
