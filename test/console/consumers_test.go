@@ -1,9 +1,11 @@
 package console_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
@@ -36,4 +38,47 @@ func TestConsumersAreShownAsText(t *testing.T) {
 	b.eval("!!(location.hash = 'events?id=public.outbox:" + testkit.Value[string](t, s.url, "SELECT id::text FROM outbox WHERE seq = 1") + "')")
 	b.await(time.Minute, shows("parked no customer <img src=x>")+" && "+shows("not subscribed"))
 	b.screenshot("consumers-event")
+}
+
+func TestConsumersInTroubleAreSeenEverywhere(t *testing.T) {
+	s := newSystem(t)
+	s.updateStream(t, jetstream.StreamConfig{MaxAge: 168 * time.Hour})
+	stream, err := s.nats.JetStream(t).Stream(t.Context(), "OUTBOX")
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Exec(t, s.url, inbox.Schema+`SELECT tidegate.emit('order', n::text, 'OrderPaid', '{}') FROM generate_series(1, 92) n`)
+	addInbox := func(name string, position int) {
+		testkit.Exec(t, s.url, `INSERT INTO tidegate_inbox.reader (consumer, stream, seq, seen, subjects) VALUES ($1, $2, $3, $3, '')`,
+			name, "OUTBOX@"+stream.CachedInfo().Created.UTC().Format(time.RFC3339Nano), position)
+	}
+	const badge = `document.querySelector("nav a[href='#consumers'] .badge")`
+	b := openBrowser(t, s.address)
+	b.await(time.Minute, shows("92 in OUTBOX")+" && document.querySelector('.verdict.ok') && !"+badge)
+
+	b.open("Events")
+	addInbox("search", 92)
+	addInbox("billing", 92)
+	testkit.Exec(t, s.url, `INSERT INTO tidegate_inbox.parked (consumer, aggregate, msg_id, subject, headers, error)
+		VALUES ('billing', 'a', 'id', 's', '{}', 'customer 17 has no address')`)
+	b.await(time.Minute, "document.title.startsWith('⚠ 1 consumer is in trouble') && "+badge+"?.matches('.warn')")
+
+	addInbox("shipping", 10)
+	addInbox("warehouse_replenishment_projection_for_northern_europe_v2", 60)
+	if err := stream.Purge(t.Context(), jetstream.WithPurgeSequence(30)); err != nil {
+		t.Fatal(err)
+	}
+	b.await(time.Minute, "document.title.startsWith('✖ 3 consumers are in trouble') && "+badge+"?.textContent === '3 in trouble'")
+
+	const fits = "[...document.querySelectorAll('html, nav, main > div, td')].every((e) => e.scrollWidth <= e.clientWidth)"
+	for _, pixels := range []int64{390, 800, 1440} {
+		do(b, chromedp.EmulateViewport(pixels, 1400))
+		b.open("Overview")
+		b.await(timeout, "document.querySelector('.verdict.bad')?.innerText.includes('shipping: ') && "+fits)
+		b.screenshot(fmt.Sprint("trouble-overview-", pixels))
+		do(b, chromedp.Click(".verdict a"))
+		b.await(timeout, shows("customer 17 has no address")+" && "+fits)
+		b.screenshot(fmt.Sprint("trouble-consumers-", pixels))
+	}
+	b.await(timeout, "document.querySelectorAll('.problem:has(.advice):has(code)').length === 3")
 }

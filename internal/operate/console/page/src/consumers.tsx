@@ -1,46 +1,9 @@
 // Consumers answers: who reads the events, and how far is each?
-import { useEffect, useState } from "preact/hooks";
-import { get } from "./api.js";
+import { useState } from "preact/hooks";
 import { count, duration, time, unknown } from "./format.js";
 import { Failure, Fixes, Level } from "./parts.jsx";
+import { type Consumer, type Identity, inTrouble, troubleTitle, type Unseen, type Urgency, useReport } from "./report.js";
 import { link } from "./route.js";
-
-type Urgency = "ok" | "unknown" | "warn" | "critical";
-
-interface Identity {
-  name: string;
-  kind: "jetstream" | "inbox";
-  stream: string;
-  database?: string;
-  needs_inbox_url?: boolean;
-}
-
-interface Consumer extends Identity {
-  state: string;
-  level: Urgency;
-  problem?: string;
-  behind: number | null;
-  behind_at_most: boolean;
-  oldest_unread_at?: string;
-  oldest_unread_is_estimate?: boolean;
-  expires_at?: string;
-  failing: number;
-  waiting: number;
-  error?: string;
-}
-
-interface Unseen {
-  what: string;
-  hint?: string;
-}
-
-interface Report {
-  level: Urgency;
-  summary: string;
-  at: string;
-  consumers: Consumer[];
-  unseen: Unseen[];
-}
 
 interface Fate extends Identity {
   state: string;
@@ -48,37 +11,23 @@ interface Fate extends Identity {
   error?: string;
 }
 
-const refreshMillis = 3000;
 const mostRows = 200;
 
 const shape = (level?: Urgency) => (level === "critical" ? "bad" : level);
 const keyOf = (c: Identity) => JSON.stringify([c.name, c.kind, c.stream, c.database]);
 const behind = (c: Consumer) => (c.behind_at_most ? "at most " : "") + count(c.behind);
 const between = (from: string, to: string) => duration((Date.parse(to) - Date.parse(from)) / 1000);
-const quoted = (word: string) => (/^[\w.-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
-// useReport loads the report again and again. After an error there is none, so that an old one does not stay green.
-function useReport(): { report?: Report; error?: Error } {
-  const [state, set] = useState<{ report?: Report; error?: Error }>({});
-  useEffect(() => {
-    const stop = new AbortController();
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    const load = async () => {
-      const next = await get("api/consumers", {}, stop.signal).then(
-        (report: Report) => ({ report }),
-        (error: Error) => ({ error }),
-      );
-      if (stop.signal.aborted) return;
-      set(next);
-      timer = setTimeout(load, refreshMillis);
-    };
-    load();
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
-  }, []);
-  return state;
+// ConsumersBadge counts the consumers in trouble.
+export function ConsumersBadge() {
+  const troubled = inTrouble(useReport().report);
+  if (troubled.length === 0) return null;
+  return (
+    <span class={`badge ${shape(troubled[0].level)}`}>
+      {troubled.length > 999 ? "999+" : troubled.length}
+      <span class="unseen"> in trouble</span>
+    </span>
+  );
 }
 
 // ConsumersStop is the last box on the path of an event.
@@ -111,12 +60,13 @@ export function Consumers() {
   const [search, find] = useState("");
   if (error) return <Failure error={error} onClose={undefined} />;
   if (!report) return <p class="empty">Reading the consumers…</p>;
+  const troubled = inTrouble(report).length;
   const matching = report.consumers.filter((c) => c.name.toLowerCase().includes(search.toLowerCase()));
   return (
     <div class="checks consumers">
       <header>
         <Level level={shape(report.level)} />
-        <h1 aria-live="polite">{report.summary}</h1>
+        <h1 aria-live="polite">{troubled > 0 ? troubleTitle(troubled) : report.summary}</h1>
         <span class="muted">as of {time(report.at)}</span>
         <input type="search" data-search placeholder="Name" aria-label="Name of a consumer" onInput={(e) => find(e.currentTarget.value)} />
       </header>
@@ -126,8 +76,8 @@ export function Consumers() {
           <thead>
             <tr>
               <th>Consumer</th>
-              <th class="minor">Kind</th>
-              <th class="minor">Stream</th>
+              <th>Kind</th>
+              <th>Stream</th>
               <th>State</th>
               <th class="num">Behind</th>
               <th class="num">Oldest</th>
@@ -153,28 +103,34 @@ export function Consumers() {
 
 function Row({ c, now }: { c: Consumer; now: string }) {
   const estimate = c.oldest_unread_is_estimate;
-  const show = `tidegate consumers show ${quoted(c.name)}${c.needs_inbox_url ? " --inbox-url URL" : ""}`;
   return (
-    <tr>
-      <td title={c.name}>
+    <tr class={shape(c.level)}>
+      <td class="name">
         <Level level={shape(c.level)} /> {c.name}
       </td>
-      <td class="minor" title={c.database}>
+      <td data-label="Kind" title={c.database}>
         {c.kind}
       </td>
-      <td class="minor">{c.stream}</td>
-      <td>{c.state}</td>
-      <td class="num">{behind(c)}</td>
-      <td class="num">{c.oldest_unread_at ? (estimate ? "at most " : "") + between(c.oldest_unread_at, now) : unknown}</td>
-      <td class="num">{c.expires_at ? (estimate ? "at least " : "") + between(now, c.expires_at) : unknown}</td>
-      <td class="num">
+      <td data-label="Stream">{c.stream}</td>
+      <td data-label="State">{c.state}</td>
+      <td class="num" data-label="Behind">
+        {behind(c)}
+      </td>
+      <td class="num" data-label="Oldest">
+        {c.oldest_unread_at ? (estimate ? "at most " : "") + between(c.oldest_unread_at, now) : unknown}
+      </td>
+      <td class="num" data-label="Expires in">
+        {c.expires_at ? (estimate ? "at least " : "") + between(now, c.expires_at) : unknown}
+      </td>
+      <td class="num" data-label="Failing">
         {count(c.failing)}
         {c.waiting > 0 && ` (${count(c.waiting)} waiting)`}
       </td>
       <td class="problem">
-        {c.problem}
+        {c.problem && <b>{c.problem}</b>}
         {c.error && <p class="mono">{c.error}</p>}
-        {c.kind === "inbox" && c.failing > 0 && <Fixes fixes={[{ kind: "command", text: show }]} />}
+        {c.advice && <p class="advice">{c.advice}</p>}
+        {c.next && <Fixes fixes={[{ kind: "command", text: c.next }]} />}
       </td>
     </tr>
   );

@@ -22,7 +22,8 @@ export const live = {
 const listeners = new Set();
 let frame = 0;
 
-function changed() {
+// changed announces news.
+export function changed() {
   frame ||= requestAnimationFrame(() => {
     frame = 0;
     for (const render of listeners) render();

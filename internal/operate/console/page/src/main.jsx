@@ -2,12 +2,13 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Checks } from "./checks.jsx";
-import { Consumers } from "./consumers.tsx";
+import { Consumers, ConsumersBadge } from "./consumers.tsx";
 import { Events } from "./events.jsx";
 import { time } from "./format.js";
 import { live, onNews, start, useLive } from "./live.js";
 import { Overview } from "./overview.jsx";
 import { Parked } from "./parked.jsx";
+import { watchConsumers, withConsumers } from "./report.ts";
 import { link, useRoute } from "./route.js";
 
 const views = [
@@ -101,6 +102,7 @@ function App() {
             <a key={name} href={link(name)} aria-current={V === View ? "page" : undefined} title={`Key ${i + 1}`}>
               {label}
               {name === "parked" && parked > 0 && <span class="badge">{parked > 999 ? "999+" : parked}</span>}
+              {name === "consumers" && <ConsumersBadge />}
             </a>
           ))}
         </nav>
@@ -150,16 +152,20 @@ const icons = {
 };
 const colours = { ok: "#1f9d5c", warn: "#d98a00", bad: "#d63a3f" };
 let shown;
-onNews(() => {
+function showInTab() {
+  const verdict = live.status && withConsumers(live.status.verdict);
   const lost = live.link !== "open";
-  const level = lost ? "warn" : live.status?.verdict?.level;
-  const title = lost ? "Connection lost" : live.status?.verdict?.title;
+  const level = lost ? "warn" : verdict?.level;
+  const title = lost ? "Connection lost" : verdict?.title;
   if (!icons[level] || shown === level + title) return;
   shown = level + title;
   document.title = `${level === "ok" ? "" : level === "warn" ? "⚠ " : "✖ "}${title} – tidegate`;
   const svg = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16">${icons[level].replace("%s", colours[level])}</svg>`;
   document.querySelector("link[rel=icon]").href = `data:image/svg+xml,${encodeURIComponent(svg)}`;
-});
+}
+onNews(showInTab);
+setInterval(showInTab, 2000); // a tab in the background gets no frames, and so no news
 
 start();
+watchConsumers();
 render(<App />, document.getElementById("app"));

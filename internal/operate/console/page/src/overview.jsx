@@ -5,6 +5,7 @@ import { ConsumersStop } from "./consumers.tsx";
 import { bytes, count, duration, millis, plural, rate, time, unknown } from "./format.js";
 import { useLive } from "./live.js";
 import { Fixes, Level, Time } from "./parts.jsx";
+import { withConsumers } from "./report.ts";
 import { link } from "./route.js";
 
 export function Overview() {
@@ -12,7 +13,7 @@ export function Overview() {
   if (!status) return <p class="empty">Waiting for the first status…</p>;
   return (
     <div class="overview">
-      <Verdict verdict={status.verdict} at={status.at} />
+      <Verdict publishing={status.verdict} at={status.at} />
       <Path status={status} />
       <div class="charts">
         {hello?.polls ? <Backlog backlog={status.backlog} /> : status.wal?.lost ? <Lost /> : <Retained wal={status.wal ?? {}} />}
@@ -24,18 +25,22 @@ export function Overview() {
   );
 }
 
+// withLocalTime shows the first UTC time of a text like all other times on the page.
+const withLocalTime = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at));
+
 function Verified({ outboxes }) {
   return (
     <section class="card">
       <header>
         <h2>Verification</h2>
+        <span class="muted">the bridge compares new rows with the stream</span>
       </header>
       <table class="headers">
         <tbody>
           {outboxes.map((o) => (
             <tr key={o.table}>
               <th scope="row">{o.table}</th>
-              <td>{o.text}</td>
+              <td>{withLocalTime(o.text)}</td>
             </tr>
           ))}
         </tbody>
@@ -68,8 +73,10 @@ function Tables({ tables }) {
   );
 }
 
-function Verdict({ verdict, at }) {
-  const { levelSince } = useLive();
+function Verdict({ publishing, at }) {
+  const live = useLive();
+  const verdict = withConsumers(publishing);
+  const levelSince = verdict.level === publishing.level ? live.levelSince : null;
   const [first, ...others] = verdict.findings ?? [];
   return (
     <section class={`verdict ${verdict.level}`}>
@@ -89,6 +96,11 @@ function Verdict({ verdict, at }) {
           <Finding finding={finding} alone />
         </details>
       ))}
+      {publishing.level === "ok" && verdict.level !== "ok" && (
+        <p class="more">
+          <Level level="ok" /> {publishing.title}
+        </p>
+      )}
     </section>
   );
 }
@@ -103,6 +115,7 @@ function Finding({ finding, alone }) {
       )}
       {finding.why && <p>{finding.why}</p>}
       <Fixes fixes={finding.fixes} />
+      {finding.link && <a href={finding.link.href}>{finding.link.text}</a>}
     </div>
   );
 }

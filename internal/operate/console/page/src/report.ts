@@ -1,0 +1,104 @@
+// The report on the consumers, which all views share, and its part in the verdict.
+import { get } from "./api.js";
+import { count } from "./format.js";
+import { changed, useLive } from "./live.js";
+import { link } from "./route.js";
+
+export type Urgency = "ok" | "unknown" | "warn" | "critical";
+
+export interface Identity {
+  name: string;
+  kind: "jetstream" | "inbox";
+  stream: string;
+  database?: string;
+}
+
+export interface Consumer extends Identity {
+  state: string;
+  level: Urgency;
+  problem?: string;
+  behind: number | null;
+  behind_at_most: boolean;
+  oldest_unread_at?: string;
+  oldest_unread_is_estimate?: boolean;
+  expires_at?: string;
+  failing: number;
+  waiting: number;
+  error?: string;
+  advice?: string;
+  next?: string;
+}
+
+export interface Unseen {
+  what: string;
+  hint?: string;
+}
+
+export interface Report {
+  level: Urgency;
+  summary: string;
+  at: string;
+  consumers: Consumer[];
+  unseen: Unseen[];
+}
+
+interface Finding {
+  level: "warn" | "bad";
+  title: string;
+  why: string;
+  link?: { href: string; text: string };
+}
+
+interface Verdict {
+  level: "ok" | "warn" | "bad";
+  title: string;
+  findings: Finding[];
+}
+
+const refreshMillis = 3000;
+
+let last: { report?: Report; error?: Error } = {};
+
+// watchConsumers loads the report again and again. After an error there is none, so that an old one does not stay green.
+export async function watchConsumers() {
+  last = await get("api/consumers").then(
+    (report: Report) => ({ report }),
+    (error: Error) => ({ error }),
+  );
+  changed();
+  setTimeout(watchConsumers, refreshMillis);
+}
+
+export function useReport() {
+  useLive();
+  return last;
+}
+
+// inTrouble returns the consumers that need a person, the worst first.
+export function inTrouble(report?: Report): Consumer[] {
+  return report?.consumers.filter((c) => c.level === "warn" || c.level === "critical") ?? [];
+}
+
+export const troubleTitle = (n: number) => (n === 1 ? "1 consumer is in trouble" : `${count(n)} consumers are in trouble`);
+
+function consumersFinding(): Finding | undefined {
+  if (last.error) return { level: "warn", title: "The consumers cannot be read", why: last.error.message };
+  const troubled = inTrouble(last.report);
+  if (troubled.length === 0) return undefined;
+  const [worst] = troubled;
+  return {
+    level: worst.level === "critical" ? "bad" : "warn",
+    title: troubleTitle(troubled.length),
+    why: `${worst.name}: ${worst.problem}.`,
+    link: { href: link("consumers"), text: "See what to do" },
+  };
+}
+
+// withConsumers adds the consumers to the verdict on publishing. At the same level, publishing comes first.
+export function withConsumers(verdict: Verdict): Verdict {
+  const added = consumersFinding();
+  if (!added) return verdict;
+  const all = [...verdict.findings, added];
+  const findings = [...all.filter((f) => f.level === "bad"), ...all.filter((f) => f.level !== "bad")];
+  return { level: findings[0].level, title: findings[0].title, findings };
+}
