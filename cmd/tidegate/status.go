@@ -24,7 +24,7 @@ func newStatusCmd(s *settings) *cobra.Command {
 			"so it works while either is down; the forecast is then based on one second of growth. With source.kind: poll it shows the\n" +
 			"unpublished rows and the bridge. Each published table has a line with its state and the progress of its copy.\n\n" +
 			"The level is the worst of all parts: critical while the bridge cannot publish or a table is suspended, and at least warn with\n" +
-			"parked rows or without a bridge.\n" +
+			"parked rows or without a bridge. An active bridge also reports consumers in trouble, which do not change the level.\n" +
 			"Exit code 0: the level is ok or warn. 3: it is critical or lost. 5: neither the bridge nor PostgreSQL answers.\n\n" +
 			"With --ready it only asks the bridge whether it is ready, as /readyz does, and exits with 0 or 3. Use it as the health check of a\n" +
 			"container, whose image has no shell.",

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -28,9 +29,6 @@ func toneOf(level slotmonitor.Level) screen.Tone {
 func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSaved bool) {
 	f, findings := &st.Facts, status.ByUrgency(&st.Facts)
 	findings = slices.DeleteFunc(findings, func(found status.Finding) bool { return found.Level == slotmonitor.OK && found.Kind != status.Drift })
-	if len(findings) == 0 && f.Bridge != nil {
-		out.Verdict(screen.Good, "OK", status.Healthy(f)+".")
-	}
 	for _, found := range findings {
 		if found.Level == slotmonitor.OK {
 			found.Level = slotmonitor.Warn
@@ -40,6 +38,11 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 		if why := whyOf(found); why != "" {
 			out.Labelled(screen.Plain, strings.Repeat(" ", len(label)+2), why)
 		}
+	}
+	readers := cmp.Or(st.Consumers, &consumers.Digest{})
+	printConsumersInTrouble(out, readers)
+	if len(findings) == 0 && f.Bridge != nil {
+		out.Verdict(screen.Good, "OK", status.Healthy(f)+".")
 	}
 	var facts screen.Facts
 	if !out.IsTerminal() {
@@ -53,6 +56,7 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 		addSlot(&facts, f.Slot, findings)
 	}
 	addBridge(&facts, f, listen)
+	addConsumers(&facts, readers)
 	for _, v := range st.Verified {
 		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
 	}
@@ -68,6 +72,8 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 	out.Facts("", facts)
 	if i := slices.IndexFunc(findings, func(found status.Finding) bool { return found.Next() != "" }); i >= 0 {
 		out.Next(findings[i].Next())
+	} else if readers.InTrouble > 0 {
+		out.Next("tidegate consumers")
 	}
 }
 

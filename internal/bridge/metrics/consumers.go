@@ -35,6 +35,9 @@ var (
 	consumerMaxAge  = consumerDesc("max_age_seconds", "`max_age` of the consumer's stream; 0 without a limit.")
 )
 
+// Get returns the last report, or nil.
+func (c *Consumers) Get() *consumers.Report { return c.report.Load() }
+
 // Set replaces the report. With nil, nothing is exported.
 func (c *Consumers) Set(r *consumers.Report) { c.report.Store(r) }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -32,6 +33,8 @@ type Status struct {
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"`
 	// Verified is set while the bridge is active with a slot.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	// Consumers is set while the bridge is active, once it has read them.
+	Consumers *consumers.Digest `json:"consumers,omitempty"`
 }
 
 // slotReport is the last report of the slot monitor.
@@ -58,6 +61,9 @@ func (l *slotReport) set(reports []slotmonitor.Report, err error) {
 func (b *Relay) Status() Status {
 	s := Status{Bridge: b.own(), Backlog: b.metrics.Slot.Polled(), Tables: b.metrics.Tables.Get(), Unsent: b.metrics.Unsent.Get()}
 	s.Verified = b.metrics.Verified.Get()
+	if report := b.metrics.Consumers.Get(); report != nil {
+		s.Consumers = report.Digest()
+	}
 	if skipped := b.unsent.skipped.Load(); skipped != nil {
 		s.Skipped = *skipped
 	}

@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -126,6 +127,8 @@ type Summary struct {
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // by a recent first start; they are no finding
 	// Verified is the evidence of continuous verification. Its absence is no finding.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	// Consumers is what an active bridge last saw of them. It does not affect Level.
+	Consumers *consumers.Digest `json:"consumers,omitempty"`
 	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.
 	ParkedUnknown string `json:"parked_unknown,omitempty"`
 

@@ -56,6 +56,7 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *rela
 	b := &answer.Bridge
 	s.Facts.Unsent, s.Skipped = answer.Unsent, answer.Skipped
 	s.Verified = answer.Verified
+	s.Consumers = answer.Consumers
 	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
 	if b.Role == string(health.RoleActive) && !failing {
 		return

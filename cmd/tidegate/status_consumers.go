@@ -1,0 +1,32 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+// printConsumersInTrouble names the worst consumers.
+func printConsumersInTrouble(out *screen.Screen, d *consumers.Digest) {
+	for _, c := range d.Worst {
+		tone := screen.Doubtful
+		if c.Level == consumers.Critical {
+			tone = screen.Bad
+		}
+		text := fmt.Sprintf("Consumer %s: %s.", c.Name, c.Problem)
+		out.Verdict(tone, strings.ToUpper(string(c.Level)), screen.InLine(text))
+	}
+}
+
+// addConsumers adds how many consumers are in trouble, if any are.
+func addConsumers(facts *screen.Facts, d *consumers.Digest) {
+	if d.InTrouble == 0 {
+		return
+	}
+	facts.Add("consumers", "%d of %d in trouble, which does not change the bridge's level", d.InTrouble, d.Total)
+	if d.Incomplete {
+		facts.Add("", "the state of others is not known")
+	}
+}

@@ -1,0 +1,45 @@
+package consumers
+
+import "time"
+
+// mostNamed bounds the size of a Digest.
+const mostNamed = 3
+
+// Digest is the short form of a Report. It has no error of a handler, which may quote a payload, so it can be served without a login.
+type Digest struct {
+	Level Level     `json:"level"`
+	At    time.Time `json:"at"`
+	Total int       `json:"total"`
+	// InTrouble counts the consumers whose level is Warn or Critical.
+	InTrouble int `json:"in_trouble"`
+	// Worst names the first few of them.
+	Worst []Trouble `json:"worst,omitempty"`
+	// Incomplete is set if some consumers could not be listed or judged.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// Trouble is the problem of one consumer.
+type Trouble struct {
+	Name    string `json:"name"`
+	Stream  string `json:"stream"`
+	Level   Level  `json:"level"`
+	Problem string `json:"problem"`
+}
+
+// Digest returns the short form of the report.
+func (r *Report) Digest() *Digest {
+	d := &Digest{Level: r.Level, At: r.At, Total: len(r.Consumers), Incomplete: len(r.Unseen) > 0}
+	for _, c := range r.Consumers {
+		switch c.Level {
+		case Warn, Critical:
+			d.InTrouble++
+			if len(d.Worst) < mostNamed {
+				d.Worst = append(d.Worst, Trouble{Name: c.Name, Stream: c.Stream, Level: c.Level, Problem: c.Problem})
+			}
+		case Unknown:
+			d.Incomplete = true
+		case OK:
+		}
+	}
+	return d
+}
