@@ -25,8 +25,8 @@ export function Overview() {
   );
 }
 
-// withLocalTime shows the first UTC time of a text like all other times on the page.
-const withLocalTime = (text) => text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at));
+// withLocalTime shows the time of a verification like all other times on the page. A time in a command stays as it is.
+const withLocalTime = (text) => text.replace(/(?<=up to |compared since )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at));
 
 function Verified({ outboxes }) {
   return (
