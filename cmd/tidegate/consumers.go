@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -100,33 +99,42 @@ func judgeConsumers(r *consumers.Report) error {
 	return &exitcode.Error{Code: exitcode.NATS, Err: errReported}
 }
 
-func printConsumers(out *screen.Screen, r *consumers.Report, urls []string) {
+func printLevel(out *screen.Screen, level consumers.Level, summary string) {
 	tone := screen.Doubtful
-	switch r.Level {
+	switch level {
 	case consumers.OK:
 		tone = screen.Good
 	case consumers.Critical:
 		tone = screen.Bad
 	case consumers.Warn, consumers.Unknown:
 	}
-	out.Verdict(tone, strings.ToUpper(string(r.Level)), screen.InLine(r.Summary))
+	out.Verdict(tone, strings.ToUpper(string(level)), screen.InLine(summary))
+}
+
+func printConsumers(out *screen.Screen, r *consumers.Report, urls []string) {
+	printLevel(out, r.Level, r.Summary)
 	var table [][]string
 	for _, c := range r.Consumers {
 		table = append(table, consumerRow(c, r.At, len(urls) > 1))
 	}
 	if len(table) > 0 {
-		out.Table([]string{"CONSUMER", "KIND", "STREAM", "STATE", "BEHIND", "OLDEST", "EXPIRES IN", "FAILING", "PROBLEM"}, table)
+		out.Table(consumerColumns(), table)
 	}
 	printUnseen(out, r.Unseen)
-	failing := slices.IndexFunc(r.Consumers, func(c *consumers.Consumer) bool { return c.Kind == consumers.Inbox && c.Failing > 0 })
+	out.Say("Consumers of a mirror, or of a stream that sources from these streams, are not seen.")
 	switch {
-	case r.Level == consumers.Critical:
-		out.Next("raise the stream's max_age, and start or repair the consumer. tidegate replay --redeliver publishes expired events again")
-	case failing >= 0:
-		out.Next(consumersCommand("show", r.Consumers[failing].Name, urls))
+	case len(r.Consumers) > 0 && r.Consumers[0].Advice != "":
+		worst := r.Consumers[0]
+		out.Break()
+		out.Advice(screen.Plain, "", screen.InLine(worst.Name+": "+worst.Advice))
+		out.Next(worst.Next)
 	case len(urls) == 0 && len(r.Unseen) == 0:
 		out.Next(otherInboxes)
 	}
+}
+
+func consumerColumns() []string {
+	return []string{"CONSUMER", "KIND", "STREAM", "STATE", "BEHIND", "OLDEST", "EXPIRES IN", "FAILING", "PROBLEM"}
 }
 
 func consumerRow(c *consumers.Consumer, now time.Time, withDatabase bool) []string {
@@ -169,6 +177,15 @@ func printUnseen(out *screen.Screen, all []consumers.Unseen) {
 // consumersCommand returns a subcommand for an inbox, with the databases that the user has named.
 func consumersCommand(verb, name string, urls []string, more ...string) string {
 	words := append([]string{"tidegate consumers", verb, shquote.Word(name)}, more...)
+	return withInboxURLs(strings.Join(words, " "), urls)
+}
+
+// withInboxURLs adds the databases that the user has named to a command, unless that is "".
+func withInboxURLs(command string, urls []string) string {
+	if command == "" {
+		return ""
+	}
+	words := []string{command}
 	for _, url := range urls {
 		bare, _ := config.WithoutPasswords(url)
 		words = append(words, "--inbox-url", shquote.Word(bare))

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -26,20 +26,22 @@ type inboxCmd struct {
 	timeout  time.Duration
 
 	inbox  *inboxes.Inbox
-	ids    []int64
+	reader *consumers.Reader
+	ids    []string
 	events []inboxes.Event
 }
 
 func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 	c := &inboxCmd{settings: s, urls: urls}
 	show := &cobra.Command{
-		Use: "show NAME [ID...]", Short: "Show the events that an inbox has parked", RunE: c.run(c.show),
-		Long: "Lists the events on which the handler of an inbox has failed. With an ID from that list, it prints the whole error and the payload.",
+		Use: "show NAME [ID...]", Short: "Show the events on which a consumer is stuck", RunE: c.showAny,
+		Long: "Lists the parked events of an inbox, or names the first event that a consumer has not finished. With an ID, it prints a parked event's\n" +
+			"error and payload. An ID is a number from that list, or the event's id. Write a numeric event id as schema.table:id.",
 	}
 	retry := &cobra.Command{
 		Use: "retry NAME ID... | NAME --all", Short: "Let an inbox try parked events again", RunE: c.run(c.retry),
 		Long: "Lets an inbox try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
-			"next start. Exit code 3: an event has failed again, or was not tried in time.",
+			"next start. Exit code 3: one of them has failed, or was not tried in time.",
 	}
 	discard := &cobra.Command{
 		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of an inbox: they are never applied", RunE: c.run(c.discard),
@@ -55,7 +57,7 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 			cmd.Flags().BoolVar(&c.all, "all", false, "all failed events of the inbox")
 		}
 	}
-	return all
+	return append(all, c.newForgetCmd())
 }
 
 func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
@@ -63,15 +65,9 @@ func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
 		return usage(cmd.CommandPath()+": needs the name of a consumer", "tidegate consumers lists them")
 	}
 	list := consumersCommand("show", args[0], *c.urls) + " lists the events"
-	for _, arg := range args[1:] {
-		id, err := strconv.ParseInt(arg, 10, 64)
-		if err != nil {
-			return usage(fmt.Sprintf("%s: %q is no number of a parked event", cmd.CommandPath(), arg), list)
-		}
-		c.ids = append(c.ids, id)
-	}
+	c.ids = args[1:]
 	if cmd.Name() != "show" && c.all == (len(c.ids) > 0) {
-		return usage(cmd.CommandPath()+": needs a name, and then either the numbers of events or --all", list)
+		return usage(cmd.CommandPath()+": needs a name, and then either the ids of events or --all", list)
 	}
 	return nil
 }
@@ -83,16 +79,22 @@ func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []st
 		if err != nil {
 			return err
 		}
+		c.reader = reader
 		defer c.settings.working("waiting for the consumer and its database")()
 		if c.inbox, err = inboxes.Open(cmd.Context(), reader, args[0]); err != nil {
 			return err
 		}
 		defer c.inbox.Close()
-		if c.events, err = c.inbox.Parked(cmd.Context(), c.ids...); err != nil {
+		parked, err := c.inbox.Parked(cmd.Context())
+		if err != nil {
 			return err
 		}
+		if c.events, err = inboxes.Choose(parked, c.ids, cmd.Name() == "discard"); err != nil {
+			return usage(fmt.Sprintf("inbox %q has %v; nothing was changed", args[0], err),
+				"write schema.table:id, or take a number from the list: "+consumersCommand("show", args[0], *c.urls))
+		}
 		if len(c.events) == 0 {
-			c.settings.out.Verdict(screen.Good, "", "No event of "+screen.InLine(args[0])+" is parked.")
+			c.settings.out.Verdict(screen.Plain, "", "No event of "+screen.InLine(args[0])+" is parked.")
 		} else {
 			err = do(cmd.Context())
 		}
@@ -108,6 +110,10 @@ func (c *inboxCmd) show(ctx context.Context) error {
 	next := "once the cause is fixed: " + consumersCommand("retry", c.inbox.Name, *c.urls, first)
 	if len(c.ids) == 0 {
 		printInboxEvents(out, c.events)
+		if explain := c.reader.ExplainCommand(c.events[0].Event, ""); explain != "" {
+			out.Break()
+			out.Advice(screen.Plain, "About event "+first+": ", withInboxURLs(explain, *c.urls))
+		}
 		out.Next("add an ID to see its payload; " + next)
 		return nil
 	}
@@ -153,12 +159,27 @@ func (c *inboxCmd) with(outcome string) []inboxes.Event {
 }
 
 func (c *inboxCmd) retry(ctx context.Context) error {
-	if err := c.inbox.Retry(ctx, c.events, c.timeout); err != nil {
+	later, err := c.inbox.Retry(ctx, c.events, c.timeout)
+	if err != nil {
 		return err
 	}
-	out, failed, open := c.settings.out, c.with(inboxes.Failed), len(c.with(inboxes.Requested))
+	out := c.settings.out
+	again := c.with(inboxes.Failed)
+	open := len(c.with(inboxes.Requested)) + later.Untried
+	c.events = append(c.events, later.Failed...)
+	failed := c.with(inboxes.Failed)
+	tone := screen.Good
+	if len(failed)+open > 0 {
+		tone = screen.Plain
+	}
 	if n := len(c.with(inboxes.Finished)); n > 0 {
-		out.Verdict(screen.Good, "", count(n, "event is", "events are")+" no longer parked.")
+		out.Verdict(tone, "", count(n, "event is", "events are")+" no longer parked.")
+	}
+	if len(again) > 0 {
+		out.Verdict(screen.Bad, "", count(len(again), "event has", "events have")+" failed again.")
+	}
+	if len(later.Failed) > 0 {
+		out.Verdict(screen.Bad, "", count(len(later.Failed), "later event has", "later events have")+" failed, so the aggregate is still held up.")
 	}
 	if open > 0 {
 		out.Verdict(screen.Doubtful, "", count(open, "event is", "events are")+" due, but not tried yet.")
@@ -166,7 +187,6 @@ func (c *inboxCmd) retry(ctx context.Context) error {
 	found := &exitcode.Error{Code: exitcode.Found, Err: errors.New("consumers retry: events are still parked")}
 	switch {
 	case len(failed) > 0:
-		out.Verdict(screen.Bad, "", count(len(failed), "event has", "events have")+" failed again.")
 		printInboxEvents(out, failed)
 		found.Hint = "fix the cause and retry, or give the event up: " + consumersCommand("discard", c.inbox.Name, *c.urls, fmt.Sprint(failed[0].ID))
 	case open == 0 || c.timeout == 0:

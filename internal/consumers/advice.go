@@ -120,7 +120,7 @@ func replay(lostSince, idsKeptSince time.Time) (advice, command string) {
 	since := lostSince.Add(-createdBefore)
 	switch {
 	case lostSince.IsZero():
-		return keepsIDs + " It is not known when the loss began; ids from before the time in this command may have been removed.",
+		return keepsIDs + " It is not known when the loss began, so the command goes back as far as consumers keep ids.",
 			"tidegate replay --since " + text(idsKeptSince)
 	case since.Before(idsKeptSince):
 		return "Other consumers may have removed the ids from before " + text(idsKeptSince) + ", and would apply those events twice. " +

@@ -77,8 +77,34 @@ func connect(ctx context.Context, c slot.Config) (db *Database, err error) {
 	if db.Conn, err = slot.ConnectSQL(ctx, c, "consumers"); err != nil {
 		return db, err
 	}
-	err = db.Conn.QueryRow(ctx, inspectSQL).Scan(&db.identity, &db.role, &db.found, &db.readable, &db.readsIDs)
-	return db, err
+	return db, db.inspect(ctx)
+}
+
+func (db *Database) inspect(ctx context.Context) error {
+	return db.Conn.QueryRow(ctx, inspectSQL).Scan(&db.identity, &db.role, &db.found, &db.readable, &db.readsIDs)
+}
+
+// InboxTables reports whether a database has the tables of package inbox, and whether the connection may read them.
+func InboxTables(ctx context.Context, conn *pgx.Conn) (exist, readable bool, err error) {
+	db := &Database{Conn: conn}
+	err = db.inspect(ctx)
+	return db.found, db.readable, err
+}
+
+// Grants returns the statements that let a role watch inboxes, and run every subcommand of tidegate consumers.
+func Grants(role string) []string {
+	to := " TO " + pgquote.Ident(role)
+	return []string{
+		"GRANT USAGE ON SCHEMA tidegate_inbox" + to,
+		"GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox" + to,
+		"GRANT UPDATE (retry_at), DELETE ON tidegate_inbox.parked" + to,
+		"GRANT DELETE ON tidegate_inbox.reader" + to,
+	}
+}
+
+// GrantHint says what to do if a role lacks one of the Grants.
+func GrantHint(role string) string {
+	return "pass the consumer's own database URL with --inbox-url, or run: " + strings.Join(Grants(role), "; ") + ";"
 }
 
 // Close closes databases.
@@ -93,7 +119,7 @@ func Close(ctx context.Context, all []*Database) {
 func (db *Database) denied() error {
 	return &exitcode.Error{
 		Err:  fmt.Errorf("role %s may not read tidegate_inbox", db.role),
-		Hint: fmt.Sprintf("pass the consumer's own database URL with --inbox-url, or run: GRANT USAGE ON SCHEMA tidegate_inbox TO %[1]s; GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO %[1]s;", pgquote.Ident(db.role)),
+		Hint: GrantHint(db.role),
 	}
 }
 

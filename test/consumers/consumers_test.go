@@ -123,7 +123,6 @@ func (l *ledger) fate(index int, e *jetstream.RawStreamMsg) string {
 
 func TestAPoisonedEventIsFoundAndRetriedWithThePrintedGrants(t *testing.T) {
 	s := start(t, env.Options{Mode: env.Mark})
-	s.Role.Expect("parked")
 	const name = "bill\x1b[2Jing"
 	testkit.Exec(t, s.URL, "INSERT INTO poison VALUES ('bad'), ('worse')")
 	s.inbox(inbox.Config{Name: name})
@@ -137,7 +136,6 @@ func TestAPoisonedEventIsFoundAndRetriedWithThePrintedGrants(t *testing.T) {
 	s.wantText(s.run(0, "explain", bad), "parked", "no such customer")
 	s.wantText(s.run(0, "explain", behind), "behind a parked event")
 	s.wantText(s.run(0, "consumers", "show", name, "1"), bad, "1 later event", "{}")
-	s.grant(s.run(5, "consumers", "retry", name, "1"))
 	s.wantText(s.run(3, "consumers", "retry", name, "--all"), "2 events have failed again")
 	for _, args := range [][]string{{"retry", name}, {"retry", "nobody", "1"}, {"discard", name, "3"}, {"discard", name, "3", "2", "--yes"}} {
 		s.run(2, append([]string{"consumers"}, args...)...)

@@ -192,6 +192,9 @@ func TestFailingConsumer(t *testing.T) {
 		s.do("tidegate consumers show billing 1")
 		s.do("tidegate consumers retry billing 1")
 		s.do("tidegate consumers discard billing 1 --yes")
+		s.do("tidegate consumers show invoices")
+		s.do("tidegate consumers forget billing")
+		s.do("tidegate consumers forget billing --yes")
 	})
 }
 

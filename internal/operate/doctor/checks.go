@@ -296,6 +296,12 @@ func tableChecks() []check {
 			[]need{sql},
 			checkCapture,
 		},
+		{
+			"inboxes", "whether the bridge may read `tidegate_inbox`, if it exists", "the bridge's alerts miss an inbox that fails or falls behind",
+			"`GRANT`",
+			[]need{withInboxes()},
+			checkInboxes,
+		},
 	}
 }
 

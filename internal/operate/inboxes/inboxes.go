@@ -1,13 +1,10 @@
-// Package inboxes shows, retries and discards the parked events of a consumer of package inbox, through that package. It needs no NATS.
+// Package inboxes shows, retries and discards the parked events of a consumer of package inbox, and forgets a retired one. It needs no NATS.
 package inboxes
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -16,15 +13,19 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 )
+
+// ErrNotFound means that every database was read, and none has the inbox.
+var ErrNotFound = errors.New("there is no inbox")
 
 // Inbox is an open consumer. Errors are *exitcode.Error.
 type Inbox struct {
-	Name    string
-	Running bool
+	Name     string
+	Database string
+	Running  bool
+	// Unapplied counts the parked and the waiting events.
+	Unapplied int64
 
 	consumer *inbox.Consumer
 	pool     *pgxpool.Pool
@@ -46,7 +47,10 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 			return nil, errorpolicy.ToExit(err)
 		}
 		if c != nil {
-			found, in.Running = append(found, db), c.State == consumers.Running
+			found = append(found, db)
+			in.Database = db.Name
+			in.Running = c.State == consumers.Running
+			in.Unapplied = c.Failing + c.Waiting
 		}
 	}
 	switch {
@@ -58,8 +62,8 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 		return nil, &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("look for inbox %q: %s", name, unseen[0].What), Hint: unseen[0].Hint}
 	}
 	return nil, &exitcode.Error{
-		Code: exitcode.Usage, Err: fmt.Errorf("there is no inbox %q", name),
-		Hint: "tidegate consumers lists the names, and --inbox-url adds a database. A consumer of kind jetstream parks nothing: NATS delivers its events again",
+		Code: exitcode.Usage, Err: fmt.Errorf("%w %q", ErrNotFound, name),
+		Hint: "tidegate consumers lists the names, and --inbox-url adds a database. A consumer of kind jetstream parks nothing: NATS delivers its events again, and nats consumer rm removes it",
 	}
 }
 
@@ -95,70 +99,20 @@ const (
 	Discarded = "discarded"
 )
 
-// Parked returns the failed events with some ids, or without ids all. It fails if one of them is not there.
-func (in *Inbox) Parked(ctx context.Context, ids ...int64) ([]Event, error) {
+// Parked returns the failed events.
+func (in *Inbox) Parked(ctx context.Context) ([]Event, error) {
 	all, err := in.consumer.Parked(ctx)
-	if err != nil {
-		return nil, in.explain(err, "SELECT")
-	}
 	events := []Event{}
 	for _, p := range all {
-		if len(ids) == 0 || slices.Contains(ids, p.ID) {
-			events = append(events, Event{Parked: p})
-		}
+		events = append(events, Event{Parked: p})
 	}
-	for _, id := range ids {
-		if !slices.Contains(idsOf(events), id) {
-			return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("inbox %q has no failed event %d", in.Name, id), Hint: "tidegate consumers show lists them; nothing was changed"}
-		}
-	}
-	return events, nil
+	return events, in.explain(err, "read the parked events of")
 }
 
 // ReadBody adds the payload to an event.
 func (in *Inbox) ReadBody(ctx context.Context, e *Event) error {
 	const query = "SELECT (SELECT body FROM tidegate_inbox.parked WHERE consumer = $1 AND id = $2)"
-	return in.explain(in.pool.QueryRow(ctx, query, in.Name, e.ID).Scan(&e.Body), "SELECT")
-}
-
-// Retry makes events due. If the consumer runs, it waits for at most a time until each has been tried.
-func (in *Inbox) Retry(ctx context.Context, events []Event, wait time.Duration) error {
-	if _, err := in.consumer.Retry(ctx, idsOf(events)...); err != nil {
-		return in.explain(err, "UPDATE")
-	}
-	for end := time.Now().Add(wait); ; {
-		open, err := in.updateOutcomes(ctx, events)
-		hopeful := in.Running && time.Now().Before(end)
-		if err != nil || !open || !hopeful {
-			return err
-		}
-		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
-			return err
-		}
-	}
-}
-
-func (in *Inbox) updateOutcomes(ctx context.Context, events []Event) (open bool, err error) {
-	all, err := in.Parked(ctx)
-	if err != nil {
-		return false, err
-	}
-	parked := map[int64]inbox.Parked{}
-	for _, e := range all {
-		parked[e.ID] = e.Parked
-	}
-	for i := range events {
-		e := &events[i]
-		switch now, stays := parked[e.ID]; {
-		case !stays:
-			e.Outcome = Finished
-		case now.Attempts > e.Attempts || e.Outcome == Failed:
-			e.Parked, e.Outcome = now, Failed
-		default:
-			e.Outcome, open = Requested, true
-		}
-	}
-	return open, nil
+	return in.explain(in.pool.QueryRow(ctx, query, in.Name, e.ID).Scan(&e.Body), "read the parked events of")
 }
 
 // Discard deletes events. One that the consumer has applied meanwhile is Finished.
@@ -166,7 +120,7 @@ func (in *Inbox) Discard(ctx context.Context, events []Event) error {
 	for i := range events {
 		n, err := in.consumer.Discard(ctx, events[i].ID)
 		if err != nil {
-			return in.explain(err, "DELETE")
+			return in.explain(err, "discard the parked events of")
 		}
 		events[i].Outcome = Discarded
 		if n == 0 {
@@ -183,13 +137,13 @@ func idsOf(events []Event) (ids []int64) {
 	return ids
 }
 
-func (in *Inbox) explain(err error, privilege string) error {
+func (in *Inbox) explain(err error, action string) error {
 	if pg, is := errors.AsType[*pgconn.PgError](err); !is || pg.Code != "42501" {
 		return errorpolicy.ToExit(err)
 	}
 	role := in.pool.Config().ConnConfig.User
 	return &exitcode.Error{
-		Code: exitcode.Postgres, Err: fmt.Errorf("role %s may not %s the parked events of inbox %q", role, strings.ToLower(privilege), in.Name),
-		Hint: fmt.Sprintf("pass the consumer's own database URL with --inbox-url, or run: GRANT %s ON tidegate_inbox.parked TO %s;", privilege, pgquote.Ident(role)),
+		Code: exitcode.Postgres, Err: fmt.Errorf("role %s may not %s inbox %q", role, action, in.Name),
+		Hint: consumers.GrantHint(role),
 	}
 }

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
+	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+)
+
+func (c *inboxCmd) newForgetCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "forget NAME", Short: "Remove a retired inbox from the list and the alerts", RunE: c.forget,
+		Long: "Deletes the position and the parked events of a retired inbox, and keeps its processed ids. It refuses a running one.",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return usage(cmd.CommandPath()+": needs the name of one inbox", "tidegate consumers lists them")
+			}
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&c.yes, "yes", false, "forget the inbox")
+	addJSON(cmd)
+	return cmd
+}
+
+func (c *inboxCmd) forget(cmd *cobra.Command, args []string) error {
+	reader, err := c.settings.consumerReader(cmd, *c.urls)
+	if err != nil {
+		return err
+	}
+	in, err := inboxes.Open(cmd.Context(), reader, args[0])
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	if err := in.RequireStopped(); err != nil {
+		return err
+	}
+	out := c.settings.out
+	name := screen.InLine(in.Name + " in database " + in.Database)
+	if !c.yes {
+		out.Say("This would delete the position of inbox %s, and discard %s.", name, count(in.Unapplied, "parked or waiting event", "parked or waiting events"))
+		return usage("consumers forget: nothing was changed", "if the inbox will not run again, repeat the command with --yes")
+	}
+	discarded, err := in.Forget(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if c.settings.json {
+		return printJSON(cmd.OutOrStdout(), map[string]any{"name": in.Name, "discarded": discarded})
+	}
+	out.Verdict(screen.Good, "", "Forgot inbox "+name+", and discarded "+count(discarded, "event", "events")+".")
+	out.Say("Its rows in tidegate_inbox.processed and tidegate_inbox.version stay, so that it applies nothing twice if it starts again. You may delete them.")
+	return nil
+}

@@ -1,0 +1,35 @@
+package inboxes
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+)
+
+// forgetSQL checks the heartbeat again, because an instance may have started meanwhile.
+const forgetSQL = `WITH reader AS (DELETE FROM tidegate_inbox.reader WHERE consumer = $1 AND beat <= now() - interval '5 s' RETURNING consumer),
+		parked AS (DELETE FROM tidegate_inbox.parked WHERE consumer IN (TABLE reader) RETURNING 1)
+	SELECT EXISTS (TABLE reader), (SELECT count(*) FROM parked)`
+
+// Forget deletes the position and the parked events of a stopped inbox, and returns the number of these events. It keeps the processed ids,
+// so an instance that starts after all applies nothing twice.
+func (in *Inbox) Forget(ctx context.Context) (discarded int64, err error) {
+	var stopped bool
+	if err := in.pool.QueryRow(ctx, forgetSQL, in.Name).Scan(&stopped, &discarded); err != nil {
+		return 0, in.explain(err, "forget")
+	}
+	in.Running = !stopped
+	return discarded, in.RequireStopped()
+}
+
+// RequireStopped returns an error if an instance is active.
+func (in *Inbox) RequireStopped() error {
+	if !in.Running {
+		return nil
+	}
+	return &exitcode.Error{
+		Code: exitcode.Usage, Err: fmt.Errorf("inbox %q is running; nothing was changed", in.Name),
+		Hint: "stop all of its instances first",
+	}
+}

@@ -1,0 +1,105 @@
+package inboxes
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/retry"
+)
+
+// Successors is what has become of the events that waited behind those that a retry has finished.
+type Successors struct {
+	Failed []Event
+	// Untried counts those that the consumer has not reached yet.
+	Untried int
+}
+
+// Retry makes events due, and sets their outcomes. If the consumer runs, it waits for at most a time until they and their successors
+// have been tried.
+func (in *Inbox) Retry(ctx context.Context, events []Event, wait time.Duration) (Successors, error) {
+	const newestSQL = "SELECT coalesce(max(id), 0) FROM tidegate_inbox.parked WHERE consumer = $1"
+	var newest int64 // a busy aggregate keeps getting later ones
+	if err := in.pool.QueryRow(ctx, newestSQL, in.Name).Scan(&newest); err != nil {
+		return Successors{}, in.explain(err, "read the parked events of")
+	}
+	if _, err := in.consumer.Retry(ctx, idsOf(events)...); err != nil {
+		return Successors{}, in.explain(err, "retry the parked events of")
+	}
+	for end := time.Now().Add(wait); ; {
+		left, err := in.countLeft(ctx, newest)
+		if err != nil {
+			return Successors{}, err
+		}
+		failed, err := in.Parked(ctx)
+		if err != nil {
+			return Successors{}, err
+		}
+		open := updateOutcomes(events, failed)
+		later := successors(events, failed, left)
+		settled := !open && later.Untried == 0
+		hopeful := in.Running && time.Now().Before(end)
+		if settled || !hopeful {
+			return later, nil
+		}
+		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
+			return later, err
+		}
+	}
+}
+
+// countLeft counts the waiting events up to an id, by aggregate.
+func (in *Inbox) countLeft(ctx context.Context, newest int64) (left map[string]int, err error) {
+	const query = `SELECT coalesce(json_object_agg(aggregate, n), '{}') FROM (SELECT aggregate, count(*) AS n FROM tidegate_inbox.parked
+		WHERE consumer = $1 AND id <= $2 AND error IS NULL GROUP BY aggregate) AS waiting`
+	err = in.pool.QueryRow(ctx, query, in.Name, newest).Scan(&left)
+	return left, in.explain(err, "read the parked events of")
+}
+
+func updateOutcomes(events, failed []Event) (open bool) {
+	parked := map[int64]Event{}
+	for _, e := range failed {
+		parked[e.ID] = e
+	}
+	for i := range events {
+		e := &events[i]
+		switch now, stays := parked[e.ID]; {
+		case !stays:
+			e.Outcome = Finished
+		case now.Attempts > e.Attempts || e.Outcome == Failed:
+			e.Parked, e.Outcome = now.Parked, Failed
+		default:
+			e.Outcome, open = Requested, true
+		}
+	}
+	return open
+}
+
+func successors(retried, failed []Event, left map[string]int) (later Successors) {
+	released := func(aggregate string) bool {
+		return slices.ContainsFunc(retried, func(e Event) bool { return e.Outcome == Finished && holdsUp(e.Aggregate, aggregate) })
+	}
+	blocked := map[string]bool{}
+	for _, e := range failed {
+		if released(e.Aggregate) {
+			e.Outcome = Failed
+			later.Failed = append(later.Failed, e)
+			blocked[e.Aggregate] = true
+		}
+	}
+	for aggregate, n := range left {
+		if !blocked[aggregate] && released(aggregate) {
+			later.Untried += n
+		}
+	}
+	return later
+}
+
+// holdsUp reports whether a parked event of one aggregate makes those of another wait. A marker holds up its whole table.
+func holdsUp(parked, other string) bool {
+	if table, marker := strings.CutSuffix(parked, "/$all"); marker && strings.HasPrefix(other, table+"/") {
+		return true
+	}
+	return parked == other
+}
