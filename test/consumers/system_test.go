@@ -45,7 +45,7 @@ const effects = "CREATE TABLE applied (consumer text, id uuid); CREATE TABLE poi
 func start(t *testing.T, o env.Options) *system {
 	t.Helper()
 	t.Parallel()
-	o.Setup = inbox.Schema + effects
+	o.Setup += inbox.Schema + effects
 	s := &system{T: t, System: env.New(t, o)}
 	s.bridge = s.Start(t)
 	return s
