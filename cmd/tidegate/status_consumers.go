@@ -20,9 +20,12 @@ func printConsumersInTrouble(out *screen.Screen, d *consumers.Digest) {
 	}
 }
 
-// addConsumers adds how many consumers are in trouble, if any are.
+// addConsumers adds how many consumers are in trouble, or that some cannot be seen.
 func addConsumers(facts *screen.Facts, d *consumers.Digest) {
 	if d.InTrouble == 0 {
+		if d.Incomplete {
+			facts.Add("consumers", "the state of some is not known; tidegate consumers says why")
+		}
 		return
 	}
 	facts.Add("consumers", "%d of %d in trouble, which does not change the bridge's level", d.InTrouble, d.Total)

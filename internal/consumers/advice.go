@@ -70,7 +70,7 @@ func (c *Consumer) nextStep(from origin, now time.Time) (advice, command string)
 		"and create it again without max_deliver. It must skip the ids that it has processed."
 	var sentences []string
 	if c.Kind == Inbox && c.State == Stopped {
-		sentences = append(sentences, "Start the consumer. If it is retired, "+c.command("forget")+" removes it.")
+		sentences = append(sentences, "Start the consumer, or remove it if it is retired ("+c.command("forget")+").")
 	}
 	givenUpInStream := c.GivenUp > 0 && c.durable != nil && c.durable.NumRedelivered > c.durable.NumAckPending
 	if givenUpInStream {

@@ -137,6 +137,11 @@ func (c *Consumer) setDurable(info *jetstream.ConsumerInfo, stream *jetstream.St
 	}
 }
 
+// deliversOnce reports whether NATS gives up an event at its first failure. It does not count such events.
+func (c *Consumer) deliversOnce() bool {
+	return c.durable != nil && c.durable.Config.MaxDeliver == 1 && c.durable.Config.AckPolicy != jetstream.AckNonePolicy
+}
+
 // takes reports whether the consumer's filters cover a subject, which may have wildcards.
 func (c *Consumer) takes(subject string) bool {
 	return publish.Grant{Everything: len(c.Subjects) == 0, Allow: c.Subjects}.Allows(subject)

@@ -118,7 +118,7 @@ func (c *Consumer) byAcknowledgements(e Event) (state, detail string) {
 		return Waiting, "not delivered yet; the consumer is " + c.State
 	case info.Config.AckPolicy == jetstream.AckNonePolicy:
 		return undecided, "delivered, but this consumer sends no acknowledgements"
-	case info.Config.MaxDeliver > 0 && info.NumRedelivered > 0:
+	case c.deliversOnce(), info.Config.MaxDeliver > 0 && info.NumRedelivered > 0:
 		return undecided, "delivered; it may have been given up after max_deliver attempts, and NATS does not show which events were"
 	case e.Seq <= info.AckFloor.Stream:
 		return Done, "acknowledged, unless NATS skipped it or stopped redelivering it"

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 func TestHowUrgentAConsumerIs(t *testing.T) {
@@ -51,5 +53,19 @@ func TestAReportIsGreenOnlyIfAllConsumersWereSeen(t *testing.T) {
 		if report.Level != Unknown {
 			t.Errorf("%s: got %s", name, report.Level)
 		}
+	}
+}
+
+func TestASingleDeliveryIsNoEvidence(t *testing.T) {
+	c := Consumer{durable: &jetstream.ConsumerInfo{
+		Config:    jetstream.ConsumerConfig{MaxDeliver: 1},
+		Delivered: jetstream.SequenceInfo{Consumer: 9, Stream: 9},
+		AckFloor:  jetstream.SequenceInfo{Consumer: 9, Stream: 9},
+	}}
+	if level, _ := c.judge(time.Now()); level != Unknown {
+		t.Errorf("the level is %s, want unknown", level)
+	}
+	if state, _ := c.byAcknowledgements(Event{Seq: 7}); state != undecided {
+		t.Errorf("the event is %s, want unknown", state)
 	}
 }

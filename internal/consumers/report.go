@@ -136,7 +136,7 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 	expectedToLag := paused || c.CatchingUp
 	switch {
 	case c.ProbablyLost:
-		return Critical, fmt.Sprintf("it has probably lost up to %d events: it was not moving on when the stream dropped them", c.Dropped)
+		return Critical, fmt.Sprintf("it has probably lost up to %d of its events: it was not moving on when the stream dropped them", c.Dropped)
 	case c.Lost:
 		return Critical, fmt.Sprintf("the stream has dropped up to %d events before they were read", c.Dropped)
 	case paused && c.used(c.PausedUntil) >= 1:
@@ -159,6 +159,8 @@ func (c *Consumer) judge(now time.Time) (Level, string) {
 		return Warn, "it is not running, and has unread events"
 	case c.unknown != "":
 		return Unknown, c.unknown
+	case c.deliversOnce():
+		return Unknown, "with max_deliver 1, NATS does not show whether it has failed on events"
 	}
 	return OK, ""
 }
