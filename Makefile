@@ -9,7 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-growth bench-tables bench-stages bench-recover clean
+.PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -257,6 +257,9 @@ bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a mi
 
 bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
 	bench/run -cost -rows 200000 -duration 30s -released bin/released/2b9f8d18
+
+bench-spill: setup build ## measure the pause of events and the spill files beside a large transaction
+	ROWS=$(or $(ROWS),3000000) bench/run -spill
 
 bench-growth: setup build ## measure speed, CPU time and memory as aggregates, payloads and tables grow
 	ROUNDS=$(or $(ROUNDS),1) bench/run -shapes B -limit 10s -vary aggregates=1,10,100,10000,1000000 \

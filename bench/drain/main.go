@@ -39,6 +39,9 @@ func run(args []string, in io.Reader, out, log io.Writer) error {
 	if o.cost {
 		return measureCost(ctx, o, out)
 	}
+	if o.spill {
+		return measureSpill(ctx, o, out)
+	}
 	if o.inbox || o.effect {
 		return measureConsumers(ctx, o, out)
 	}

@@ -33,6 +33,7 @@ type options struct {
 	changes  bool // measure published tables instead
 	copy     bool // measure the copy of a table instead
 	cost     bool // count statements and blocks instead
+	spill    bool // measure events beside a backfill instead
 	inbox    bool // measure consumers instead
 	effect   bool // measure the time from commit to the consumer's effect instead
 
@@ -207,6 +208,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.changes, "changes", false, "measure published tables instead: their changes, and the cost to a writer")
 	flags.BoolVar(&o.copy, "copy", false, "measure instead the copy of a table beside outbox events, and the same rows from the slot")
 	flags.BoolVar(&o.cost, "cost", false, "count instead the statements and blocks of bridges beside -rows published rows, and ten times as many")
+	flags.BoolVar(&o.spill, "spill", false, "measure instead the longest pause of events while -rows rows are written to a table that is not published")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)
