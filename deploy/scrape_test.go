@@ -40,6 +40,10 @@ func TestComposeSetupPublishesAndExportsEveryMetric(t *testing.T) {
 	})
 	delete(missing, "tidegate_restriction") // an outage of NATS is a problem, and no restriction
 	delete(missing, "tidegate_unsent_rows") // this set-up has no such rows
+
+	// These depend on the role and on the version of PostgreSQL.
+	delete(missing, "tidegate_slot_spill_files_bytes")
+	delete(missing, "tidegate_slot_spill_written_bytes")
 	testkit.Eventually(t, time.Minute, func() bool { return in.removeExported(t, missing) }, "every metric is exported; missing: %v", missing)
 	in.nats.Start(t)
 	testkit.Eventually(t, time.Minute, func() bool { return in.bridge.Metric(t, "outbox_rows_relayed_total") == 4 }, "four rows are stored")

@@ -120,6 +120,7 @@ func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Findi
 		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), limitText(r))
 		facts.Add("growth", "%s", growthText(r))
 	}
+	facts.Add("spill files", "%s", r.Spill.Text())
 	facts.Add("slot", "%s, %s", r.Slot, slotText(r))
 	for _, c := range r.Causes {
 		named := slices.ContainsFunc(findings, func(f status.Finding) bool { return strings.Contains(f.Why, c.Text) })

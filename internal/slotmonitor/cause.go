@@ -56,6 +56,8 @@ type Facts struct {
 
 	// Spilling means that decoding has recently written to disk.
 	Spilling bool
+	// Standing means that the confirmed LSN has not moved since the look before.
+	Standing bool
 	// Confirming means that the confirmed LSN has recently moved.
 	Confirming bool
 }
@@ -253,17 +255,36 @@ func hugeTransaction(f Facts) (Cause, bool) {
 	if !f.held() || f.Slot.Type != "logical" {
 		return Cause{}, false
 	}
-	stalled := !f.Confirming && f.late()
 	explainedByBridge := f.Bridge != nil && (f.Bridge.NATSDown != "" || f.Bridge.Paused)
-	if !stalled || explainedByBridge {
+	if explainedByBridge {
 		return Cause{}, false
 	}
+	stalled := !f.Confirming && f.late()
 	working := f.Slot.SenderSeen && f.Slot.SenderWaitType != "Activity" && f.Slot.SenderWaitType != "Client"
-	text := "decoding a huge transaction: the walsender is busy but sends nothing yet"
-	if f.Spilling {
-		text = fmt.Sprintf("decoding a huge transaction: %s written to disk so far", units.Size(f.Slot.Spilled))
+	if !f.spillDelays(stalled, working) {
+		return Cause{CauseHuge, "decoding a huge transaction: the walsender is busy but sends nothing yet"}, stalled && working
 	}
-	return Cause{CauseHuge, text}, working || f.Spilling
+	text := "decoding a huge transaction: events can wait while PostgreSQL works through its spill files"
+	size := f.Report.Spill.Text()
+	if size != "" {
+		text += ", " + size
+	}
+	return Cause{CauseHuge, text}, true
+}
+
+// spillDelays reports whether the walsender is occupied with spill files. It reads them back after the commit, when hardly any WAL
+// may be unconfirmed.
+func (f Facts) spillDelays(stalled, working bool) bool {
+	files := f.Report.Spill.files()
+	switch {
+	case f.Slot.SenderWait == "ReorderBufferRead", f.Slot.SenderWait == "ReorderBufferWrite":
+		return true
+	case files.Known():
+		return files > 0 && (stalled || working)
+	case stalled:
+		return f.Spilling
+	}
+	return f.Spilling && working && f.Standing
 }
 
 func preparedTransaction(f Facts) (Cause, bool) {

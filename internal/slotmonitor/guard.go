@@ -6,6 +6,7 @@
 //	history.go   growth over two windows, and the time that is left
 //	level.go     ok, warn, critical, lost
 //	cause.go     why WAL is retained, one function for each cause
+//	spill.go     the files that hold large transactions
 //	backlog.go   rows that are not published yet
 //	watch.go     the loop that combines these
 //
@@ -99,6 +100,8 @@ type Report struct {
 	Used Number `json:"used"`
 	// Spilled is what decoding has written to disk since the server's statistics were reset.
 	Spilled Number `json:"spilled_bytes"`
+	// Spill is nil unless the slot is a logical one.
+	Spill *Spill `json:"spill,omitempty"`
 
 	// Watched is how long growth has been measured. No window is longer than that.
 	Watched  Number `json:"watched_seconds"`

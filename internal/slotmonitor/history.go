@@ -29,6 +29,10 @@ type History struct {
 	idleSince time.Time
 	// idleSinceKnown means that the server reports idleSince, or that the slot was seen to become idle.
 	idleSinceKnown bool
+	// noFiles means that the last listing found no spill files.
+	noFiles bool
+	// listedAt is the slot's Spilled at that listing.
+	listedAt Number
 }
 
 type point struct {
@@ -163,12 +167,6 @@ func ETA(safe, short, long Number) Number {
 		return Unlimited()
 	}
 	return safe / Number(rate)
-}
-
-// spilling reports whether decoding has written to disk within the short window.
-func (h *History) spilling() bool {
-	points := h.within(shortWindow)
-	return len(points) > 1 && points[len(points)-1].spilled > points[0].spilled
 }
 
 // confirming reports whether the confirmed LSN moved within d before the last look. It returns true while the history is too

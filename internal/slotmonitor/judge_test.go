@@ -242,7 +242,17 @@ func TestEachCauseIsReported(t *testing.T) {
 			f.View.Slots = append(f.View.Slots, Slot{Name: "s1", Type: "physical", Holder: &Holder{}})
 		}}, CauseSyncSlots, "the standby is behind"},
 		{"standby slots, no failover slot", []func(*Facts){func(f *Facts) { f.View.WaitedSlots = []string{"s1"} }}, "", ""},
-		{"huge transaction, spilling", []func(*Facts){func(f *Facts) { f.Confirming, f.Spilling, f.Slot.Spilled = false, true, 300*mib }}, CauseHuge, "300 MiB written to disk"},
+		{"huge transaction, spilling", []func(*Facts){func(f *Facts) {
+			f.Confirming, f.Spilling = false, true
+			f.Report.Spill = &Spill{Files: Unknown(), Written: 300 * mib}
+		}}, CauseHuge, "300 MiB written"},
+		{"spill files are read back", []func(*Facts){func(f *Facts) {
+			f.Slot.SenderWaitType = ""
+			f.Report.Unconfirmed = 100
+			f.Report.Spill = &Spill{Files: 300 * mib}
+		}}, CauseHuge, "spill files, 300 MiB"},
+		{"spill files of unknown size are read back", []func(*Facts){func(f *Facts) { f.Slot.SenderWait = "ReorderBufferRead" }}, CauseHuge, "spill files"},
+		{"spill files delay nothing", []func(*Facts){func(f *Facts) { f.Report.Spill = &Spill{Files: mib} }}, "", ""},
 		{"huge transaction, working", []func(*Facts){func(f *Facts) { f.Confirming, f.Slot.SenderWaitType = false, "" }}, CauseHuge, "busy but sends nothing"},
 		{"walsender waits for the bridge", []func(*Facts){func(f *Facts) { f.Confirming, f.Slot.SenderWaitType = false, "Client" }}, "", ""},
 		{"walsender cannot be seen", []func(*Facts){func(f *Facts) { f.Confirming, f.Slot.SenderWaitType, f.Slot.SenderSeen = false, "", false }}, "", ""},

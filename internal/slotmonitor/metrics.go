@@ -93,6 +93,14 @@ func measures() []measure {
 			slotDesc("eta_seconds", "Time until the safe bytes are used up at the current growth rate; +Inf without growth or without a limit."),
 			func(r *Report) []sample { return known(r.ETA) },
 		},
+		{
+			slotDesc("spill_files_bytes", "Size of the files in which PostgreSQL keeps large transactions for the slot. Needs PostgreSQL 15 and pg_monitor."),
+			func(r *Report) []sample { return known(r.Spill.files()) },
+		},
+		{
+			slotDesc("spill_written_bytes", "Bytes seen to be written to spill files during the last hour. Needs PostgreSQL 14."),
+			func(r *Report) []sample { return known(r.Spill.written()) },
+		},
 		{slotDesc("wal_status", "1 for the slot's current wal_status.", "status"), walStatus},
 		{slotDesc("level", "1 for the slot's current level (ok, warn, critical, lost), 0 for the others.", "level"), level},
 		{slotDesc("cause", "1 for each reason why the slot retains WAL.", "cause"), causes},

@@ -24,6 +24,8 @@ type View struct {
 	WAL      decoder.LSN
 	// Keep is the bytes of WAL that max_slot_wal_keep_size allows, or +Inf without a limit.
 	Keep Number
+	// ListsFiles means that the role may list the files of a slot.
+	ListsFiles bool
 
 	// SynchronousStandbys is synchronous_standby_names.
 	SynchronousStandbys string
@@ -83,6 +85,7 @@ SELECT jsonb_build_object(
 	'wal', CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0') ELSE pg_current_wal_lsn() END,
 	'keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
 	'wal_keep', (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_keep_size'),
+	'lists_files', has_function_privilege(to_regprocedure('pg_catalog.pg_ls_replslotdir(text)'), 'EXECUTE'),
 	'standbys', current_setting('synchronous_standby_names'),
 	'waited', coalesce(current_setting('synchronized_standby_slots', true), ''),
 	'slots', coalesce((SELECT jsonb_agg(to_jsonb(s) || jsonb_build_object(
@@ -105,6 +108,8 @@ type viewRow struct {
 	Waited   string      `json:"waited"`
 	Slots    []slotRow   `json:"slots"`
 	Waiting  []Committer `json:"committers"`
+	// ListsFiles is null before PostgreSQL 15.
+	ListsFiles bool `json:"lists_files"`
 }
 
 // slotRow has the columns of all server versions. Columns that a version lacks stay zero.
@@ -158,7 +163,7 @@ func ReadView(ctx context.Context, conn *pgx.Conn) (*View, error) {
 func (r *viewRow) view() (*View, error) {
 	v := &View{
 		At: r.At, Version: r.Version, ReadOnly: r.ReadOnly, Keep: Unlimited(), SynchronousStandbys: r.Standbys,
-		WaitedSlots: names(r.Waited), Waiting: r.Waiting,
+		WaitedSlots: names(r.Waited), Waiting: r.Waiting, ListsFiles: r.ListsFiles,
 	}
 	if r.Keep >= 0 {
 		v.Keep = Number(max(r.Keep, r.WALKeep) << 20)

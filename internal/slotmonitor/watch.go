@@ -203,6 +203,10 @@ func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	for _, name := range w.watched(v) {
 		s := v.Slot(name)
 		r := w.measure(v, s, name)
+		r.Spill, err = w.spill(ctx, conn, v, s)
+		if err != nil {
+			return nil, err
+		}
 		servesOutboxes := s != nil && name == w.Slot && len(w.Outboxes) > 0
 		if servesOutboxes && !v.ReadOnly {
 			if r.Backlog, err = w.counted.count(ctx, conn, v, s); err != nil {
@@ -355,7 +359,8 @@ func (w *watcher) judge(r *Report, v *View, s *Slot, bridge *Bridge, drift strin
 	}
 	if s != nil {
 		h := w.history[r.Slot]
-		f.Spilling = h.spilling()
+		f.Spilling = h.spilled(shortWindow) > 0
+		f.Standing = !h.confirming(3 * w.Interval / 2)
 		f.Confirming = h.confirming(3 * w.Interval)
 		settled = h.settled(v.At)
 	} else if !w.seen && !w.once && time.Since(w.began) < w.Limits.Critical.Inactive {

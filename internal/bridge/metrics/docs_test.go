@@ -108,7 +108,7 @@ func sampled() *Metrics {
 	m.Registry.MustRegister(inboxprom.NewCollector(new(inbox.Consumer)))
 	m.Reconnects.WithLabelValues("x", "x")
 	maintain.NewMetrics(m.Registry).Show([]*maintain.Result{{Ahead: new(int)}}, nil)
-	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
+	m.Slot.Show([]slotmonitor.Report{{Slot: "tidegate", Restart: 1, Spill: &slotmonitor.Spill{}, WALStatus: "reserved", Causes: []slotmonitor.Cause{{Kind: slotmonitor.CauseBridgeDown}}}}, nil)
 	h := health.NewHealth(0)
 	h.Report("x", "x")
 	h.Degrade("x", "x")
