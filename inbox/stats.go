@@ -23,7 +23,8 @@ type Stats struct {
 	Parked int64
 	// Waiting is the number of events that wait behind parked ones.
 	Waiting int64
-	// Lag is the number of messages in the stream that are neither applied nor parked.
+	// Lag is the number of messages in the stream that are neither applied nor parked. While a consumer with several Subjects
+	// catches up, it can include messages of other subjects that were stored meanwhile.
 	Lag uint64
 	// Delay is the time of the last event from the producer's commit to the consumer's.
 	Delay time.Duration

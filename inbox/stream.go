@@ -58,7 +58,7 @@ func (c *Consumer) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := c.newReader(ctx, stream, streamPlace{seq: info.State.LastSeq})
+	r, err := c.newReader(ctx, stream, streamPlace{seq: info.State.LastSeq}, c.cfg.Subjects)
 	if err != nil {
 		return err
 	}
@@ -196,6 +196,10 @@ type reader struct {
 	received atomic.Uint64
 	// reached is last.seq, for other goroutines.
 	reached atomic.Uint64
+	// pending is how many messages NATS had for it behind last.
+	pending uint64
+	// sweep is nil if NATS selects the messages.
+	sweep *sweep
 }
 
 // read fills the queue in stream order until ctx ends. Whenever messages may have been lost on the way, it begins again behind
@@ -203,14 +207,23 @@ type reader struct {
 func (s *session) read(ctx context.Context) error {
 	last := s.lease.done
 	silence := s.silence
+	// outcome is why the reader before has ended, and backlog is what it had pending.
+	var outcome error
+	var backlog uint64
 	for {
-		r, err := s.resume(ctx, last)
+		r, err := s.nextReader(ctx, last, outcome, backlog)
 		if err != nil {
 			return err
 		}
 		behind := r.CachedInfo().NumPending > 0
 		s.reader.Store(r)
-		err = s.receive(ctx, r, silence)
+		if !errors.Is(outcome, errSparse) && s.beginsDense(ctx, r) {
+			err = errDense
+		} else {
+			err = s.receive(ctx, r, silence)
+		}
+		outcome = err
+		backlog = r.pending
 		if errors.Is(err, errSilent) && r.last == last && behind { // a large message on a slow link looks like silence
 			silence = min(2*silence, maxSilence)
 		}
@@ -219,6 +232,12 @@ func (s *session) read(ctx context.Context) error {
 		if ended(ctx) {
 			return nil
 		}
+		if errors.Is(err, errDense) || errors.Is(err, errSparse) || errors.Is(err, errSwept) {
+			continue
+		}
+		if r.sweep != nil && r.received.Load() == 0 { // a message of another subject may be unable to get here
+			outcome = errSparse
+		}
 		s.log.Warn("reading the stream was interrupted; continuing", "error", err, "sequence", last.seq)
 		if !wait(ctx, minPause) {
 			return nil
@@ -226,10 +245,23 @@ func (s *session) read(ctx context.Context) error {
 	}
 }
 
+// nextReader returns the reader that follows one that has ended with outcome, and left a backlog.
+func (s *session) nextReader(ctx context.Context, last streamPlace, outcome error, backlog uint64) (*reader, error) {
+	if !errors.Is(outcome, errDense) {
+		return s.resume(ctx, last, s.cfg.Subjects)
+	}
+	r, err := s.resume(ctx, last, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.sweep = newSweep(backlog, r.pending)
+	return r, nil
+}
+
 // resume returns a reader that continues after last. A JetStream consumer does not outlive a restore, so the stream is compared after
 // it is there, unless the comparison needs the only free consumer.
-func (s *session) resume(ctx context.Context, last streamPlace) (*reader, error) {
-	r, err := s.newReader(ctx, s.stream, last)
+func (s *session) resume(ctx context.Context, last streamPlace, filters []string) (*reader, error) {
+	r, err := s.newReader(ctx, s.stream, last, filters)
 	if err != nil {
 		return nil, err
 	}
@@ -240,27 +272,27 @@ func (s *session) resume(ctx context.Context, last streamPlace) (*reader, error)
 	deleteReader(ctx, s.stream, r)
 	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) {
 		if same, err = s.unchanged(ctx, s.stream, last); same {
-			return s.newReader(ctx, s.stream, last)
+			return s.newReader(ctx, s.stream, last, filters)
 		}
 	}
 	return nil, cmp.Or(err, errChanged)
 }
 
 // newReader creates an ephemeral consumer without acknowledgements: the position is in PostgreSQL.
-func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last streamPlace) (*reader, error) {
+func (c *Consumer) newReader(ctx context.Context, stream jetstream.Stream, last streamPlace, filters []string) (*reader, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 	cfg := jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: last.seq + 1}
-	if len(c.cfg.Subjects) == 1 { // nats-server 2.9 supports only this field
-		cfg.FilterSubject = c.cfg.Subjects[0]
+	if len(filters) == 1 { // nats-server 2.9 supports only this field
+		cfg.FilterSubject = filters[0]
 	} else {
-		cfg.FilterSubjects = c.cfg.Subjects
+		cfg.FilterSubjects = filters
 	}
 	consumer, err := c.createConsumer(ctx, stream, cfg)
 	if err != nil {
 		return nil, checkRefusal(fmt.Errorf("read the subjects %q of stream %s: %w", c.cfg.Subjects, c.cfg.Stream, err))
 	}
-	r := &reader{Consumer: consumer, last: last}
+	r := &reader{Consumer: consumer, last: last, pending: consumer.CachedInfo().NumPending}
 	r.reached.Store(last.seq)
 	return r, nil
 }
@@ -279,7 +311,11 @@ func (s *session) receive(ctx context.Context, r *reader, silence time.Duration)
 	defer from.close()
 	for large := false; err == nil; {
 		before := r.last
+		received := r.received.Load()
 		large, err = from.pull(ctx, r.CachedInfo(), large, silence, func(m *nats.Msg) error { return s.enqueue(ctx, r, m, r.last == before) })
+		if err == nil && s.turnedDense(ctx, r, r.received.Load()-received, r.last.seq-before.seq) {
+			return errDense
+		}
 	}
 	return err
 }
@@ -304,27 +340,39 @@ func (s *session) enqueue(ctx context.Context, r *reader, m *nats.Msg, first boo
 		s.missed(r.last.seq, min(seq-1, dropped(info)))
 	}
 	at := streamPlace{seq, meta.Timestamp.UnixNano()}
+	selected := r.sweep == nil || selects(s.cfg.Subjects, m.Subject)
+	if selected {
+		if err := s.accept(ctx, m, at); err != nil {
+			return err
+		}
+	}
+	r.last = at
+	r.pending = meta.NumPending
+	r.reached.Store(seq)
+	r.received.Add(1)
+	if r.sweep != nil {
+		return r.sweep.count(selected, r.pending)
+	}
+	return nil
+}
+
+// accept queues a message of the consumer's subjects, unless it is left to another instance.
+func (s *session) accept(ctx context.Context, m *nats.Msg, at streamPlace) error {
 	wanted, err := s.wants(ctx, m, at)
 	if err != nil {
 		return err
 	}
-	if wanted {
-		e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, seq, meta.Timestamp.UnixNano()))
-		e.streamPlace = at
-		e.read = time.Now()
-		if err := s.fitEvent(ctx, e); err != nil {
-			return err
-		}
-		if err := s.queue.add(ctx, e); err != nil {
-			return err
-		}
-	} else {
+	if !wanted {
 		s.queue.pass(at)
+		return nil
 	}
-	r.last = at
-	r.reached.Store(seq)
-	r.received.Add(1)
-	return nil
+	e := newEvent(m.Subject, m.Header, m.Data, fmt.Sprintf("%s#%d/%d", s.lease.stream, at.seq, at.stored))
+	e.streamPlace = at
+	e.read = time.Now()
+	if err := s.fitEvent(ctx, e); err != nil {
+		return err
+	}
+	return s.queue.add(ctx, e)
 }
 
 // missed counts the messages that the stream has dropped before they were read: those behind last, up to upTo.
@@ -360,7 +408,7 @@ func (s *session) lookAtStream(ctx context.Context) error {
 	}
 	// The stream was looked at first, so nothing up to its last sequence is outstanding if nothing is pending now.
 	onTheWay := max(consumer.Delivered.Consumer, r.received.Load()) - r.received.Load()
-	s.stats.lag.Store(s.share.part(consumer.NumPending+onTheWay) + uint64(s.queue.length()))
+	s.stats.lag.Store(s.share.part(r.sweep.lag(consumer.NumPending+onTheWay)) + uint64(s.queue.length()))
 	s.noteProgress(stream, consumer.NumPending+onTheWay)
 	if onTheWay == 0 { // a purge moves Delivered.Stream too
 		s.missed(r.reached.Load(), dropped(stream))
