@@ -3,6 +3,7 @@ package consumers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -84,6 +85,10 @@ func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 // mostCompared is up to how many unread messages are compared with the ids that an inbox has finished.
 const mostCompared = 5000
 
+// leastPerFilter is from how many unread messages for each subject they are read subject by subject. With several filters,
+// nats-server visits all matching subjects of a storage block for each message.
+const leastPerFilter = 100
+
 func (s *survey) countInboxes(ctx context.Context) {
 	for _, c := range s.Consumers {
 		if c.Kind != Inbox || c.unknown != "" {
@@ -109,53 +114,120 @@ func (s *survey) countInboxes(ctx context.Context) {
 func (s *survey) count(ctx context.Context, c *Consumer, stream *jetstream.StreamInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
+	own, remove, err := s.openUnread(ctx, c, stream, c.Subjects)
+	if err != nil {
+		return err
+	}
+	pending := own.CachedInfo().NumPending
+	c.Behind, c.BehindAtMost = &pending, pending > 0
+	fewEnough := pending > 0 && pending <= mostCompared && c.db.readsIDs
+	if fewEnough && len(c.Subjects) > 1 && int(pending) >= leastPerFilter*len(c.Subjects) {
+		if err := remove(); err != nil {
+			return err
+		}
+		return s.countBySubject(ctx, c, stream)
+	}
+	defer func() { _ = remove() }() // it expires otherwise
+	if !fewEnough {
+		return nil
+	}
+	found := backlog{sequences: map[uint64]bool{}}
+	if err := found.read(own); err != nil {
+		return err
+	}
+	return c.subtractFinished(ctx, found)
+}
+
+// countBySubject compares the ids through one temporary consumer after the other.
+func (s *survey) countBySubject(ctx context.Context, c *Consumer, stream *jetstream.StreamInfo) error {
+	found := backlog{sequences: map[uint64]bool{}}
+	for _, subject := range c.Subjects {
+		own, remove, err := s.openUnread(ctx, c, stream, []string{subject})
+		if err != nil {
+			return err
+		}
+		readErr := found.read(own)
+		if err := errors.Join(readErr, remove()); err != nil {
+			return err
+		}
+	}
+	return c.subtractFinished(ctx, found)
+}
+
+// openUnread creates a temporary consumer for the headers of the messages behind an inbox's position.
+func (s *survey) openUnread(ctx context.Context, c *Consumer, stream *jetstream.StreamInfo, filters []string) (own jetstream.Consumer, remove func() error, err error) {
 	const grace = 5 * time.Second
 	settings := jetstream.ConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: c.after + 1, FilterSubjects: c.Subjects,
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: c.after + 1, FilterSubjects: filters,
 		AckPolicy: jetstream.AckNonePolicy, HeadersOnly: true, MemoryStorage: true, Replicas: 1,
 		InactiveThreshold: min(grace, cmp.Or(stream.Config.ConsumerLimits.InactiveThreshold, grace)),
 	}
 	if len(c.Subjects) == 1 { // nats-server 2.9 knows only this field
 		settings.FilterSubject, settings.FilterSubjects = c.Subjects[0], nil
 	}
-	own, err := s.conn.JetStream().CreateConsumer(ctx, c.Stream, settings)
+	own, err = s.conn.JetStream().CreateConsumer(ctx, c.Stream, settings)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	defer func() {
+	return own, func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		if s.conn.JetStream().DeleteConsumer(ctx, c.Stream, own.CachedInfo().Name) != nil {
+		err := s.conn.JetStream().DeleteConsumer(ctx, c.Stream, own.CachedInfo().Name)
+		if err != nil {
 			stream.State.Consumers++ // until it expires
 		}
-	}()
-	pending := own.CachedInfo().NumPending
-	c.Behind, c.BehindAtMost = &pending, pending > 0
-	fewEnough := pending > 0 && pending <= mostCompared && c.db.readsIDs
-	if !fewEnough {
-		return nil
-	}
-	return c.subtractFinished(ctx, own)
+		return err
+	}, nil
 }
 
-func (c *Consumer) subtractFinished(ctx context.Context, own jetstream.Consumer) error {
-	batch, err := own.Fetch(int(*c.Behind), jetstream.FetchMaxWait(2*time.Second))
+// backlog is the messages behind an inbox's position.
+type backlog struct {
+	messages uint64
+	// identified counts those whose id is known.
+	identified uint64
+	// ids has the forms in which the inbox may have stored them.
+	ids []string
+	// sequences has those that were read. Two subjects can match the same message.
+	sequences map[uint64]bool
+}
+
+// read adds the pending messages of a new consumer.
+func (b *backlog) read(own jetstream.Consumer) error {
+	pending := own.CachedInfo().NumPending
+	if pending == 0 {
+		return nil
+	}
+	b.messages += pending
+	batch, err := own.Fetch(int(min(pending, mostCompared)), jetstream.FetchMaxWait(2*time.Second))
 	if err != nil {
 		return err
 	}
-	var ids []string
-	var identified uint64
 	for m := range batch.Messages() {
+		meta, err := m.Metadata()
+		if err != nil {
+			return err
+		}
+		if b.sequences[meta.Sequence.Stream] {
+			b.messages--
+			continue
+		}
+		b.sequences[meta.Sequence.Stream] = true
 		if id := m.Headers().Get(nats.MsgIdHdr); id != "" {
-			ids, identified = append(ids, storedForms(id)...), identified+1
+			b.ids = append(b.ids, storedForms(id)...)
+			b.identified++
 		}
 	}
+	return nil
+}
+
+func (c *Consumer) subtractFinished(ctx context.Context, found backlog) error {
 	const query = "SELECT count(*) FROM unnest($2::text[]) AS id JOIN tidegate_inbox.processed ON consumer = $1 AND msg_id = id"
 	var finished uint64
-	if err := c.db.Conn.QueryRow(ctx, query, c.Name, ids).Scan(&finished); err != nil {
+	if err := c.db.Conn.QueryRow(ctx, query, c.Name, found.ids).Scan(&finished); err != nil {
 		return err
 	}
-	c.Behind, c.BehindAtMost = new(*c.Behind-min(finished, *c.Behind)), identified < *c.Behind
+	c.Behind = new(found.messages - min(finished, found.messages))
+	c.BehindAtMost = found.identified < found.messages
 	c.OldestAtMost = finished > 0 && *c.Behind > 0
 	return nil
 }

@@ -266,3 +266,19 @@ func TestAConsumerOnAServerThatIsDownIsUnknown(t *testing.T) {
 		return strings.Count(out, " jetstream ") == 30 && strings.Contains(out, "does not answer")
 	}, "all consumers are listed, some as unknown")
 }
+
+func TestABacklogOfSeveralSubjectsIsCountedExactly(t *testing.T) {
+	s := start(t, env.Options{})
+	_, stop := s.inbox(inbox.Config{Name: "billing", Subjects: []string{"outbox.t0.*", "outbox.t1.*", "outbox.*.3"}})
+	s.write("t0", 1, "e")
+	s.write("t1", 1, "e")
+	s.await("count(*) = 2 FROM applied")
+	stop()
+	testkit.Exec(t, s.URL, "UPDATE tidegate_inbox.reader SET seq = 0, seen = 0, stored = 0") // as after a kill
+	for n := range 600 {
+		must(s.JS.Publish(t.Context(), fmt.Sprintf("outbox.t%d.%d", n%3, n), nil, jetstream.WithMsgID(fmt.Sprint(n))))
+	}
+	if c := s.show(0, "consumers")["billing"]; *c.Behind != 400 || c.AtMost {
+		t.Errorf("400 unread events are shown as %d: %+v", *c.Behind, c)
+	}
+}
