@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// batchTimeout is the longest time that a batch may take. It ends before the server ends the batch's transaction.
+	// batchTimeout is the longest time that a batch may take, apart from reading the stream.
+	// It ends before the server ends the batch's transaction.
 	batchTimeout = 30 * time.Second
 	// sendTime is how long a batch sends. Single messages to a distant stream can need more than batchTimeout.
 	sendTime = batchTimeout / 3
@@ -52,6 +53,7 @@ type batch struct {
 	newest map[aggregateName]*publish.Message
 	// replacing holds the aggregates whose stored rows must be sent again: see skipStored.
 	replacing map[int64]bool
+	timeLimit *timeLimit
 }
 
 func (b *batch) isFinished() bool {
@@ -148,8 +150,8 @@ func ownerOf(in *inflight.Row) *row {
 // commit releases the locks. Acknowledged rows are marked even after an error or a stop, because a stream that removes consumed
 // messages cannot show them later. The others are published by a later batch, unless the stream has them.
 func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
-	defer cancel()
+	ctx, limit := newTimeLimit(ctx)
+	defer func() { err = limit.end(ctx, err) }()
 	t.releaseUnkept()
 	blocked := p.parked.blocked(t)
 
@@ -178,7 +180,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	if err != nil {
 		return 0, false, err
 	}
-	b := &batch{table: t, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
+	b := &batch{table: t, timeLimit: limit, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
 	if len(parts) > 0 && t.agreed {
 		p.shareRecords(t, parts)

@@ -76,6 +76,9 @@ func (p *Poller) readTail(ctx context.Context, b *batch, after uint64, state pub
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
 			}
+			if err := b.timeLimit.extend(ctx, p.confirmLocks); err != nil {
+				return nil, err
+			}
 			claimed, own := m.ID(source)
 			if !own || claimed.Table != b.Table.Name {
 				continue

@@ -1,0 +1,46 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+)
+
+// timeLimit ends a batch after batchTimeout. It is extended while messages of the stream arrive: other writers may have stored any
+// number since a batch was interrupted, and the next batch would have to read them all again.
+type timeLimit struct {
+	timer      *time.Timer
+	cancel     context.CancelCauseFunc
+	extendedAt time.Time
+}
+
+func newTimeLimit(ctx context.Context) (context.Context, *timeLimit) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(batchTimeout, func() { cancel(errUnknownOutcome) })
+	return ctx, &timeLimit{timer: timer, cancel: cancel, extendedAt: time.Now()}
+}
+
+// extend lets the time begin again. It confirms the locks first, which also keeps the server from ending the transaction as idle.
+func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Context, time.Time) error) error {
+	if time.Since(l.extendedAt) < pingEvery {
+		return nil
+	}
+	if err := confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+		return err
+	}
+	l.extendedAt = time.Now()
+	l.timer.Reset(batchTimeout)
+	return nil
+}
+
+// end cancels the batch's context, and returns the batch's error. One that the limit has caused must not look like a stop.
+func (l *timeLimit) end(ctx context.Context, err error) error {
+	l.timer.Stop()
+	l.cancel(nil)
+	if errors.Is(err, context.Canceled) && errors.Is(context.Cause(ctx), errUnknownOutcome) {
+		return errorpolicy.FromNATS(errUnknownOutcome)
+	}
+	return err
+}
