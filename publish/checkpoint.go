@@ -23,6 +23,9 @@ type Checkpoint struct {
 	Confirmable decoder.LSN
 	// Streams holds each stream's mark. Rows after Position are stored after it.
 	Streams map[string]Mark
+	// Passed records how far beyond its mark each stream holds no row after Position, as JSON that is opaque to this package. It is nil
+	// if that is not known.
+	Passed json.RawMessage
 	// Subjects holds the subjects under which each stream stored the bridge's messages when this was written.
 	Subjects map[string][]string
 	// Phase is set while a new slot is being set up: "creating", "initial" or "replay". It is empty once rows come from the slot.
@@ -137,6 +140,7 @@ type checkpointEntry struct {
 	Confirmable  string                 `json:"confirmable"`
 	Floor        string                 `json:"parked_upto,omitempty"`
 	Streams      map[string]Mark        `json:"streams"`
+	Passed       json.RawMessage        `json:"passed,omitempty"`
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
 	InitialFrom  map[string]Mark        `json:"initial_from,omitempty"`
@@ -166,6 +170,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Identity:     cp.Identity,
 		Confirmable:  cp.Confirmable.String(),
 		Streams:      cp.Streams,
+		Passed:       cp.Passed,
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
 		InitialFrom:  cp.InitialFrom,
@@ -212,6 +217,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Source:       e.Source,
 		Identity:     e.Identity,
 		Streams:      e.Streams,
+		Passed:       e.Passed,
 		Subjects:     e.Subjects,
 		Phase:        e.Phase,
 		InitialFrom:  e.InitialFrom,

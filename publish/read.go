@@ -171,6 +171,8 @@ func (s *Stream) subjectsToRead(ctx context.Context) ([]string, error) {
 const (
 	tailBatch = 2000
 	tailIdle  = 20 * time.Millisecond // between fetches while a replica lags behind its leader
+	// tailSilence is how long a lagging replica may deliver nothing. The next read may get another replica.
+	tailSilence = 30 * time.Second
 )
 
 // consume reads through a temporary consumer up to the message at end. If that message was removed in the meantime, it asks the
@@ -186,6 +188,7 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 	}
 	defer r.close(ctx)
 	delivered := uint64(0) // the last consumer sequence: a gap in it shows that a delivery was lost
+	heardAt := time.Now()
 	for after < end {
 		before := delivered
 		for m, err := range r.fetch(ctx) {
@@ -206,7 +209,11 @@ func (s *Stream) consume(ctx context.Context, subjects []string, after, end uint
 			}
 		}
 		if delivered > before {
+			heardAt = time.Now()
 			continue
+		}
+		if time.Since(heardAt) > tailSilence {
+			return fmt.Errorf("%w: no message after sequence %d arrived for %s", errIncomplete, after, tailSilence)
 		}
 		if err := pause(ctx, tailIdle); err != nil {
 			return causeOf(ctx, err)

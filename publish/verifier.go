@@ -32,6 +32,9 @@ func (w *Verifier) Stream() *Stream { return w.stream }
 // Fingerprint returns what the last successful check saw.
 func (w *Verifier) Fingerprint() Fingerprint { return w.fingerprint }
 
+// State returns what the stream held at the last successful Check, or later.
+func (w *Verifier) State() State { return w.state }
+
 // Check asks the stream's leader, with one small request unless something has changed. m is the newest message of the bridge that
 // was acknowledged before the call. The error is a *LostError if the stream was deleted, created again, restored to an older
 // state or purged, and a *NotCoveredError if a subject was removed. After any other error nothing is known. A purge that the

@@ -24,6 +24,8 @@ type Catalog struct {
 	JSON    json.RawMessage
 	// Horizon was read before the catalog, so the check vouches for the transactions below it.
 	Horizon history.Horizon
+	// Began is when the check began, by the clock of this process.
+	Began time.Time
 }
 
 // Changed reports whether a catalog differs from the saved one. Then it is saved soon: several harmless changes may look harmful
@@ -41,12 +43,13 @@ func newCatalog(c *slot.Catalog) (*Catalog, error) {
 }
 
 // verify records a check that found no change.
-func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon) error {
+func (m *Monitor) verify(now *slot.Catalog, horizon history.Horizon, began time.Time) error {
 	c, err := newCatalog(now)
 	if err != nil {
 		return err
 	}
 	c.Horizon = horizon
+	c.Began = began
 	m.lastGood = Point{now.At, now.LSN}
 	m.verified.Store(c)
 	return nil

@@ -151,6 +151,7 @@ func (m *Monitor) readCreatedAt(ctx context.Context, sql *pgx.Conn) error {
 func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	began := time.Now()
 	horizon, err := history.ReadHorizon(ctx, sql)
 	if err != nil {
 		return err
@@ -178,7 +179,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	if now.Open(last) {
 		return errAltering
 	}
-	return m.verifyReplicated(&heldCheck{now, horizon, waiting})
+	return m.verifyReplicated(&heldCheck{now, horizon, began, waiting})
 }
 
 // compare returns an error if a change leaves rows out or may have done so. Rows of a table

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -19,6 +20,7 @@ import (
 type heldCheck struct {
 	catalog *slot.Catalog
 	horizon history.Horizon
+	began   time.Time
 	// waiting holds the commits that waited for a standby. They are named by process and time, because COMMIT PREPARED shows no id.
 	waiting []string
 }
@@ -50,5 +52,5 @@ func (m *Monitor) verifyReplicated(now *heldCheck) error {
 	default:
 		m.held = now
 	}
-	return m.verify(passed.catalog, passed.horizon)
+	return m.verify(passed.catalog, passed.horizon, passed.began)
 }

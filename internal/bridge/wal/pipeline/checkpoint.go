@@ -26,6 +26,7 @@ type checkpointing struct {
 	catalog  *drift.Catalog
 	savedAt  time.Time
 	horizons horizons
+	seenEnds seenEnds
 	// saving is true while a checkpoint is being written.
 	saving bool
 	// notBefore is when to try again after a failed write.
@@ -57,6 +58,9 @@ type pendingCheckpoint struct {
 	newest  streamcheck.Newest
 	catalog *drift.Catalog
 	edits   uint64
+	// passesEnds is set if the checkpoint has used the seen ends, so that ends replaces them.
+	passesEnds bool
+	ends       map[string]streamcheck.End
 }
 
 // startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues.
@@ -101,6 +105,7 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	if err := s.streamChecker.QuickCheck(ctx, c.newest); err != nil {
 		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
 	}
+	c.ends = s.streamChecker.Ends()
 	c.checkpoint.Fingerprints = s.streamChecker.Fingerprints()
 	return errorpolicy.FromNATS(s.checkpoints().Save(ctx, &c.checkpoint))
 }
@@ -145,6 +150,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if h := s.advanceHorizon(&point, seen); h.XID != 0 {
 		point.Horizon = h.Encode()
 	}
+	passesEnds := s.passEnds(&point)
 	return pendingCheckpoint{
 		checkpoint:  point,
 		rows:        p.FinishedRows,
@@ -152,6 +158,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 		newest:      s.newest(),
 		catalog:     seen,
 		edits:       s.ledgerEdits,
+		passesEnds:  passesEnds,
 	}
 }
 
@@ -175,6 +182,9 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 	s.savedAt = now
 	s.catalog = c.catalog
 	s.savedEdits = c.edits
+	if c.passesEnds {
+		s.seenEnds = seenEnds{ends: c.ends, at: now}
+	}
 	s.horizons.saved = history.HorizonOf(&s.saved)
 	s.Resources.Metrics.Checkpoint.Store(now.UnixNano())
 	s.health().Clear(health.ProblemCheckpoint)

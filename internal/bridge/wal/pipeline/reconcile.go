@@ -18,13 +18,10 @@ type reconciling struct {
 	readAfter time.Time
 }
 
-const (
-	reconcileRetry   = 250 * time.Millisecond
-	reconcileTimeout = 30 * time.Second
-)
+const reconcileRetry = 250 * time.Millisecond
 
 // startReconcile finds out in the background which messages with an unknown outcome the streams hold, if there are any and NATS
-// is connected.
+// is connected. Each request has a time limit. The whole has none, or a long read would begin again for ever.
 func (s *Session) startReconcile(now time.Time) {
 	reason, uncertain := s.Publisher.Uncertain()
 	if !uncertain {
@@ -36,27 +33,30 @@ func (s *Session) startReconcile(now time.Time) {
 	type question struct {
 		stream         *publish.Stream
 		highest, after publish.Mark
+		rows           int
 	}
 	var questions []question
 	for _, st := range s.o.Streams {
-		after, _ := s.Publisher.Unresolved(st)
-		questions = append(questions, question{st, s.Publisher.Highest(st), after})
+		after, rows := s.Publisher.Unresolved(st)
+		questions = append(questions, question{st, s.Publisher.Highest(st), after, rows})
 	}
 	s.reading = true
 	drops := s.drops
+	passed := passedEndsOf(&s.saved)
 	s.Spawn(func(ctx context.Context) {
-		bounded, cancel := context.WithTimeout(ctx, reconcileTimeout)
-		defer cancel()
 		var tails []*publish.Tail
 		var err error
 		for _, q := range questions {
 			// A stream that was created again or purged must not be mistaken for one that stored nothing.
-			err = s.streamChecker.ConfirmTwice(bounded, func(ctx context.Context) error { return q.stream.VerifyMark(ctx, q.highest) })
+			err = s.streamChecker.ConfirmTwice(ctx, func(ctx context.Context) error { return q.stream.VerifyMark(ctx, q.highest) })
 			if err != nil {
 				break
 			}
+			if q.rows == 0 {
+				continue
+			}
 			var tail *publish.Tail
-			if tail, err = q.stream.ReadTail(bounded, q.after.Seq, s.sourceName()); err != nil {
+			if tail, err = s.readAfterPassed(ctx, q.stream, q.after, passed[q.stream.Name]); err != nil {
 				break
 			}
 			tails = append(tails, tail)

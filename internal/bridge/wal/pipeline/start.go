@@ -89,6 +89,9 @@ func (s *Session) loadCheckpoint(ctx context.Context) error {
 		return err
 	}
 	s.saved = *cp
+	if !resume {
+		s.saved.Passed = nil
+	}
 	s.Resources.Copying.Store(cp.Phase != "")
 	if s.o.BeforeRows != nil {
 		s.o.BeforeRows(ctx)
@@ -209,7 +212,7 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], covered); err != nil {
 		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &cp))
 	}
-	tail, err := st.ReadTail(ctx, covered.Seq, cp.Source)
+	tail, err := s.readAfterPassed(ctx, st, covered, passedEndsOf(&cp)[st.Name])
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
