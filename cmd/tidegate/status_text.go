@@ -60,6 +60,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 	for _, v := range st.Verified {
 		facts.Add("verified", "%s: %s", v.Table, screen.Printable(v.String()))
 	}
+	for _, why := range st.Uncounted {
+		facts.Add("unsent", "%s", screen.Printable(why))
+	}
 	for _, u := range st.Skipped {
 		facts.Add("skipped", "%s, %s. If they are needed: %s", u.What, u.Why, u.Command)
 	}

@@ -14,11 +14,18 @@ func (r Records) ReadBoundary(ctx context.Context, o *Outbox) (outboxsql.Boundar
 	if r.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name))
+	b, err := r.ReadBoundaryWith(ctx, o, Verified{})
 	if err != nil {
 		return b, err
 	}
 	verified, err := r.ReadVerified(ctx, o.Table.Name)
+	b.Missing = verified.Missing
+	return b, err
+}
+
+// ReadBoundaryWith is ReadBoundary for a source with a slot, if the caller has the result of ReadVerified.
+func (r Records) ReadBoundaryWith(ctx context.Context, o *Outbox, verified Verified) (outboxsql.Boundary, error) {
+	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name))
 	b.Missing = verified.Missing
 	return b, err
 }

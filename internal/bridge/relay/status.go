@@ -31,6 +31,8 @@ type Status struct {
 	Unsent []slotmonitor.Unsent `json:"unsent,omitempty"`
 	// Skipped is the last value of unsent.Counter.Skipped.
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"`
+	// Uncounted has a sentence for each outbox whose part of Unsent is unknown or out of date.
+	Uncounted []string `json:"uncounted,omitempty"`
 	// Verified is set while the bridge is active with a slot.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 	// Consumers is set while the bridge is active, once it has read them.
@@ -63,6 +65,10 @@ func (b *Relay) Status() Status {
 	s.Verified = b.metrics.Verified.Get()
 	if report := b.metrics.Consumers.Get(); report != nil {
 		s.Consumers = report.Digest()
+	}
+	uncounted := b.unsent.uncounted.Load()
+	if uncounted != nil {
+		s.Uncounted = *uncounted
 	}
 	if skipped := b.unsent.skipped.Load(); skipped != nil {
 		s.Skipped = *skipped

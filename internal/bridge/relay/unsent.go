@@ -28,8 +28,9 @@ const (
 type unsentWatch struct {
 	rounds
 	// conn is the connection of the last session.
-	conn    atomic.Pointer[publish.Conn]
-	skipped atomic.Pointer[[]slotmonitor.Unsent]
+	conn      atomic.Pointer[publish.Conn]
+	skipped   atomic.Pointer[[]slotmonitor.Unsent]
+	uncounted atomic.Pointer[[]string]
 	// began is the LSN at which the walsender of the last session has begun.
 	began atomic.Uint64
 	// staleUntil is the last value of unsent.Counter.StaleUntil.
@@ -76,6 +77,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 		if b.health.Readiness().Role != health.RoleActive || !counter.HasWork() {
 			found = nil
 			counter.Verified = nil
+			b.unsent.uncounted.Store(nil)
 		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
 			found, err = counter.Count(ctx, sql, b.unsent.conn.Load())
@@ -85,6 +87,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			}
 			source.CloseSQL(ctx, sql)
 			b.unsent.skipped.Store(new(counter.Skipped))
+			b.unsent.uncounted.Store(new(counter.Uncounted))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
 		b.metrics.Verified.Set(b.selfCheck.complete(counter.Verified))

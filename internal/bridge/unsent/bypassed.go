@@ -18,9 +18,15 @@ import (
 // Boundary returns the boundary that applies to an outbox, with the partitions that were attached since it was stored.
 func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table) (outboxsql.Boundary, error) {
 	b, err := c.Source.Records(conn).ReadBoundary(ctx, o)
-	if err == nil {
-		b, err = t.Applicable(ctx, sql, b)
+	if err != nil {
+		return b, err
 	}
+	return c.applicable(ctx, sql, conn, o, t, b)
+}
+
+// applicable is Boundary for a record that was read already.
+func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, stored outboxsql.Boundary) (outboxsql.Boundary, error) {
+	b, err := t.Applicable(ctx, sql, stored)
 	if err != nil || b.Unknown.All {
 		return b, err
 	}
@@ -33,8 +39,11 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 
 // countBypassed counts the rows that the slot has not sent, and that the stream lacks. The boundary describes these rows,
 // and also the unproven ones, of which no record shows whether they were sent.
-func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, last *counted) error {
-	b, err := c.Boundary(ctx, sql, conn, o, t)
+func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, verified source.Verified, last *counted) error {
+	b, err := c.Source.Records(conn).ReadBoundaryWith(ctx, o, verified)
+	if err == nil {
+		b, err = c.applicable(ctx, sql, conn, o, t, b)
+	}
 	if err != nil || b.Unknown.All {
 		return err
 	}
@@ -49,6 +58,9 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 	}
 	if may, err := t.MayRead(ctx, sql); err != nil || !may {
 		last.found = uncounted(t, b)
+		if err == nil {
+			c.noteUncounted(t.Name, "are not counted, because the role may not read the table")
+		}
 		return err
 	}
 	var activity outboxsql.Activity
@@ -56,30 +68,46 @@ func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publis
 		activity, err = t.Activity(ctx, tx)
 		return err
 	})
-	if err != nil || last.holds(b, activity) {
+	if err != nil {
 		return err
 	}
-	last.scanned = 0
-	if activity.Bytes > outboxsql.SmallTable && needsScan(b) {
-		last.scanned = activity.Bytes
+	holds := last.holds(b, activity)
+	changed := activity.Updates != last.updates
+	way := last.access
+	mayHaveNewIndex := changed && way == unindexed
+	if !holds || mayHaveNewIndex {
+		if way, err = c.chooseAccess(ctx, sql, t, b, activity.Bytes); err != nil {
+			return err
+		}
 	}
-	if last.scanned > 0 && !c.MayRecord { // a command cannot spread that over time
-		last.found = unscanned(t, b)
+	if holds && way == last.access {
+		switch {
+		case last.updates == unknownUpdates:
+			c.noteUncounted(t.Name, "are not counted, because the last attempt failed")
+		case changed && way.scans():
+			c.noteUncounted(t.Name, "were last counted at "+last.at.UTC().Format(time.DateTime)+" UTC, because "+way.why())
+		}
 		return nil
 	}
-	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b}
+	last.access = way
+	last.bytes = activity.Bytes
+	if way.scans() && !c.MayRecord { // a command cannot spread that over time
+		last.found = unscanned(t, b)
+		c.noteUncounted(t.Name, "are counted only by an active bridge, because "+way.why())
+		return nil
+	}
+	x := examination{Counter: c, sql: sql, conn: conn, outbox: o, table: t, boundary: b, access: way}
 	return x.recount(ctx, last, activity, proves)
 }
 
 // recount compares the boundary's rows with the stream. If none is lacking, it settles the boundary, which then no longer lists them.
 // With proves, it looks for the unproven rows too.
 func (x *examination) recount(ctx context.Context, last *counted, activity outboxsql.Activity, proves bool) error {
-	const unknown = -1
 	t := x.table
 	b := x.boundary
 	defer last.timed()()
 	last.boundary = b
-	last.updates = unknown
+	last.updates = unknownUpdates
 	read, lacking, err := x.compare(ctx, nil)
 	if lacking != nil {
 		last.found = bypassed(t, b, lacking)
@@ -97,11 +125,6 @@ func (x *examination) recount(ctx context.Context, last *counted, activity outbo
 		return x.settle(ctx, proves)
 	}
 	return nil
-}
-
-// needsScan reports whether the unsent rows of a boundary cannot be read by their ids.
-func needsScan(b outboxsql.Boundary) bool {
-	return b.Withheld.XID != 0 || b.Joined.XID != 0 || hasUnsentPart(b)
 }
 
 func hasUnsentPart(b outboxsql.Boundary) bool {

@@ -29,6 +29,8 @@ type Counter struct {
 	StaleUntil decoder.LSN
 	// Skipped is set by Count: the rows that a recent first start has left out on request.
 	Skipped []slotmonitor.Unsent
+	// Uncounted is set by Count: a sentence for each outbox whose count is unknown or out of date.
+	Uncounted []string
 	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
 	Verified []slotmonitor.Verification
 
@@ -38,13 +40,14 @@ type Counter struct {
 
 // counted is the last count of an outbox, and what it depends on.
 type counted struct {
-	found []slotmonitor.Unsent
-	at    time.Time
-	took  time.Duration
-	// scanned is the size in bytes of a large table that the count has to scan, or 0.
-	scanned  int64
+	found  []slotmonitor.Unsent
+	at     time.Time
+	took   time.Duration
+	access access
+	// bytes is the size of the table.
+	bytes    int64
 	boundary outboxsql.Boundary
-	// updates is Activity.Updates at the count, or -1 if the rows could not be read.
+	// updates is Activity.Updates at the count, or unknownUpdates if the rows could not be read.
 	updates int64
 	// seen holds the ctids of the rows that polling passes over.
 	seen []string
@@ -56,12 +59,17 @@ const (
 	// recountAfter is how long the count of a large table lasts without a sign of change.
 	recountAfter = time.Hour
 	// scanRate is how many bytes of a large table its counts may read in a second, on average.
-	scanRate = outboxsql.SmallTable / 10
+	scanRate = outboxsql.SmallTable / 100
+	// scanPause is the shortest time between two scans of a large table.
+	scanPause = 10 * time.Minute
+
+	unknownUpdates = -1
 )
 
 // rests reports whether the last count was too costly to be repeated yet. A slow one takes at most a hundredth of the time.
 func (c *counted) rests() bool {
-	if time.Since(c.at).Seconds() < float64(c.scanned)/scanRate {
+	pause := max(scanPause, time.Duration(c.bytes/scanRate)*time.Second)
+	if c.access.scans() && time.Since(c.at) < pause {
 		return true
 	}
 	if c.took > time.Second/2 {
@@ -83,6 +91,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 	}
 	c.StaleUntil = 0
 	c.Skipped = nil
+	c.Uncounted = nil
 	c.Verified = nil
 	for _, o := range c.Source.Outboxes {
 		last := c.last[o.Table.Name]
@@ -90,24 +99,36 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 			last = &counted{}
 			c.last[o.Table.Name] = last
 		}
+		var verified source.Verified
+		var unread error
+		if !c.Source.Polls() {
+			if o.Replayable() == nil {
+				verified, unread = c.Source.Records(conn).ReadVerified(ctx, o.Table.Name)
+			}
+			c.Verified = append(c.Verified, c.verification(o, verified, unread))
+		}
 		t, failed := o.Fitting(ctx, sql)
 		switch {
 		case t == nil:
 			all = append(all, unknownValue(ctx, sql, o)...)
 		case c.Source.Polls():
 			failed = c.countPolled(ctx, sql, conn, o, t, last)
+		case unread != nil:
+			failed = unread
 		case o.Replayable() == nil:
-			failed = c.countBypassed(ctx, sql, conn, o, t, last)
-		}
-		if !c.Source.Polls() {
-			c.Verified = append(c.Verified, c.verification(ctx, conn, o))
+			failed = c.countBypassed(ctx, sql, conn, o, t, verified, last)
 		}
 		all = append(all, last.found...)
 		if failed != nil {
+			c.noteUncounted(o.Table.Name, "could not be counted: "+failed.Error())
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
 		}
 	}
 	return all, err
+}
+
+func (c *Counter) noteUncounted(table, why string) {
+	c.Uncounted = append(c.Uncounted, table+": rows that nothing publishes "+why)
 }
 
 // read calls do in a transaction.

@@ -24,6 +24,7 @@ type examination struct {
 	outbox   *source.Outbox
 	table    *outboxsql.Table
 	boundary outboxsql.Boundary
+	access   access
 }
 
 // compare reads the rows that the slot has not sent, and returns how many there are, and those that the stream lacks. If the stream cannot be
@@ -33,6 +34,11 @@ func (x *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 	err := x.read(ctx, x.sql, func(tx pgx.Tx) (err error) {
 		if x.boundary, err = x.table.Applicable(ctx, tx, x.boundary); err != nil { // with the rewrites that this snapshot sees
 			return err
+		}
+		if x.access == indexed {
+			if err := outboxsql.PreferIndexes(ctx, tx); err != nil {
+				return err
+			}
 		}
 		for _, rule := range notSent(x.table, x.boundary) {
 			if err := x.readKeys(ctx, tx, rule, keys); err != nil {

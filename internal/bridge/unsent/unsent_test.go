@@ -3,6 +3,7 @@ package unsent_test
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,35 @@ func TestRequeuedRowsAreCountedUntilTheyArePublished(t *testing.T) {
 	awaitCounted(t, s, bridge, "ok")
 	if stored, _ := s.Stored(); stored != 5 {
 		t.Errorf("%d messages are stored, want 5", stored)
+	}
+}
+
+func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
+	t.Parallel()
+	// The padding makes the table larger than 16 MiB.
+	plain := strings.Replace(takenOver("serial", 20_000), "status text,", "status text, padding char(1000) DEFAULT '',", 1)
+	partitioned := strings.Replace(plain, "now());", `now()) PARTITION BY RANGE (id);
+		CREATE TABLE "Old part" PARTITION OF outbox FOR VALUES FROM (0) TO (9000); CREATE TABLE rest PARTITION OF outbox DEFAULT;`, 1)
+	for name, setup := range map[string]string{"plain": plain, "partitioned": partitioned} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := env.New(t, env.Options{Config: mapped, Setup: setup})
+			output := func(args ...string) string {
+				_, out := s.Program.Run(t, timeout, testkit.Call{Args: args, Config: s.Config})
+				return out
+			}
+			env.Stop(t, s.Start(t))
+			testkit.Exec(t, s.URL, "INSERT INTO outbox (status) SELECT 'NEW' FROM generate_series(1, 11000); UPDATE outbox SET status = 'NEW' WHERE id = 5000; ANALYZE outbox")
+			if out := output("status", "--json", "--bridge", "127.0.0.1:1"); !strings.Contains(out, "doctor prints an index") {
+				t.Errorf("status does not say that the count is unknown:\n%s", out)
+			}
+			for _, create := range regexp.MustCompile(`CREATE INDEX CONCURRENTLY .* WHERE .*\)`).FindAllString(output("doctor"), -1) {
+				testkit.Exec(t, s.URL, create)
+			}
+			if got := counted(t, s, nil); !strings.HasSuffix(got, " requeued 1") {
+				t.Errorf("with the index, the status is %q; doctor prints:\n%s", got, output("doctor"))
+			}
+		})
 	}
 }
 

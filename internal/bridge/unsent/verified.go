@@ -1,16 +1,13 @@
 package unsent
 
 import (
-	"context"
-
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// verification returns what the record of continuous verification shows about an outbox.
-func (c *Counter) verification(ctx context.Context, conn *publish.Conn, o *source.Outbox) slotmonitor.Verification {
+// verification returns what the record of continuous verification shows about an outbox. err is the error of reading it.
+func (c *Counter) verification(o *source.Outbox, record source.Verified, err error) slotmonitor.Verification {
 	shown := slotmonitor.Verification{Table: o.Table.Name}
 	switch {
 	case c.Source.Config.Slot.VerifyInterval == 0:
@@ -18,7 +15,6 @@ func (c *Counter) verification(ctx context.Context, conn *publish.Conn, o *sourc
 	case o.Replayable() != nil:
 		return shown.Because(slotmonitor.VerifyRowsDeleted)
 	}
-	record, err := c.Source.Records(conn).ReadVerified(ctx, o.Table.Name)
 	coversFilter := outboxsql.Selection{Only: o.Table.Only}.Within(outboxsql.Selection{Only: record.Only})
 	switch {
 	case err != nil:

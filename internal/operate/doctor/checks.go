@@ -416,7 +416,13 @@ func natsChecks() []check {
 			checkPubAck,
 		},
 		{
-			"subjects", "how many subjects the outboxes produce, and how much server memory they take", "each subject takes about 240 bytes of server memory while the stream has a message for it",
+			"status-index", "whether an index finds the pending rows of a large outbox", "without it, the bridge reads the whole table, and notices such rows late",
+			"the SQL in the finding",
+			[]need{withSlot(), sql, server, nats, withJetStream()},
+			checkStatusIndex,
+		},
+		{
+			"subjects", "how many subjects the streams have, and the outboxes produce", "each subject takes about 240 bytes of server memory while the stream has a message for it",
 			"a template with `{partition:N}`",
 			[]need{sql, server},
 			checkSubjects,

@@ -125,6 +125,8 @@ type Summary struct {
 	Reasons []string             `json:"reasons,omitempty"`
 	Unsent  []slotmonitor.Unsent `json:"unsent,omitempty"`
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // by a recent first start; they are no finding
+	// Uncounted has a sentence for each outbox whose part of Unsent is unknown or out of date.
+	Uncounted []string `json:"uncounted,omitempty"`
 	// Verified is the evidence of continuous verification. Its absence is no finding.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 	// Consumers is what an active bridge last saw of them. It does not affect Level.

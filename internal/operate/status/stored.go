@@ -55,6 +55,7 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *relay.Status) {
 	b := &answer.Bridge
 	s.Facts.Unsent, s.Skipped = answer.Unsent, answer.Skipped
+	s.Uncounted = answer.Uncounted
 	s.Verified = answer.Verified
 	s.Consumers = answer.Consumers
 	failing := slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })

@@ -13,6 +13,7 @@ import (
 
 // countUnsent counts the rows that nothing will publish, in this process. It adds what it can read within storedTimeout.
 func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
+	s.Uncounted = []string{"rows that nothing publishes cannot be counted without both PostgreSQL and NATS"}
 	s.Facts.Unsent, _ = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) ([]slotmonitor.Unsent, error) {
 		sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent")
 		if err != nil {
@@ -22,6 +23,7 @@ func (s *Summary) countUnsent(ctx context.Context, cfg *config.Config) {
 		counter := unsent.Counter{Source: src, Timeout: storedTimeout / 3}
 		found, err := counter.Count(ctx, sql, conn)
 		s.Skipped = counter.Skipped
+		s.Uncounted = counter.Uncounted
 		s.Verified = counter.Verified
 		return found, err
 	})

@@ -1,0 +1,75 @@
+package unsent
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// access is how a count finds its rows.
+type access int
+
+const (
+	direct    access = iota // the table is small, or the boundary lists the ids
+	indexed                 // an index finds them
+	unindexed               // a scan that an index would avoid
+	scan                    // any other scan
+)
+
+func (a access) scans() bool { return a == unindexed || a == scan }
+
+// why explains why a count is rare.
+func (a access) why() string {
+	if a == unindexed {
+		return "that reads the whole table; tidegate doctor prints an index for it"
+	}
+	return "that reads much of a large table"
+}
+
+// chooseAccess returns how the rows of a boundary can be found in a table with so many bytes.
+func (c *Counter) chooseAccess(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, b outboxsql.Boundary, bytes int64) (access, error) {
+	switch {
+	case bytes <= outboxsql.SmallTable:
+		return direct, nil
+	case b.Joined.XID != 0 || hasUnsentPart(b):
+		return scan, nil
+	case b.Withheld.XID == 0:
+		return direct, nil
+	case t.MarkColumn() == "":
+		return scan, nil
+	}
+	chosen := scan
+	err := c.read(ctx, sql, func(tx pgx.Tx) error {
+		lacking, err := t.RequeuedIndexes(ctx, tx, b)
+		if err != nil || len(lacking) > 0 {
+			chosen = unindexed
+			return err
+		}
+		few, err := t.HasFewCandidates(ctx, tx, b)
+		if few {
+			chosen = indexed
+		}
+		return err
+	})
+	return chosen, err
+}
+
+// LackingIndexes returns the statements that create the indexes which the count of an outbox with a status column lacks.
+func (c *Counter) LackingIndexes(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table) (create []string, err error) {
+	b, err := c.Boundary(ctx, sql, conn, o, t)
+	if err != nil || b.Withheld.XID == 0 {
+		return nil, err
+	}
+	err = c.read(ctx, sql, func(tx pgx.Tx) error {
+		activity, err := t.Activity(ctx, tx)
+		if err == nil && activity.Bytes > outboxsql.SmallTable {
+			create, err = t.RequeuedIndexes(ctx, tx, b)
+		}
+		return err
+	})
+	return create, err
+}
