@@ -40,6 +40,19 @@ func TestOverlapIsFoundBesideTheStreamsOwnSubjects(t *testing.T) {
 	s.find(s.runDoctor(), expected{check: "stream", level: doctor.Fail, seen: "_OTHER has overlapping subjects"})
 }
 
+func TestSubjectsAreCountedInTheStream(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	s := newSetup(t, pg, testkit.NATS(t), "stored", pg.PlainDatabase(t))
+	s.createStream(func(c *jetstream.StreamConfig) { c.MaxConsumers = 6 })
+	s.runOnce()
+	s.exec("DELETE FROM outbox")
+	s.option.MaxSubjects = 0.5
+	got := s.find(s.runDoctor(), expected{check: "subjects", level: doctor.Warn, seen: "subjects in the stream: 1,"})
+	if !strings.Contains(got.Fix[0].Text, "{partition:4}") {
+		t.Errorf("for a stream that allows 6 consumers, the fix is %v", got.Fix)
+	}
+}
+
 func streamCases() []fixCase {
 	with := func(change func(*jetstream.StreamConfig)) func(*setup) {
 		return func(s *setup) { s.createStream(change) }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -17,9 +19,20 @@ import (
 // bytesPerSubject is the server memory that a subject takes. Measured with nats-server 2.15: 230 to 245 bytes.
 const bytesPerSubject = 240
 
-// checkSubjects estimates how many subjects each outbox's rows produce.
+// advisedPartitions leaves room for many applications with a consumer for each partition. By default, nats-server 2.15 allows a stream
+// 1,000 consumers, and does not tell clients about that limit.
+const advisedPartitions = 16
+
+const tooManySubjects = ": above a million, the server no longer saves its subject index, and reads the whole stream when it restarts"
+
+// checkSubjects counts the subjects of each stream, and estimates how many each outbox's rows produce.
 func checkSubjects(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
+	for _, s := range f.streams {
+		if s.err == nil && s.review.Exists { // checkStream reports the others
+			all = append(all, f.storedSubjects(s).of(s.name))
+		}
+	}
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || !t.exists {
@@ -33,6 +46,53 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 		all = append(all, f.subjects(ctx, i, o, t).of(o.Table.Name))
 	}
 	return all
+}
+
+// storedSubjects judges the subjects that a stream has, including those of deleted rows and of other writers.
+func (f *Facts) storedSubjects(s *stream) Finding {
+	count := float64(s.info.State.NumSubjects)
+	seen := fmt.Sprintf("subjects in the stream: %.0f, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
+	if count <= f.options.maxSubjects() {
+		return ok("%s", seen)
+	}
+	var fix []Step
+	for i, o := range f.outboxes {
+		if o.StreamName == s.name && growingToken.MatchString(f.config.Outboxes[i].Subject) {
+			fix = append(fix, f.fewerSubjects(i, o))
+		}
+	}
+	if len(fix) == 0 {
+		fix = append(fix, step(Do, "if a published table or another writer still adds subjects, divide them among several streams"))
+	}
+	fix = append(fix, step(Do, "stored messages keep their subjects, so the number falls only as they expire or are removed"))
+	return found(Warn, seen+tooManySubjects, fix...)
+}
+
+// growingToken matches the placeholders that can have any number of values.
+var growingToken = regexp.MustCompile(`\{(aggregate_id|feature_id|routing_key|h3|column:)`)
+
+// fewerSubjects returns the step that bounds the subjects of the i-th outbox.
+func (f *Facts) fewerSubjects(i int, o *source.Outbox) Step {
+	partitions := advisedPartitions
+	for _, s := range f.streams {
+		if s.name == o.StreamName && s.info != nil {
+			_, tier := (&fitness.Account{Info: f.account}).Tier(s.info.Config.Replicas)
+			partitions = partitionsWithin(s.info.State.Consumers, s.info.Config.MaxConsumers, tier.Limits.MaxConsumers)
+		}
+	}
+	return step(Config, "outboxes[%d].subject: %q", i, fewer(f.config.Outboxes[i].Subject, o.Table.Collection, partitions))
+}
+
+// partitionsWithin returns how many partitions can have a consumer each, beside the existing consumers. A limit below 1 is none.
+func partitionsWithin(existing int, limits ...int) int {
+	const spare = 2 // for the reads of the bridge and of a command
+	partitions := advisedPartitions
+	for _, limit := range limits {
+		if limit > 0 {
+			partitions = min(partitions, limit-existing-spare)
+		}
+	}
+	return max(partitions, 1)
 }
 
 func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableFacts) Finding {
@@ -50,21 +110,20 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 		return uncounted("how many subjects its rows produce", err, fix...)
 	}
 	count *= math.Max(known, 1)
-	seen := fmt.Sprintf("about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
+	seen := fmt.Sprintf("its present rows produce about %.0f subjects, which take about %s of server memory", count, units.Size(count*bytesPerSubject))
 	if count > f.options.maxSubjects() {
-		return found(Warn, seen+": above a million, the server no longer saves its subject index, and reads the whole stream when it restarts",
-			step(Config, "outboxes[%d].subject: %q", i, fewer(template, o.Table.Collection)))
+		return found(Warn, seen+tooManySubjects, f.fewerSubjects(i, o))
 	}
 	return ok("%s", seen)
 }
 
-// fewer returns a template with a bounded number of subjects: all aggregates share 1024 partitions.
-func fewer(template, collection string) string {
+// fewer returns a template with a bounded number of subjects: all aggregates share the partitions.
+func fewer(template, collection string, partitions int) string {
 	prefix, _, _ := strings.Cut(template, "{")
 	if collection != "" {
-		return prefix + "{collection}.{partition:1024}"
+		return fmt.Sprintf("%s{collection}.{partition:%d}", prefix, partitions)
 	}
-	return prefix + "{aggregate_type}.{partition:1024}"
+	return fmt.Sprintf("%s{aggregate_type}.{partition:%d}", prefix, partitions)
 }
 
 // columnsOf returns the columns that a template's tokens stand for, and the N of {partition:N}, or 0.
