@@ -194,7 +194,11 @@ func (s *Stream) Outdated(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read configuration of stream %s: %w", s.Name, err)
 	}
-	return settingsOf(&info.config) != s.settings || s.extended(info.config.Subjects), nil
+	return s.differsFrom(info), nil
+}
+
+func (s *Stream) differsFrom(info *streamInfo) bool {
+	return settingsOf(&info.config) != s.settings || s.extended(info.config.Subjects)
 }
 
 // Domain returns the stream's JetStream domain, "" if it is in none.

@@ -21,6 +21,8 @@ type Verifier struct {
 	// began and from are the time and the stream's last sequence at the first check. They are used until there is a fingerprint.
 	began time.Time
 	from  uint64
+	// last is the last answer about the stream, or nil.
+	last *streamInfo
 }
 
 // NewVerifier returns a Verifier that starts from an earlier fingerprint of the stream, the zero Fingerprint if there is none.
@@ -34,6 +36,9 @@ func (w *Verifier) Fingerprint() Fingerprint { return w.fingerprint }
 
 // State returns what the stream held at the last successful Check, or later.
 func (w *Verifier) State() State { return w.state }
+
+// Outdated is [Stream.Outdated] as of the last check. It sends no request.
+func (w *Verifier) Outdated() bool { return w.last != nil && w.stream.differsFrom(w.last) }
 
 // Check asks the stream's leader, with one small request unless something has changed. m is the newest message of the bridge that
 // was acknowledged before the call. The error is a *LostError if the stream was deleted, created again, restored to an older
@@ -78,6 +83,7 @@ func (w *Verifier) ask(ctx context.Context, m Mark) (*streamInfo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read state of stream %s: %w", w.stream.Name, err)
 	}
+	w.last = info
 	if w.began.IsZero() {
 		w.began, w.from = info.now, info.state.Last
 		if w.began.IsZero() {

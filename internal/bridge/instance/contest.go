@@ -18,6 +18,22 @@ type contest struct {
 	mu sync.Mutex
 	by string
 	at time.Time
+	// readAt is when the note of a refused bridge was last looked for.
+	readAt time.Time
+}
+
+// contestEvery is the least time between two reads of that note. It only causes a warning.
+const contestEvery = 4 * time.Second
+
+// beginRead reports whether the caller is to read the note now.
+func (c *contest) beginRead(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now.Sub(c.readAt) < contestEvery {
+		return false
+	}
+	c.readAt = now
+	return true
 }
 
 // Contested reports that another environment has tried to take the source at a time. by describes it.
@@ -37,6 +53,9 @@ func (r *Resources) Contested(by string, at time.Time) {
 
 // showContest reports the note of a refused bridge, and ends the restriction after its time.
 func (r *Resources) showContest(ctx context.Context) {
+	if !r.contest.beginRead(time.Now()) {
+		return
+	}
 	note, err := r.Guard.LastContest(ctx, r.Conn)
 	hasNote := err == nil && !note.At.IsZero()
 	if hasNote && r.Guard.Reached(&note.Owner) && !r.Guard.Reached(&note.Rival) {

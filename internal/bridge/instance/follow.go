@@ -24,18 +24,22 @@ const CheckEvery = 1500 * time.Millisecond
 // FollowStreams follows the settings and consumers of the streams while the source is polled. It returns ErrStreamChanged, or an
 // error when ctx ends.
 func (r *Resources) FollowStreams(ctx context.Context) error {
+	isOutdated := func(st *publish.Stream) bool {
+		outdated, err := st.Outdated(ctx)
+		return err == nil && outdated // without an answer, the next call decides
+	}
 	for {
 		if err := retry.Sleep(ctx, CheckEvery); err != nil {
 			return err
 		}
-		if err := r.CheckSettings(ctx); err != nil {
+		if err := r.CheckSettings(ctx, isOutdated); err != nil {
 			return err
 		}
 	}
 }
 
 // CheckSettings returns ErrStreamChanged if a stream has other settings, and reports rows that wait for a consumer, and a contest.
-func (r *Resources) CheckSettings(ctx context.Context) error {
+func (r *Resources) CheckSettings(ctx context.Context, isOutdated func(*publish.Stream) bool) error {
 	r.showContest(ctx)
 	var (
 		seen    []*publish.Stream
@@ -47,7 +51,7 @@ func (r *Resources) CheckSettings(ctx context.Context) error {
 			continue
 		}
 		seen = append(seen, st)
-		if outdated, err := st.Outdated(ctx); err == nil && outdated { // without an answer, the next call decides
+		if isOutdated(st) {
 			r.Log.Info("stream settings changed; restarting the session", "stream", st.Name)
 			return ErrStreamChanged
 		}

@@ -171,14 +171,20 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 		return 0, false, err
 	}
 	if len(parts) > 0 {
-		if _, err := p.getMapping(ctx, t); err != nil {
+		recorded, err := p.getMapping(ctx, t)
+		if err != nil {
 			return 0, false, err
+		}
+		if t.agreed && !recorded.Asked { // agree has nothing to do
+			t.checkedAt = time.Now()
 		}
 	}
 	// Read which rows are parked only now: a poller that had the partitions locked until now may have parked some.
-	released, err := p.readParked(ctx)
-	if err != nil {
-		return 0, false, err
+	var released bool
+	if len(parts) > 0 || p.parked.isDue() {
+		if released, err = p.readParked(ctx); err != nil {
+			return 0, false, err
+		}
 	}
 	b := &batch{table: t, timeLimit: limit, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}, replacing: map[int64]bool{}}
 	defer func() { p.free(b.rows) }()
@@ -191,6 +197,7 @@ func (p *Poller) publishBatch(ctx context.Context, t *table) (n int, again bool,
 	// 2. Publish them, and wait for all acknowledgements.
 	var failed error
 	if len(b.rows) > 0 {
+		p.lull.end(time.Now())
 		failed = p.publish(ctx, b)
 	}
 	if lost := (*publish.LostError)(nil); errors.As(failed, &lost) && lost.To == 0 { // only the stream record knows the range

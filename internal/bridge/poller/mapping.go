@@ -44,6 +44,9 @@ type agreement struct {
 // answerWithin, plus twice poll.max_delay, is how long Asked must stay set before the mapping is replaced.
 const answerWithin = 3 * time.Second
 
+// agreeEvery is how often a poller with the recorded mapping looks whether Asked is set.
+const agreeEvery = answerWithin / 2
+
 func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err error) {
 	r.revision, err = p.getJSON(ctx, parking.MappingKey(p.res.Config.Source.Name, t.Table.Name), &r)
 	t.agreed = r.Mapping == t.mapping
@@ -66,7 +69,7 @@ func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) err
 // describes. The instance stays ready while it waits. Otherwise a rolling restart would never stop the instances with the old
 // mapping.
 func (p *Poller) agree(ctx context.Context, t *table) error {
-	if t.agreed && time.Since(t.checkedAt) < time.Second {
+	if t.agreed && time.Since(t.checkedAt) < agreeEvery {
 		return nil
 	}
 	t.checkedAt = time.Now()

@@ -20,9 +20,9 @@ import (
 const (
 	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckAlone). They
 	// check between batches, and while they rest.
-	listenEvery = 250 * time.Millisecond
+	listenEvery = askFor / 2
 	// askFor is how long a starting instance asks.
-	askFor = 3 * listenEvery
+	askFor = 750 * time.Millisecond
 )
 
 // CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
@@ -98,15 +98,20 @@ func (p *Poller) showPresence(ctx context.Context) error {
 
 // rest waits for a time, during which the first poller stays present.
 func (p *Poller) rest(ctx context.Context, lasts time.Duration) error {
-	for ; p.first && lasts > listenEvery; lasts -= listenEvery {
-		if err := retry.Sleep(ctx, listenEvery); err != nil {
+	end := time.Now().Add(lasts)
+	for p.first {
+		pause := min(listenEvery, time.Until(time.Unix(0, p.presence.listenAt.Load())))
+		if max(pause, 0) >= time.Until(end) {
+			break
+		}
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
 		if err := p.showPresence(ctx); err != nil {
 			return err
 		}
 	}
-	return retry.Sleep(ctx, lasts)
+	return retry.Sleep(ctx, time.Until(end))
 }
 
 // renewClaim reads the server each time, because a pooler may have moved the connection.

@@ -27,7 +27,15 @@ type parkedRows struct {
 
 	// settledAt is when parking.Settled was last read.
 	settledAt time.Time
+	// readAt is when changes were last read.
+	readAt time.Time
 }
+
+// idleParkedEvery is how often a poller looks for parked rows while it knows none, and has nothing to publish.
+const idleParkedEvery = 3 * time.Second
+
+// isDue reports whether changes are to be read even by a batch that has locked nothing.
+func (k *parkedRows) isDue() bool { return len(k.rows) > 0 || time.Since(k.readAt) >= idleParkedEvery }
 
 // loadParked reads the bucket.
 func (p *Poller) loadParked(ctx context.Context) error {
@@ -53,6 +61,7 @@ func (p *Poller) loadParked(ctx context.Context) error {
 
 // readParked reads what instances have changed since. It reports whether rows that waited may be published now.
 func (p *Poller) readParked(ctx context.Context) (released bool, err error) {
+	p.parked.readAt = time.Now()
 	var settled *parking.Settled
 	if len(p.parked.rows) > 0 && time.Since(p.parked.settledAt) > settledEvery {
 		if settled, err = parking.ReadSettled(ctx, p.res.Conn, p.res.Config.Source.Name); err != nil {

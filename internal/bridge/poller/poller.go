@@ -58,6 +58,7 @@ type Poller struct {
 
 	progress map[string]*progress
 	presence *presence
+	lull     *lull
 	streams  *Streams
 	full     *fullStreams
 	room     *bucket.Room
@@ -105,6 +106,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	)
 	room.Refresh(ctx, r, nil)
 	full := &fullStreams{health: r.Health, forget: forgetFull + r.Config.Poll.MaxDelay, refused: map[outboxStream]time.Time{}}
+	quiet := &lull{ended: make(chan struct{})}
 	known := map[string]*progress{}
 	for _, o := range r.Source.Outboxes {
 		known[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
@@ -127,6 +129,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 			room:     &room,
 			shared:   &shared,
 			presence: &present,
+			lull:     quiet,
 		}
 		if err := p.open(ctx); err != nil {
 			p.close()
@@ -218,7 +221,13 @@ func (p *Poller) loop(ctx context.Context) error {
 		case published:
 			delay = least
 		}
+		if p.first && p.proven.Load() == pollers {
+			p.lull.extend(time.Now(), delay)
+		}
 		if err := p.rest(ctx, delay); err != nil {
+			return err
+		}
+		if err := p.sitOutLull(ctx); err != nil {
 			return err
 		}
 		if !published {

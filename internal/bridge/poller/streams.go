@@ -128,7 +128,8 @@ type watched struct {
 // verifyOwn verifies w.own. While that has no fingerprint of a message, only the verifier of the earlier checks can notice a purge.
 func (w *watched) verifyOwn(ctx context.Context, s *publish.Stream, how verification) error {
 	isCurrent := w.verifier != nil && w.verifier.Stream() == s && w.verifier.Fingerprint() == w.own.Fingerprint
-	if !isCurrent || w.own.Fingerprint.Seq > 0 {
+	hasMoved := w.own.Fingerprint.Seq > 0 && w.own.Fingerprint.Seq != w.own.Mark.Seq
+	if !isCurrent || hasMoved {
 		w.verifier = s.NewVerifier(w.own.Fingerprint)
 	}
 	return w.own.verifyWith(ctx, w.verifier, how)

@@ -26,6 +26,8 @@ type requests struct {
 	after uint64
 	// askAt is when to look for the next request.
 	askAt time.Time
+	// foundAt is when a request was last found.
+	foundAt time.Time
 	// awaitsNext is the time until which nextRequestEvery applies.
 	awaitsNext time.Time
 	// spareSQL passes a connection from one read of requested rows to the next: see offerSQL.
@@ -63,7 +65,11 @@ type requestedRow struct {
 }
 
 const (
-	requestEvery = 250 * time.Millisecond
+	// requestEvery is how often requests are looked for while rows are parked, and for attentiveFor after a request. At other times,
+	// idleRequestEvery applies.
+	requestEvery     = 250 * time.Millisecond
+	attentiveFor     = 10 * time.Second
+	idleRequestEvery = time.Second
 	// After a request that announces another one, requests are looked for at the interval nextRequestEvery, for the time of requestEvery.
 	nextRequestEvery = 5 * time.Millisecond
 )
@@ -75,9 +81,13 @@ func (s *Parker) startRequest(now time.Time) {
 		return
 	}
 	s.asking = true
-	s.askAt = now.Add(requestEvery)
-	if now.Before(s.awaitsNext) {
+	switch {
+	case now.Before(s.awaitsNext):
 		s.askAt = now.Add(nextRequestEvery)
+	case len(s.rows) > 0 || now.Sub(s.foundAt) < attentiveFor:
+		s.askAt = now.Add(requestEvery)
+	default:
+		s.askAt = now.Add(idleRequestEvery)
 	}
 	after := s.after
 	s.session.Spawn(func(ctx context.Context) {
@@ -92,6 +102,7 @@ func (s *Parker) startRequest(now time.Time) {
 			if next == nil { // there is none, or the read has failed
 				return nil
 			}
+			s.foundAt = now
 			// A request that has to wait is read again soon.
 			if s.begin(next, now) {
 				s.after = next.Revision

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -22,6 +23,10 @@ type checkpointing struct {
 	saved publish.Checkpoint
 	// savedRows is the publisher's Progress.FinishedRows that saved covers.
 	savedRows uint64
+	// renewed is pendingCheckpoint.onlyRenews of saved.
+	renewed bool
+	// savedNewest is pendingCheckpoint.newest of saved. It is nil before the session's first checkpoint.
+	savedNewest streamcheck.Newest
 	// catalog is the verified catalog in saved. It is nil before the session's first checkpoint.
 	catalog  *drift.Catalog
 	savedAt  time.Time
@@ -61,6 +66,9 @@ type pendingCheckpoint struct {
 	// passesEnds is set if the checkpoint has used the seen ends, so that ends replaces them.
 	passesEnds bool
 	ends       map[string]streamcheck.End
+
+	// onlyRenews is set if the checkpoint covers no message or transaction beyond the saved one.
+	onlyRenews bool
 }
 
 // startCheckpoint saves a checkpoint if one is due, in the background, so that publishing continues.
@@ -75,9 +83,11 @@ func (s *Session) startCheckpoint(now time.Time) {
 	}
 	c := s.progress(now)
 	renewsClaim := age >= owner.RenewEvery // even an idle bridge shows that it owns the source
-	if !endsCopy && !s.hasNews(&c) && !renewsClaim {
+	idle := !endsCopy && !s.hasNews(&c)
+	if idle && !renewsClaim {
 		return
 	}
+	c.onlyRenews = idle && maps.Equal(c.newest, s.savedNewest)
 	c.checkpoint.Tables = s.ledger.Encode()
 	s.saving = true
 	s.Spawn(func(ctx context.Context) {
@@ -100,10 +110,13 @@ func (s *Session) hasNews(c *pendingCheckpoint) bool {
 	return coversNewCommit
 }
 
-// save writes a checkpoint, after checking that the streams still hold the messages that it covers.
+// save writes a checkpoint, after checking that the streams still hold the messages that it covers. A renewal confirms
+// no further row, so it leaves that check to watchStreams.
 func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
-	if err := s.streamChecker.QuickCheck(ctx, c.newest); err != nil {
-		return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
+	if !c.onlyRenews {
+		if err := s.streamChecker.QuickCheck(ctx, c.newest); err != nil {
+			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &c.checkpoint))
+		}
 	}
 	c.ends = s.streamChecker.Ends()
 	c.checkpoint.Fingerprints = s.streamChecker.Fingerprints()
@@ -179,6 +192,8 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 	endsCopy := s.saved.Phase != "" && c.checkpoint.Phase == ""
 	s.saved = c.checkpoint
 	s.savedRows = c.rows
+	s.renewed = c.onlyRenews
+	s.savedNewest = c.newest
 	s.savedAt = now
 	s.catalog = c.catalog
 	s.savedEdits = c.edits

@@ -3,11 +3,13 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -34,7 +36,12 @@ func (s *Session) watchStreams(work context.Context) error {
 			return nil
 		}
 		ctx, cancel := context.WithTimeout(work, checkTimeout)
-		err := s.streamChecker.Check(ctx, known.newest, s.checkpoints().Verify)
+		err := s.streamChecker.Check(ctx, known.newest, func(ctx context.Context) error {
+			if known.idle { // each renewal fails if the stored checkpoint has changed
+				return nil
+			}
+			return s.checkpoints().Verify(ctx)
+		})
 		cancel()
 		if err != nil && work.Err() == nil && isFinding(err) {
 			return errorpolicy.FromNATS(streamcheck.WithPosition(err, &known.saved))
@@ -43,7 +50,7 @@ func (s *Session) watchStreams(work context.Context) error {
 			continue
 		}
 		s.Resources.RefreshGap(work)
-		if err := s.Resources.CheckSettings(work); err != nil {
+		if err := s.Resources.CheckSettings(work, s.streamChecker.Outdated); err != nil {
 			return err
 		}
 	}
@@ -58,13 +65,17 @@ func isFinding(err error) bool {
 type loopState struct {
 	newest streamcheck.Newest
 	saved  publish.Checkpoint
+	// idle is set while nothing is published, and the checkpoint is renewed on time.
+	idle bool
 }
 
 // readLoopState returns a copy of that state from the loop, or false if the session ends first.
 func (s *Session) readLoopState(work context.Context) (loopState, bool) {
 	answer := make(chan loopState, 1)
-	s.Post(work, func(time.Time) error {
-		answer <- loopState{s.newest(), s.saved}
+	s.Post(work, func(now time.Time) error {
+		newest := s.newest()
+		justRenewed := s.renewed && now.Sub(s.savedAt) < owner.RenewEvery
+		answer <- loopState{newest: newest, saved: s.saved, idle: justRenewed && maps.Equal(newest, s.savedNewest)}
 		return nil
 	})
 	select {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,13 @@ func (c *Checker) Fingerprints() map[string]publish.Fingerprint {
 		seen[v.Stream().Name] = v.Fingerprint()
 	}
 	return seen
+}
+
+// Outdated reports whether the last check has found other settings than the stream was opened with.
+func (c *Checker) Outdated(st *publish.Stream) bool {
+	c.lock <- struct{}{}
+	defer c.unlock()
+	return slices.ContainsFunc(c.verifiers, func(v *publish.Verifier) bool { return v.Stream() == st && v.Outdated() })
 }
 
 // Check returns an error if a stream has lost what it acknowledged. If none has, it returns the result of also.
