@@ -70,6 +70,9 @@ type load struct{ statements, blocks float64 }
 
 // measureCost counts statements and blocks with pg_stat_statements. The bridges mostly wait, so all run at the same time.
 func measureCost(ctx context.Context, o *options, out io.Writer) (err error) {
+	if o.sources > 0 {
+		return measureIdle(ctx, o, out)
+	}
 	e, err := prepare(ctx, o)
 	if err != nil {
 		return err
@@ -108,10 +111,9 @@ func (e *environment) makeCostRuns(ctx context.Context, o *options) (runs []*cos
 	if err := e.execIn(ctx, "postgres", "CREATE ROLE bridge LOGIN SUPERUSER"); err != nil {
 		return nil, err
 	}
-	index := strings.Replace(outboxsql.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
 	for _, rows := range []int{o.rows, 10 * o.rows} {
 		template := fmt.Sprint("rows_", rows)
-		if err := e.makeDatabase(ctx, template, "template0", "CREATE EXTENSION pg_stat_statements;\n"+fmt.Sprintf(costTable, rows, index)); err != nil {
+		if err := e.makeDatabase(ctx, template, "template0", "CREATE EXTENSION pg_stat_statements;\n"+costSchema(rows)); err != nil {
 			return nil, err
 		}
 		for _, setup := range costSetups {
@@ -125,6 +127,12 @@ func (e *environment) makeCostRuns(ctx context.Context, o *options) (runs []*cos
 		}
 	}
 	return runs, e.execIn(ctx, "postgres", "CHECKPOINT")
+}
+
+// costSchema returns the statements that create an outbox with published rows.
+func costSchema(rows int) string {
+	index := strings.Replace(outboxsql.Index("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
+	return fmt.Sprintf(costTable, rows, index)
 }
 
 func (e *environment) makeDatabase(ctx context.Context, name, template, script string) error {

@@ -86,7 +86,11 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 		"synchronous_commit": "off", "track_activity_query_size": "16384", "track_commit_timestamp": strconv.FormatBool(o.inbox || o.effect),
 	}
 	if o.cost {
-		maps.Copy(conf, map[string]string{"shared_preload_libraries": "pg_stat_statements", "max_replication_slots": "40", "max_wal_senders": "40", "max_connections": "200"})
+		slots := max(40, 2*o.sources)
+		maps.Copy(conf, map[string]string{
+			"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.max": strconv.Itoa(200 * slots),
+			"max_replication_slots": strconv.Itoa(slots), "max_wal_senders": strconv.Itoa(slots), "max_connections": strconv.Itoa(5 * slots),
+		})
 	}
 	e.postgres, err = pgcluster.New(ctx, pgcluster.Options{BinDir: e.bin, Conf: conf})
 	if err != nil {

@@ -17,6 +17,8 @@ type options struct {
 	size
 
 	rounds, window int
+	// sources is the number of idle sources that cost counts, or 0.
+	sources int
 
 	shapes   []shape
 	varied   bool          // the shapes differ in size: print one table of all
@@ -209,6 +211,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.copy, "copy", false, "measure instead the copy of a table beside outbox events, and the same rows from the slot")
 	flags.BoolVar(&o.cost, "cost", false, "count instead the statements and blocks of bridges beside -rows published rows, and ten times as many")
 	flags.BoolVar(&o.spill, "spill", false, "measure instead the longest pause of events while -rows rows are written to a table that is not published")
+	flags.IntVar(&o.sources, "sources", 0, "with -cost: count the connections, statements and NATS requests of so many idle sources of each kind")
 	flags.BoolVar(&o.json, "json", false, "print the result as JSON")
 	flags.Func("also", "`name=program[,VARIABLE=value...]`: another bridge that takes its turn; no program: the same one", func(s string) error {
 		r, err := parseRival(s)
