@@ -22,6 +22,12 @@ type Catalog struct {
 	// that committed before LSN is visible here, unless Open returns true.
 	LSN decoder.LSN
 	At  time.Time
+	// OldestXID is a transaction ID, with its epoch. All lower ones had ended before LSN.
+	OldestXID uint64
+	// SynchronousNames is synchronous_standby_names, as it was after LSN.
+	SynchronousNames string
+	// ColumnsVersion changes with the columns of the tables. Like the two fields above, it is neither compared nor part of the JSON.
+	ColumnsVersion string
 
 	// name is the name of the publication.
 	name        string
@@ -157,9 +163,9 @@ func ReadCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables
 func readCatalog(ctx context.Context, conn *pgx.Conn, publication string, tables []string) (*Catalog, error) {
 	c := &Catalog{name: publication, tables: map[string]*catalogTable{}}
 	var batch pgx.Batch
-	batch.Queue(`SELECT pg_current_wal_insert_lsn()::text, clock_timestamp()`).QueryRow(func(row pgx.Row) error {
+	batch.Queue(`SELECT pg_current_wal_insert_lsn()::text, clock_timestamp(), pg_snapshot_xmin(pg_current_snapshot())::text::bigint`).QueryRow(func(row pgx.Row) error {
 		var lsn string
-		err := row.Scan(&lsn, &c.At)
+		err := row.Scan(&lsn, &c.At, &c.OldestXID)
 		if err == nil {
 			c.LSN, err = decoder.ParseLSN(lsn)
 		}
@@ -207,6 +213,10 @@ WITH RECURSIVE pub AS (
 ), seen AS (
 	SELECT 'publication' AS kind, '' AS name, oid, xmin, xmax, '' AS detail FROM pub
 	UNION ALL
+	SELECT 'standbys', '', 0::oid, '0', '0', current_setting('synchronous_standby_names')
+	UNION ALL
+	SELECT 'columns', name, oid, '0', '0', ARRAY(SELECT a.xmin FROM pg_attribute a WHERE a.attrelid = wanted.oid AND a.attnum > 0 ORDER BY a.attnum)::text FROM wanted
+	UNION ALL
 	SELECT 'table', name, oid, '0', xmax, relpersistence::text FROM wanted
 	UNION ALL
 	SELECT 'children', name, oid, '0', '0', coalesce((SELECT string_agg(inhrelid::text, ' ' ORDER BY inhrelid) FROM pg_inherits WHERE inhparent = wanted.oid), '0')
@@ -238,13 +248,17 @@ func (c *Catalog) take(rows pgx.Rows) error {
 	)
 	_, err := pgx.ForEachRow(rows, []any{&kind, &name, &oid, &xmin, &xmax, &detail, &status}, func() error {
 		t := c.tables[name]
-		if t == nil && kind != "publication" {
+		if t == nil && name != "" {
 			t = &catalogTable{covers: map[uint32]catalogRow{}}
 			c.tables[name] = t
 		}
 		switch kind {
 		case "publication":
 			c.publication = catalogRow{oid, xmin}
+		case "standbys":
+			c.SynchronousNames = detail
+		case "columns":
+			c.ColumnsVersion += detail
 		case "table":
 			t.oid = oid
 			t.persistence += detail

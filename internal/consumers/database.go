@@ -26,6 +26,9 @@ type Database struct {
 	Conn  *pgx.Conn
 	Named bool // by one of Reader.URLs
 
+	// lender is the source from which Conn is borrowed, or nil.
+	lender *source.Source
+
 	url            string
 	identity, role string
 	found          bool // it has the tables
@@ -48,7 +51,11 @@ func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen
 	}
 	unseen = []Unseen{}
 	for i, c := range append(configs, r.Source.Slot) {
-		db, err := connect(ctx, c)
+		var lender *source.Source
+		if i == len(r.URLs) {
+			lender = r.Source
+		}
+		db, err := connect(ctx, c, lender)
 		db.Named = i < len(r.URLs)
 		switch {
 		case err != nil:
@@ -67,14 +74,19 @@ func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen
 	return open, unseen
 }
 
-func connect(ctx context.Context, c slot.Config) (db *Database, err error) {
+func connect(ctx context.Context, c slot.Config, lender *source.Source) (db *Database, err error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	db = &Database{Name: config.Address(c.URL), url: c.URL}
+	db = &Database{Name: config.Address(c.URL), url: c.URL, lender: lender}
 	if at, err := pgconn.ParseConfig(c.URL); err == nil {
 		db.Name = fmt.Sprintf("%s at %s:%d", cmp.Or(at.Database, at.User), at.Host, at.Port)
 	}
-	if db.Conn, err = slot.ConnectSQL(ctx, c, "consumers"); err != nil {
+	if lender != nil {
+		db.Conn, err = lender.BorrowSQL(ctx, "consumers")
+	} else {
+		db.Conn, err = slot.ConnectSQL(ctx, c, "consumers")
+	}
+	if err != nil {
 		return db, err
 	}
 	return db, db.inspect(ctx)
@@ -110,7 +122,9 @@ func GrantHint(role string) string {
 // Close closes databases.
 func Close(ctx context.Context, all []*Database) {
 	for _, db := range all {
-		if db.Conn != nil {
+		if db.lender != nil {
+			db.lender.ReturnSQL(ctx, db.Conn)
+		} else if db.Conn != nil {
 			source.CloseSQL(ctx, db.Conn)
 		}
 	}

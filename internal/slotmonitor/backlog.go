@@ -131,7 +131,7 @@ type backlog struct {
 func (b *backlog) forget() { b.snapshots = Snapshots{} }
 
 // countSettings keep a count short, and make it fail if row security hides rows, which would otherwise seem published.
-const countSettings = "SET LOCAL statement_timeout = '4s'; SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off"
+var countSettings = outboxsql.SetLocal("statement_timeout = 4s", "lock_timeout = 1s", "row_security = off", "jit = off", "enable_seqscan = off")
 
 // within runs do in a transaction with its own settings. The settings end with the transaction, because a pooler may then assign
 // the connection to other clients.
@@ -159,7 +159,7 @@ func (b *backlog) count(ctx context.Context, conn *pgx.Conn, v *View, s *Slot) (
 	}
 	all := &Backlog{}
 	for _, o := range b.outboxes {
-		err := b.countTable(ctx, conn, o, s, all)
+		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error { return b.countTable(ctx, tx, o, s, all) })
 		var refusal *pgconn.PgError
 		switch {
 		case errors.As(err, &refusal) || errors.Is(err, errNoOrder) || errors.Is(err, errNotReadable):
@@ -193,12 +193,8 @@ func (b *backlog) unconfirmedFor(v *View) Number {
 
 // countTable adds the unpublished rows of one table. It reads more of the newest rows until at least half of them are
 // published.
-func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Spec, s *Slot, all *Backlog) error {
-	var query string // planned each time: tables grow, and indexes are dropped
-	err := within(ctx, conn, "SET LOCAL lock_timeout = '1s'", func(tx pgx.Tx) (err error) {
-		query, err = planCount(ctx, tx.Conn(), o)
-		return err
-	})
+func (b *backlog) countTable(ctx context.Context, tx pgx.Tx, o outboxsql.Spec, s *Slot, all *Backlog) error {
+	query, err := planCount(ctx, tx.Conn(), o) // planned each time: tables grow, and indexes are dropped
 	if err != nil {
 		return err
 	}
@@ -209,9 +205,7 @@ func (b *backlog) countTable(ctx context.Context, conn *pgx.Conn, o outboxsql.Sp
 			seen, open, rows int
 			age              *float64
 		)
-		err := within(ctx, conn, countSettings, func(tx pgx.Tx) error {
-			return tx.QueryRow(ctx, query, s.CatalogXmin, b.snapshots.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
-		})
+		err := tx.QueryRow(ctx, query, s.CatalogXmin, b.snapshots.proven.Snapshot, n).Scan(&seen, &open, &rows, &age)
 		if err != nil {
 			return err
 		}

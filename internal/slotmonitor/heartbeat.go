@@ -63,10 +63,8 @@ func (h *Heartbeat) Emit(ctx context.Context, conn *pgx.Conn, v *View) error {
 		h.under = append(h.under, b)
 	}
 	h.mu.Unlock()
-	err := within(ctx, conn, "SET LOCAL synchronous_commit = local", func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, "SELECT pg_logical_emit_message(true, $1, $2)", HeartbeatPrefix, h.id+" "+strconv.FormatUint(b.number, 10))
-		return err
-	})
+	const emit = "SELECT set_config('synchronous_commit', 'local', true), pg_logical_emit_message(true, $1, $2)"
+	_, err := conn.Exec(ctx, emit, HeartbeatPrefix, h.id+" "+strconv.FormatUint(b.number, 10))
 	if err != nil {
 		h.forget(b.number)
 		return fmt.Errorf("emit heartbeat: %w", err)

@@ -47,12 +47,17 @@ func (w *watcher) beat(ctx context.Context) {
 		w.Heartbeat.Rest() // another instance receives the heartbeats in flight
 		return
 	}
-	if w.last == nil || w.conn == nil || w.conn.IsClosed() {
+	if w.last == nil {
 		return
 	}
 	bounded, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	err := w.Heartbeat.Emit(bounded, w.conn, w.last)
+	conn, err := w.sql.Borrow(bounded)
+	if err != nil { // the next look reports it
+		return
+	}
+	defer w.sql.Return(ctx, conn)
+	err = w.Heartbeat.Emit(bounded, conn, w.last)
 	if ctx.Err() != nil {
 		return
 	}

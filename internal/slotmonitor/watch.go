@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -21,6 +22,8 @@ import (
 type Options struct {
 	// Connect opens an ordinary connection to the slot's database.
 	Connect func(context.Context) (*pgx.Conn, error)
+	// Shared, if not nil, is used in place of Connect.
+	Shared *pgsession.Shared
 	// Slot is the slot of the configured bridge. It is reported even if it does not exist.
 	Slot string
 	// All adds every other permanent slot of the server.
@@ -113,7 +116,9 @@ type watcher struct {
 	once  bool
 	began time.Time
 
-	conn    *pgx.Conn
+	sql *pgsession.Shared
+	// server is the pgsession.ServerRun of the last look.
+	server  string
 	last    *View
 	history map[string]*History
 	// opened holds when each open transaction was first seen.
@@ -131,17 +136,20 @@ type watcher struct {
 }
 
 func newWatcher(o Options) *watcher {
+	sql := o.Shared
+	if sql == nil {
+		sql = pgsession.NewShared(o.Connect, 0)
+	}
 	return &watcher{
+		sql:     sql,
 		Options: o, began: time.Now(), history: map[string]*History{}, opened: map[string]time.Time{}, levels: map[string]Level{},
 		counted: backlog{outboxes: o.Outboxes},
 	}
 }
 
 func (w *watcher) close(ctx context.Context) {
-	if w.conn != nil {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = w.conn.Close(bounded)
+	if w.Shared == nil {
+		w.sql.Reset(ctx)
 	}
 }
 
@@ -168,26 +176,18 @@ func (w *watcher) check(ctx context.Context) {
 	w.Seen(reports, err)
 }
 
-// connected returns a working connection.
-func (w *watcher) connected(ctx context.Context) (*pgx.Conn, error) {
-	if w.conn != nil && !w.conn.IsClosed() {
-		return w.conn, nil
-	}
-	conn, err := w.Connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	w.conn = conn
-	w.counted.forget() // it may be another server
-	return conn, nil
-}
-
 func (w *watcher) reports(ctx context.Context) ([]Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	conn, err := w.connected(ctx)
+	conn, err := w.sql.Borrow(ctx)
 	if err != nil {
 		return nil, err
+	}
+	defer w.sql.Return(ctx, conn)
+	server := pgsession.ServerRun(conn)
+	if server != w.server {
+		w.server = server
+		w.counted.forget()
 	}
 	v, err := ReadView(ctx, conn)
 	if err != nil {

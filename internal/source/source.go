@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -29,6 +30,9 @@ import (
 
 // Source is a configuration, ready for use. It holds no connections.
 type Source struct {
+	// Shared is the connection of the recurring checks. It is nil except in a running bridge with a slot.
+	Shared *pgsession.Shared
+
 	Config   *config.Config
 	Log      *slog.Logger
 	Slot     slot.Config

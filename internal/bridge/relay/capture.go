@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -19,9 +18,13 @@ const (
 
 // watchCaptures retries the changes that capture triggers could not write, and reports captures that have ended or fail, until ctx ends.
 func (b *Relay) watchCaptures(ctx context.Context) {
+	src, err := b.copySource()
+	if err != nil {
+		return
+	}
 	reported := ""
 	for retry.Sleep(ctx, captureInterval) == nil {
-		why, err := b.retryCaptures(ctx)
+		why, err := b.retryCaptures(ctx, src)
 		if err != nil { // the session reports a server that is down
 			b.log.Debug("capture triggers not checked", "error", err)
 			continue
@@ -35,17 +38,17 @@ func (b *Relay) watchCaptures(ctx context.Context) {
 }
 
 // retryCaptures returns what is still wrong after the retry, or "". A standby does nothing.
-func (b *Relay) retryCaptures(ctx context.Context) (string, error) {
+func (b *Relay) retryCaptures(ctx context.Context, src *source.Source) (string, error) {
 	if b.health.Readiness().Role != health.RoleActive {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
-	db, err := slot.ConnectSQL(ctx, source.SlotConfig(b.config, b.log), "capture")
+	db, err := src.BorrowSQL(ctx, "capture")
 	if err != nil {
 		return "", err
 	}
-	defer source.CloseSQL(ctx, db)
+	defer src.ReturnSQL(ctx, db)
 	for written := 1; written > 0; {
 		if written, err = capture.Retry(ctx, db); err != nil { // the changes stay, and are reported below
 			b.log.Debug("captured changes not written", "error", err)

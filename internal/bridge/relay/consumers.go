@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 const (
@@ -19,7 +18,7 @@ const (
 
 // watchConsumers exports how far the consumers are, while this instance is active and until ctx ends. It records their losses in NATS.
 func (b *Relay) watchConsumers(ctx context.Context) {
-	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
+	src, err := b.copySource()
 	if err != nil {
 		return
 	}

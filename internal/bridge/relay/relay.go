@@ -153,6 +153,10 @@ func (b *Relay) Routes(ctx context.Context) http.Handler {
 // Permanent errors are *exitcode.Error.
 func (b *Relay) Publish(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
+	if !b.source.Polls() {
+		b.shareSQL()
+		defer b.source.Shared.Reset(ctx)
+	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
@@ -49,7 +47,7 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, beginFor)
 	defer cancel()
-	sql, err := connectToVerify(ctx, b.source)
+	sql, err := slot.ConnectSQL(ctx, b.source.Slot, "selfcheck")
 	if err != nil {
 		return // the first round takes them
 	}
@@ -58,15 +56,9 @@ func (b *Relay) beginVerifying(ctx context.Context, cp *publish.Checkpoint) {
 	round.Begin(ctx, cp)
 }
 
-func connectToVerify(ctx context.Context, src *source.Source) (*pgx.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
-	defer cancel()
-	return slot.ConnectSQL(ctx, src.Slot, "selfcheck")
-}
-
 // watchOwnWork compares new rows with their streams, while this instance publishes and until ctx ends. A failure affects nothing else.
 func (b *Relay) watchOwnWork(ctx context.Context) {
-	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
+	src, err := b.copySource()
 	if err != nil {
 		return
 	}
@@ -77,7 +69,7 @@ func (b *Relay) watchOwnWork(ctx context.Context) {
 		}
 		round := selfcheck.Round{Source: src, NATS: b.unsent.conn.Load()}
 		err := b.runRound(ctx, &round)
-		if ctx.Err() != nil || errors.Is(err, errSessionEnded) {
+		if ctx.Err() != nil || errors.Is(err, errSessionEnded) || errors.Is(err, selfcheck.ErrReconnected) {
 			continue
 		}
 		failed := map[string]error{}
@@ -112,11 +104,11 @@ func (b *Relay) runRound(ctx context.Context, round *selfcheck.Round) (err error
 		}
 		return nil
 	}
-	round.SQL, err = connectToVerify(ctx, round.Source)
+	round.SQL, err = round.Source.BorrowSQL(ctx, "selfcheck")
 	if err != nil {
 		return err
 	}
-	defer source.CloseSQL(ctx, round.SQL)
+	defer func() { round.Source.ReturnSQL(ctx, round.SQL) }()
 	return round.Run(ctx)
 }
 

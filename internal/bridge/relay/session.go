@@ -93,6 +93,7 @@ func (b *Relay) runSession(ctx context.Context, next pipeline.StartMode, found *
 		}
 	}
 	b.ownsSlot = true
+	b.renewSharedSQL(ctx)
 	err = s.Run(ctx)
 	b.rememberEnd(s, err)
 	return err

@@ -262,7 +262,7 @@ func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 	testkit.Exec(t, url, inprocess.OutboxTable)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config)
 	first := inprocess.Start(t, cfg)
-	active := []string{"tidegate_tidegate", "tidegate_tidegate_bridge_app", "tidegate_tidegate_drift", "tidegate_tidegate_watch"}
+	active := []string{"tidegate_tidegate", "tidegate_tidegate_bridge_app", "tidegate_tidegate_watch"}
 	testkit.Eventually(t, 20*time.Second, func() bool { return slices.Equal(connections(t, url), active) },
 		"an active instance has the connections %v", active)
 	second := inprocess.Start(t, cfg)

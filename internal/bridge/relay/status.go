@@ -125,9 +125,7 @@ func (b *Relay) watchSlot(ctx context.Context) {
 		own := b.own()
 		return &own
 	}
-	o.Connect = func(ctx context.Context) (*pgx.Conn, error) {
-		return slot.ConnectSQL(ctx, source.SlotConfig(b.config, b.log), b.source.GuardPurpose())
-	}
+	o.Shared = b.source.Shared
 	o.Again = b.lastReport.again
 	o.Heartbeat = b.metrics.Heartbeat
 	o.HeartbeatInterval = b.config.Slot.HeartbeatInterval

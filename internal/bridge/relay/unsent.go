@@ -14,9 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 const (
@@ -65,7 +63,7 @@ func (b *Relay) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publis
 
 // watchUnsent counts and reports the rows that nothing will publish, while this instance is active and until ctx ends.
 func (b *Relay) watchUnsent(ctx context.Context) {
-	src, err := source.New(b.config, b.log) // a copy, because sessions change the source of the relay
+	src, err := b.copySource()
 	if err != nil {
 		return
 	}
@@ -78,14 +76,14 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			found = nil
 			counter.Verified = nil
 			b.unsent.uncounted.Store(nil)
-		} else if sql, err := slot.ConnectSQL(ctx, src.Slot, "unsent"); err == nil { // the session reports a server that is down
+		} else if sql, err := src.BorrowSQL(ctx, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
 			found, err = counter.Count(ctx, sql, b.unsent.conn.Load())
 			if err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
 				warned = time.Now()
 				b.log.Warn("cannot count the rows that are not published; retrying", "error", err)
 			}
-			source.CloseSQL(ctx, sql)
+			src.ReturnSQL(ctx, sql)
 			b.unsent.skipped.Store(new(counter.Skipped))
 			b.unsent.uncounted.Store(new(counter.Uncounted))
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))

@@ -25,6 +25,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -34,8 +35,9 @@ import (
 // Round is one comparison. Only the bridge that holds the slot may run it.
 type Round struct {
 	Source *source.Source
-	SQL    *pgx.Conn
-	NATS   *publish.Conn
+	// SQL must be borrowed from Source.Shared if that is set. Run may then replace it, also by nil.
+	SQL  *pgx.Conn
+	NATS *publish.Conn
 	// Waiting is called with a reason of slotmonitor.Verification while the round waits. If it returns an error, the round ends with that.
 	Waiting func(reason string) error
 	// Failed holds the errors of single outboxes after Run, by table. They do not stop the others.
@@ -170,10 +172,31 @@ func (r *Round) await(ctx context.Context, reason string, holds func(context.Con
 		if err := r.Waiting(reason); err != nil {
 			return err
 		}
-		if err := retry.Sleep(ctx, pause); err != nil {
+		if err := r.sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
+}
+
+// ErrReconnected means that a round was given up, because its cuts may be those of another server.
+var ErrReconnected = errors.New("the connection to PostgreSQL was lost during the round")
+
+// sleep waits, and meanwhile leaves a shared connection to others.
+func (r *Round) sleep(ctx context.Context, pause time.Duration) (err error) {
+	if r.Source.Shared == nil {
+		return retry.Sleep(ctx, pause)
+	}
+	server := pgsession.ServerRun(r.SQL)
+	r.Source.ReturnSQL(ctx, r.SQL)
+	r.SQL = nil
+	if err := retry.Sleep(ctx, pause); err != nil {
+		return err
+	}
+	r.SQL, err = r.Source.BorrowSQL(ctx, "selfcheck")
+	if err == nil && pgsession.ServerRun(r.SQL) != server {
+		return ErrReconnected
+	}
+	return err
 }
 
 // read calls do in a transaction that hardly waits for locks, and that uses an index even if the statistics are old.

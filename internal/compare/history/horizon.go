@@ -1,11 +1,7 @@
 package history
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
@@ -19,18 +15,6 @@ type Horizon struct {
 	XID      uint64      `json:"xid"`
 	LSN      decoder.LSN `json:"lsn"`
 	Timeline uint32      `json:"timeline"`
-}
-
-// ReadHorizon returns the server's present horizon, without its Timeline.
-func ReadHorizon(ctx context.Context, sql *pgx.Conn) (h Horizon, err error) {
-	// The server takes the snapshot before it reads the LSN. pg_current_wal_lsn would lag behind an asynchronous commit.
-	const query = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_wal_insert_lsn()::text"
-	var lsn string
-	if err := sql.QueryRow(ctx, query).Scan(&h.XID, &lsn); err != nil {
-		return h, fmt.Errorf("read current snapshot and LSN: %w", err)
-	}
-	h.LSN, err = decoder.ParseLSN(lsn)
-	return h, err
 }
 
 // HorizonOf returns the horizon in a checkpoint, or the unknown one.

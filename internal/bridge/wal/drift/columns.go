@@ -12,6 +12,10 @@ import (
 // warnUnsent logs each mapped column that the slot does not send, once. The replication stream cannot tell such a column from one
 // that the table does not have.
 func (m *Monitor) warnUnsent(ctx context.Context, sql *pgx.Conn) error {
+	read := m.columnsRead
+	if read != nil && read.Equal(m.last) && read.ColumnsVersion == m.last.ColumnsVersion {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, o := range m.source.Outboxes {
@@ -27,5 +31,6 @@ func (m *Monitor) warnUnsent(ctx context.Context, sql *pgx.Conn) error {
 			}
 		}
 	}
+	m.columnsRead = m.last
 	return nil
 }

@@ -34,7 +34,7 @@ type Monitor struct {
 
 	// lock is held during a check. It guards the fields below, except verified.
 	lock chan struct{}
-	// sql is the connection of Check. It is open while a session streams.
+	// sql is the connection of Check. It stays closed if the source has a shared one.
 	sql source.LazySQL
 	// server identifies the database to which the fields below belong.
 	server string
@@ -52,6 +52,8 @@ type Monitor struct {
 	held *heldCheck
 	// warned holds the tables and columns that warnUnsent has logged.
 	warned [][2]string
+	// columnsRead is the catalog for which warnUnsent has last read the columns.
+	columnsRead *slot.Catalog
 
 	verified atomic.Pointer[Catalog]
 }
@@ -152,10 +154,6 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	began := time.Now()
-	horizon, err := history.ReadHorizon(ctx, sql)
-	if err != nil {
-		return err
-	}
 	now, err := slot.ReadCatalog(ctx, sql, m.source.Slot.Publication, m.source.Slot.Tables)
 	if err != nil {
 		return err
@@ -172,13 +170,14 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	if m.lastGood == (Point{}) {
 		m.lastGood = Point{now.At, now.LSN}
 	}
-	waiting, err := m.readWaiting(ctx, sql)
+	waiting, err := m.readWaiting(ctx, sql, now)
 	if err != nil {
 		return err
 	}
 	if now.Open(last) {
 		return errAltering
 	}
+	horizon := history.Horizon{XID: now.OldestXID, LSN: now.LSN}
 	return m.verifyReplicated(&heldCheck{now, horizon, began, waiting})
 }
 
@@ -209,7 +208,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	return m.driftError(err, m.lastGood, Point{now.At, now.LSN})
 }
 
-// Check runs a check on the monitor's own connection.
+// Check runs a check during a session.
 func (m *Monitor) Check(ctx context.Context) error {
 	if err := m.acquire(ctx); err != nil {
 		return err
@@ -217,10 +216,11 @@ func (m *Monitor) Check(ctx context.Context) error {
 	defer m.release()
 	connecting, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	sql, err := m.sql.Conn(connecting)
+	sql, done, err := m.sql.Borrow(connecting)
 	if err != nil {
 		return err
 	}
+	defer done()
 	if err := m.check(ctx, sql); err != nil {
 		return err
 	}

@@ -27,7 +27,10 @@ type heldCheck struct {
 
 // readWaiting returns the transactions whose commits wait for a synchronous standby, as far as the role may see them. If the bridge would
 // count as such a standby, the error is a *slot.RefusedError.
-func (m *Monitor) readWaiting(ctx context.Context, sql *pgx.Conn) (waiting []string, err error) {
+func (m *Monitor) readWaiting(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) (waiting []string, err error) {
+	if now.SynchronousNames == "" {
+		return nil, nil
+	}
 	const query = `SELECT names, ARRAY(SELECT concat(pid, ' ', xact_start, ' ', query_start) FROM pg_stat_activity WHERE names <> '' AND wait_event = 'SyncRep')
 		FROM current_setting('synchronous_standby_names') AS names`
 	srv := slot.Server{WALLevel: "logical"}

@@ -56,13 +56,14 @@ func (w *TableWatcher) Read(ctx context.Context, sql *pgx.Conn, strict bool) (ch
 	return w.read(ctx, sql, strict, &changes.Ledger{}, func(o *source.Outbox) (*changes.Shape, error) { return o.Shape, o.Refused })
 }
 
-// Again reads the tables as they are now, on the watcher's own connection. It examines only those whose catalog rows have changed,
+// Again reads the tables as they are now. It examines only those whose catalog rows have changed,
 // and looks into the partitions that differ from the ledger.
 func (w *TableWatcher) Again(ctx context.Context, known *changes.Ledger) (changes.Reading, error) {
-	sql, err := w.sql.Conn(ctx)
+	sql, done, err := w.sql.Borrow(ctx)
 	if err != nil {
 		return changes.Reading{}, err
 	}
+	defer done()
 	return w.read(ctx, sql, false, known, func(o *source.Outbox) (*changes.Shape, error) { return w.source.ReadShape(ctx, sql, o.Changes) })
 }
 
@@ -245,19 +246,21 @@ func (m *member) settle(ctx context.Context, sql *pgx.Conn, version string) erro
 func (w *TableWatcher) Part(ctx context.Context, shape *changes.Shape, oid uint32) (changes.SeenPart, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	sql, err := w.sql.Conn(ctx)
+	sql, done, err := w.sql.Borrow(ctx)
 	if err != nil {
 		return changes.SeenPart{}, err
 	}
+	defer done()
 	return catalog.ReadPart(ctx, sql, shape, oid)
 }
 
 // Position returns an LSN after every commit so far. The stream passes it soon, even on an idle server.
 func (w *TableWatcher) Position(ctx context.Context) (decoder.LSN, error) {
-	sql, err := w.sql.Conn(ctx)
+	sql, done, err := w.sql.Borrow(ctx)
 	if err != nil {
 		return 0, err
 	}
+	defer done()
 	return position(ctx, sql)
 }
 

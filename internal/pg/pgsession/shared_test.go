@@ -1,0 +1,57 @@
+package pgsession_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+func TestSharedKeepsOneUsableConnection(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	shared := pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }, time.Millisecond)
+	defer shared.Reset(ctx)
+	borrow := func() *pgx.Conn {
+		conn, err := shared.Borrow(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return conn
+	}
+	slow := borrow()
+	server := pgsession.ServerRun(slow)
+	further := borrow()
+	shared.Return(ctx, further)
+	shared.Return(ctx, slow)
+	if !slow.IsClosed() || borrow() != further {
+		t.Fatal("after a slow job, not exactly one connection is kept")
+	}
+	shared.Reset(ctx)
+	shared.Return(ctx, further)
+	if !further.IsClosed() {
+		t.Error("a borrowed connection outlives a reset")
+	}
+	broken := borrow()
+	if pgsession.ServerRun(broken) != server {
+		t.Error("the same server has another name")
+	}
+	_ = broken.Close(ctx)
+	shared.Return(ctx, broken)
+	unfinished := borrow()
+	if pgsession.ServerRun(unfinished) == server {
+		t.Error("a server that may have crashed keeps its name")
+	}
+	if _, err := unfinished.Begin(ctx); err != nil {
+		t.Fatal(err)
+	}
+	shared.Return(ctx, unfinished)
+	if !unfinished.IsClosed() {
+		t.Error("an open transaction is passed on")
+	}
+}
