@@ -27,6 +27,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/process/prefetch"
 )
 
 // pubAck is a stream's acknowledgement. stream may share memory with the reply it was read from.
@@ -521,7 +522,10 @@ func (p *orderedPublisher) mustWait(first *orderedaggregateQueue) bool {
 	if d.alone > 0 || d.inFlight < orderedworthAlone {
 		return false
 	}
-	return p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
+	if d.pace.isTrial() && d.batched >= d.pace.trialRows() {
+		return true
+	}
+	return p.canBatch(first.head, d.stream) && d.ready.rows < d.pace.fullBatch()
 }
 
 // backlogOf returns about how many rows wait for a stream.
@@ -532,16 +536,13 @@ func (p *orderedPublisher) backlogOf(d *orderedstreamAcks) int {
 	return p.waiting
 }
 
-// fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
-func (p *orderedPublisher) fullBatch() int { return min(orderedmaxBatch, p.opts.MaxInFlight/2) }
-
 // collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
 // batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
 func (p *orderedPublisher) collect(q *orderedaggregateQueue) []*orderedRow {
 	first := q.head
 	d := first.acks
 	gathers := first.acks.pace.gathers
-	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	most := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(orderedmaxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
 	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.
@@ -903,9 +904,10 @@ const (
 	orderedbacklog      = 256
 	orderedbacklogLasts = time.Second
 
-	// leastBatched rows are batched before a race, or fewer in a small window. Each race that single messages lose multiplies that
-	// number by patienceGrows, up to mostBatched.
-	orderedleastBatched  = 2500
+	// trialBatches are timed before a race, and no more are in flight meanwhile.
+	orderedtrialBatches = 2
+	// After single messages have lost, firstPatience rows are batched. Each further loss multiplies that by patienceGrows, up to mostBatched.
+	orderedfirstPatience = 125_000
 	orderedpatienceGrows = 50
 	orderedmostBatched   = 1_000_000
 	// Single messages begin with the time of firstLead batched rows as their lead, and can save up mostLead for a busy moment.
@@ -915,7 +917,11 @@ const (
 
 	// leastSingles may always be in flight, and more while none waits in the server for longer than longestQueue.
 	orderedleastSingles = 32
-	orderedlongestQueue = 50 * time.Millisecond
+	orderedlongestQueue = 40 * time.Millisecond
+
+	// An event can pass Bulk rows only until they are sent. So these replace longestQueue, and maxBatch in a trial, while there are any.
+	orderedlongestBulkQueue = 20 * time.Millisecond
+	orderedbulkTrialBatch   = orderedmaxBatch / 4
 )
 
 // pace chooses between single messages, and gathering the rows of all aggregates into atomic batches. Batches are much faster if the server
@@ -930,6 +936,9 @@ type orderedpace struct {
 	window int
 	// backlogUntil is when the last backlog no longer counts.
 	backlogUntil time.Time
+	// bulkUntil is when the last Bulk row no longer counts, and bulk says that it still does.
+	bulkUntil time.Time
+	bulk      bool
 	// singlesUntil is when the race ends. It becomes zero with the first gathered batch that is timed afterwards.
 	singlesUntil time.Time
 
@@ -948,19 +957,36 @@ type orderedpace struct {
 	lead time.Duration
 
 	// moreSingles is how many single messages may be in flight besides leastSingles.
-	moreSingles int
+	moreSingles float64
 	// quickest is the shortest time that any answer took.
 	quickest time.Duration
 }
 
 // limits reports whether further single messages must wait. A row that is sent can no longer join a batch, and delays newer events.
-func (m *orderedpace) limits(inFlight int) bool { return inFlight >= orderedleastSingles+m.moreSingles }
+func (m *orderedpace) limits(inFlight int) bool {
+	return inFlight >= orderedleastSingles+int(m.moreSingles)
+}
+
+// isTrial reports whether rows are gathered only to time the batches.
+func (m *orderedpace) isTrial() bool { return m.gathers && m.patience == 0 && !m.replicated }
+
+// fullBatch returns the most rows of a batch. Half of the window leaves room for other aggregates.
+func (m *orderedpace) fullBatch() int {
+	if m.bulk && m.isTrial() {
+		return min(orderedbulkTrialBatch, m.window/2)
+	}
+	return min(orderedmaxBatch, m.window/2)
+}
+
+// trialRows returns how many rows a trial has in flight, and how many it times.
+func (m *orderedpace) trialRows() int { return orderedtrialBatches * m.fullBatch() }
 
 // choose sets gathers. rows are in flight or waiting.
 func (m *orderedpace) choose(rows int, now time.Time) {
 	if rows >= orderedbacklog {
 		m.backlogUntil = now.Add(orderedbacklogLasts)
 	}
+	m.bulk = now.Before(m.bulkUntil)
 	m.gathers = now.Before(m.backlogUntil) && !now.Before(m.singlesUntil)
 }
 
@@ -971,12 +997,7 @@ func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now 
 	if m.quickest == 0 || latency < m.quickest {
 		m.quickest = latency
 	}
-	losing := now.Before(m.singlesUntil) && m.lead < -orderedfirstLead*m.each()/2
-	if latency > m.quickest+orderedlongestQueue {
-		m.moreSingles = max(0, m.moreSingles-1)
-	} else if !m.gathers && !losing && m.limits(2*inFlight) {
-		m.moreSingles++
-	}
+	m.adjustSingles(latency-m.quickest, inFlight, now)
 	if inFlight+waiting >= orderedbacklog {
 		m.owed = inFlight
 	}
@@ -992,6 +1013,23 @@ func (m *orderedpace) measure(n int, sent time.Time, inFlight, waiting int, now 
 	m.choose(inFlight+waiting, now)
 }
 
+// adjustSingles moves the limit on single messages towards the one at which they wait in the server for as long as they may. The steps
+// shrink near that point, because an answer shows the queue as it was a round trip ago.
+func (m *orderedpace) adjustSingles(queued time.Duration, inFlight int, now time.Time) {
+	allowed := orderedlongestQueue
+	if m.bulk {
+		allowed = orderedlongestBulkQueue
+	}
+	spare := max(1-float64(queued)/float64(allowed), -1)
+	losing := now.Before(m.singlesUntil) && m.lead < -orderedfirstLead*m.each()/2
+	switch {
+	case spare < 0:
+		m.moreSingles = max(0, m.moreSingles+spare/2)
+	case !m.gathers && !losing && m.limits(2*inFlight):
+		m.moreSingles += spare * spare
+	}
+}
+
 // timeBatch records how long a batch of n rows took, and begins a race once enough rows were batched.
 func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 	if m.gathers && !m.singlesUntil.IsZero() { // a race has ended
@@ -1002,7 +1040,7 @@ func (m *orderedpace) timeBatch(n int, took time.Duration, now time.Time) {
 	m.worked += took
 	m.batched += n
 	m.batchAnswered = now
-	if m.gathers && m.batched >= max(min(orderedleastBatched, m.window*2/3), m.patience) {
+	if m.gathers && m.batched >= max(min(m.trialRows(), m.window*2/3), m.patience) {
 		m.lead = max(0, m.lead)
 		m.singlesUntil = now.Add(orderedraceLasts)
 	}
@@ -1017,9 +1055,32 @@ func (m *orderedpace) race(took time.Duration, inFlight int, now time.Time) {
 	if m.lead+time.Duration(orderedfirstLead+inFlight)*m.each() < 0 { // the others may be answered in the same moment
 		m.singlesUntil = now
 		m.moreSingles = 0
-		m.patience = min(orderedpatienceGrows*max(orderedleastBatched, m.patience), orderedmostBatched)
+		m.patience = min(max(orderedpatienceGrows*m.patience, orderedfirstPatience), orderedmostBatched)
 	} else if m.lead > orderedfirstLead*m.each() {
 		m.patience = 0
+	}
+}
+
+// prefetchNext prefetches the message that is sent next. It also prefetches the two children of the heap's root, because one of them is
+// sent after that.
+func (h *orderedqueueHeap) prefetchNext() {
+	for i, q := range h.queues[:min(len(h.queues), 3)] {
+		if i == 0 {
+			prefetch.Message(q.row.Outgoing())
+		} else {
+			prefetch.Value(q.row)
+			prefetch.Value(q.orderedaggregateQueue)
+		}
+	}
+}
+
+// prefetchAfter prefetches what the next answers will need, once r is answered. Answers usually come in the order of sending.
+func (p *orderedPublisher) prefetchAfter(r *orderedRow) {
+	if next := r.next; next != nil {
+		prefetch.Value(next.queue)
+		prefetch.Value(next.behind)
+		prefetch.Value(next.next)
+		prefetch.Value(p.tracker.at(next.ord))
 	}
 }
 
@@ -1050,7 +1111,7 @@ func (p *orderedPublisher) Ready() (n int) {
 		switch {
 		case p.opts.MaxAhead != 0 && d.refuses():
 		case p.gathers(d):
-			n += max(0, len(d.ready.queues)-d.ready.bulk-p.fullBatch())
+			n += max(0, len(d.ready.queues)-d.ready.bulk-d.pace.fullBatch())
 		default:
 			n += len(d.ready.queues) - d.ready.bulk
 		}
@@ -1242,6 +1303,9 @@ func (p *orderedPublisher) Add(r *orderedRow, now time.Time) {
 // enqueue appends a row, which the tracker already has, to the queue of its aggregate.
 func (p *orderedPublisher) enqueue(r *orderedRow, now time.Time) {
 	p.waiting++
+	if r.Bulk {
+		r.acks.pace.bulkUntil = now.Add(orderedbacklogLasts)
+	}
 	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
@@ -1307,6 +1371,7 @@ func (p *orderedPublisher) Ack(m *nats.Msg, now time.Time) ([]*orderedRow, error
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
+	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}
@@ -1576,9 +1641,10 @@ type orderedqueueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type orderedreadyQueue struct {
 	ord uint64
+	row *orderedRow
 	*orderedaggregateQueue
 }
 
@@ -1606,7 +1672,7 @@ func (h *orderedqueueHeap) push(q *orderedaggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q})
+	h.queues = append(h.queues, orderedreadyQueue{q.head.rank(), q.head, q})
 	h.rows += q.rows
 	h.up(q.index)
 }
@@ -1880,7 +1946,7 @@ func (p *orderedPublisher) pump(now time.Time) {
 			return
 		}
 		busy := q.ready && p.isBusy(q)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), p.fullBatch()) {
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), q.head.acks.pace.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
 		keeps := q.head.Stream.Keeps(q.head.Outgoing().Subject)
@@ -1891,6 +1957,7 @@ func (p *orderedPublisher) pump(now time.Time) {
 		}
 		if q.ready {
 			d.ready.remove(q)
+			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

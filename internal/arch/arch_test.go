@@ -145,9 +145,10 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 // private holds, for a public package, the internal ones that lie below it.
 var private = map[string][]string{
 	"slot":    {"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote"},
-	"publish": {"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote"},
+	"publish": {"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote"},
 	"outbox":  {"internal/pg/pgquote"},
 
+	"publish/ordered":       {"internal/process/prefetch"},
 	"internal/pg/pgsession": {"internal/pg/pgquote"},
 	"internal/pg/charset":   {"internal/text/stray"},
 }

@@ -70,7 +70,10 @@ func (p *Publisher) mustWait(first *aggregateQueue) bool {
 	if d.alone > 0 || d.inFlight < worthAlone {
 		return false
 	}
-	return p.canBatch(first.head, d.stream) && d.ready.rows < p.fullBatch()
+	if d.pace.isTrial() && d.batched >= d.pace.trialRows() {
+		return true
+	}
+	return p.canBatch(first.head, d.stream) && d.ready.rows < d.pace.fullBatch()
 }
 
 // backlogOf returns about how many rows wait for a stream.
@@ -81,16 +84,13 @@ func (p *Publisher) backlogOf(d *streamAcks) int {
 	return p.waiting
 }
 
-// fullBatch returns the most rows of a batch. Half of each limit leaves room for other aggregates.
-func (p *Publisher) fullBatch() int { return min(maxBatch, p.opts.MaxInFlight/2) }
-
 // collect removes a busy queue from the ready queues, and returns the rows of the next batch: at least the queue's first row. If the
 // batch has room left, it adds rows of the next ready queues, as long as these are busy too or the stream gathers.
 func (p *Publisher) collect(q *aggregateQueue) []*Row {
 	first := q.head
 	d := first.acks
 	gathers := first.acks.pace.gathers
-	most := min(p.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
+	most := min(d.pace.fullBatch(), p.opts.MaxInFlight-p.inFlight.rows, p.tracker.roomFrom(first))
 	room := min(maxBatchBytes, p.opts.MaxInFlightBytes/2, p.opts.MaxInFlightBytes-p.inFlight.bytes) - first.Size
 	d.ready.remove(q)
 	// passed holds the queues whose first rows have to be sent alone. They become ready again at the end.

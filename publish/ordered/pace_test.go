@@ -15,6 +15,8 @@ type pacedServer struct {
 	sync             time.Duration // each single message takes one, and each batch three
 	noise            *rand.Rand    // unless nil, times vary by half, and the server is sometimes held up
 	added, inBatches int
+	bulk             bool
+	longest          time.Duration  // that the server took for what it had received
 	last             map[string]int // by aggregate
 	aggregateOf      map[string]string
 }
@@ -34,13 +36,16 @@ func (s *pacedServer) drain(rows, aggregates int) float64 {
 		for ; s.added < end && s.Waiting() < 4096; s.added++ {
 			r := s.row("a"+strconv.Itoa(s.added%aggregates), s.added+1)
 			number[r.Msg.ID], s.aggregateOf[r.Msg.ID] = s.added+1, string(r.Aggregate)
+			r.Bulk = s.bulk
 			s.Add(r, s.now)
 		}
 		s.Covered(s.Progress().FinishedRows, s.now)
 		if err := s.Tick(s.now); err != nil || len(s.sent) == 0 {
 			s.t.Fatalf("nothing is sent while %d rows wait: %v", s.Waiting(), err)
 		}
-		s.now = s.now.Add(s.work())
+		took := s.work()
+		s.longest = max(s.longest, took)
+		s.now = s.now.Add(took)
 		for _, id := range s.ackAll() {
 			if a := s.aggregateOf[id]; number[id] <= s.last[a] {
 				s.t.Fatalf("row %d of %s follows row %d", number[id], a, s.last[a])
@@ -173,5 +178,16 @@ func TestRowsThatFitNoBatchDoNotWaitForOne(t *testing.T) {
 	}
 	if err := s.Tick(s.now); err != nil || len(s.sent) != 100 {
 		t.Errorf("%d messages are sent: %v", len(s.sent), err)
+	}
+}
+
+func TestACopyLeavesAShortQueueInTheServer(t *testing.T) {
+	for _, each := range []time.Duration{10 * time.Microsecond, 30 * time.Microsecond} {
+		s := newPacedServer(t, each, each*3/2)
+		s.bulk = true
+		s.drain(60_000, 60_000)
+		if s.longest > 45*time.Millisecond {
+			t.Errorf("at %v a row, an event could wait for %v", each, s.longest)
+		}
 	}
 }

@@ -35,7 +35,7 @@ func (p *Publisher) Ready() (n int) {
 		switch {
 		case p.opts.MaxAhead != 0 && d.refuses():
 		case p.gathers(d):
-			n += max(0, len(d.ready.queues)-d.ready.bulk-p.fullBatch())
+			n += max(0, len(d.ready.queues)-d.ready.bulk-d.pace.fullBatch())
 		default:
 			n += len(d.ready.queues) - d.ready.bulk
 		}

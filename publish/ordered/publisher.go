@@ -129,6 +129,9 @@ func (p *Publisher) Add(r *Row, now time.Time) {
 // enqueue appends a row, which the tracker already has, to the queue of its aggregate.
 func (p *Publisher) enqueue(r *Row, now time.Time) {
 	p.waiting++
+	if r.Bulk {
+		r.acks.pace.bulkUntil = now.Add(backlogLasts)
+	}
 	r.acks.pace.choose(r.acks.inFlight+p.backlogOf(r.acks), now)
 	key := maphash.Bytes(p.seed, r.Aggregate)
 	q := p.queues[key]
@@ -194,6 +197,7 @@ func (p *Publisher) Ack(m *nats.Msg, now time.Time) ([]*Row, error) {
 	case err != nil:
 		return p.refuse(r, err, now)
 	}
+	p.prefetchAfter(r)
 	if string(ack.stream) != r.Stream.Name {
 		p.takeOutOfFlight(r)
 		return p.only(r), &publish.ForeignAckError{Subject: r.Outgoing().Subject, Want: r.Stream.Name, Got: string(ack.stream)}

@@ -11,9 +11,10 @@ type queueHeap struct {
 	bulk int
 }
 
-// readyQueue holds the number of the queue's first row next to the pointer, so that comparisons need not read the queue.
+// readyQueue holds the queue's first row and its number next to the pointer, so that comparisons and prefetchNext need not read the queue.
 type readyQueue struct {
 	ord uint64
+	row *Row
 	*aggregateQueue
 }
 
@@ -41,7 +42,7 @@ func (h *queueHeap) push(q *aggregateQueue) {
 	if q.head.Bulk {
 		h.bulk++
 	}
-	h.queues = append(h.queues, readyQueue{q.head.rank(), q})
+	h.queues = append(h.queues, readyQueue{q.head.rank(), q.head, q})
 	h.rows += q.rows
 	h.up(q.index)
 }

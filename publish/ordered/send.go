@@ -14,7 +14,7 @@ func (p *Publisher) pump(now time.Time) {
 			return
 		}
 		busy := q.ready && p.isBusy(q)
-		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), p.fullBatch()) {
+		if busy && p.opts.MaxInFlight-p.inFlight.rows < min(p.batchable(q), q.head.acks.pace.fullBatch()) {
 			return // batches that filled every gap in the window would become smaller and smaller
 		}
 		keeps := q.head.Stream.Keeps(q.head.Outgoing().Subject)
@@ -25,6 +25,7 @@ func (p *Publisher) pump(now time.Time) {
 		}
 		if q.ready {
 			d.ready.remove(q)
+			d.ready.prefetchNext()
 		} else {
 			q.in.remove(q)
 		}

@@ -46,7 +46,8 @@ func (b *Builder) Build(ctx context.Context, rows []*Row) error {
 			return err
 		}
 	}
-	for _, r := range rows {
+	for i, r := range rows {
+		prefetchBuffers(rows[i:])
 		if r.Unpublishable == nil && r.needsGeo() {
 			r.Unpublishable = r.geo.lookup.Unreadable
 		}

@@ -96,7 +96,8 @@ func (p *Preparer) Prepare(ctx context.Context, items []inflight.Item) error {
 	p.batch = p.batch[:0]
 	defer func() { clear(p.batch) }() // finished rows must not stay reachable
 	readInterest(ctx, items)
-	for _, it := range items {
+	for i, it := range items {
+		inflight.PrefetchEvents(items[i:])
 		r := it.Row
 		if r == nil || r.Outbox == nil {
 			continue

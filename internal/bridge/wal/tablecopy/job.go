@@ -22,7 +22,7 @@ import (
 const (
 	// Events from the slot pass the chunks that are on their way, unless they concern one of their rows. A chunk's rows grow while they
 	// fit into chunkBytes, and while NATS stores them within chunkTime. Below steadyRows the distance would be mistaken for slowness.
-	firstChunkRows, steadyRows, chunkRows = 16, 512, 4096
+	firstChunkRows, steadyRows, chunkRows = 16, 512, 3072
 	smallChunkBytes, chunkBytes           = 1 << 20, 3 << 20
 	chunkTime                             = 200 * time.Millisecond
 
