@@ -21,8 +21,8 @@ const (
 	// listenEvery is how often pollers check whether a starting instance asks who polls these tables (see CheckAlone). They
 	// check between batches, and while they rest.
 	listenEvery = askFor / 2
-	// askFor is how long a starting instance asks.
-	askFor = 750 * time.Millisecond
+	// askFor is how long a starting instance asks. Releases up to 0.5.0 ask for 750 ms, so listenEvery must stay below that.
+	askFor = 900 * time.Millisecond
 )
 
 // CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
