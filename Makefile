@@ -257,6 +257,7 @@ bench-cluster: setup build $(RIVALS) ## measure with 3 replicas, on servers a mi
 
 bench-cost: setup build $(RIVALS) ## count the statements and blocks that a bridge costs its database
 	bench/run -cost -rows 200000 -duration 30s -released bin/released/2b9f8d18
+	bench/run -cost -sources 20 -duration 30s -released bin/released/2b9f8d18
 
 bench-spill: setup build ## measure the pause of events and the spill files beside a large transaction
 	ROWS=$(or $(ROWS),3000000) bench/run -spill
