@@ -23,7 +23,7 @@ type contest struct {
 }
 
 // contestEvery is the least time between two reads of that note. It only causes a warning.
-const contestEvery = 4 * time.Second
+const contestEvery = 7 * time.Second
 
 // beginRead reports whether the caller is to read the note now.
 func (c *contest) beginRead(now time.Time) bool {

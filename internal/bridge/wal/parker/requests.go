@@ -69,7 +69,7 @@ const (
 	// idleRequestEvery applies.
 	requestEvery     = 250 * time.Millisecond
 	attentiveFor     = 10 * time.Second
-	idleRequestEvery = 1500 * time.Millisecond
+	idleRequestEvery = 2 * time.Second
 	// After a request that announces another one, requests are looked for at the interval nextRequestEvery, for the time of requestEvery.
 	nextRequestEvery = 5 * time.Millisecond
 )
