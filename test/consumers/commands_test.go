@@ -99,6 +99,9 @@ func TestThePrintedReplayRestoresOneConsumerAndSparesAnother(t *testing.T) {
 			settings.MaxAge = settings.Duplicates
 			must(s.JS.UpdateStream(t.Context(), settings))
 			testkit.Eventually(t, timeout, func() bool { return must(stream.Info(t.Context())).State.Msgs == 0 }, "the event expires")
+			// A bridge that has never seen the short max_age must take the expiry for a purge.
+			env.Stop(t, s.bridge)
+			s.bridge = s.Start(t)
 			settings.MaxAge = time.Hour
 			must(s.JS.UpdateStream(t.Context(), settings))
 
