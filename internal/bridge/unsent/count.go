@@ -120,7 +120,9 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		}
 		all = append(all, last.found...)
 		if failed != nil {
-			c.noteUncounted(o.Table.Name, "could not be counted: "+failed.Error())
+			if conn.Connected() { // an outage is reported as such
+				c.noteUncounted(o.Table.Name, "could not be counted: "+failed.Error())
+			}
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
 		}
 	}
