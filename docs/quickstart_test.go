@@ -44,9 +44,9 @@ func followQuickStart(t *testing.T, flags string) {
 	}
 	sh := newShell(t)
 	grants := commands[1][1]
-	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*superuser\n$`)
+	sh.want(commands[0][1]+flags, 0, `\nNext: tidegate init --sql \| psql .*says which\n$`)
 	for _, role := range []string{"app", "other"} {
-		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" may not run this script.*\nHINT: +Run it as a superuser")
+		sh.want(strings.Replace(grants, "postgres@", role+"@", 1), 3, "role "+role+" cannot finish this script.*\nHINT: .*this script again")
 	}
 	sh.want(grants, 0, `next: tidegate doctor\n$`)
 	sh.want(strings.Replace(grants, "postgres@", "app@", 1), 0, `next: tidegate doctor\n$`)

@@ -132,7 +132,7 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	if err = f.write(cmd, name, text); err == nil && name != "-" {
 		s.errs.Verdict(screen.Good, "", "Wrote "+name+".")
 		if f.sql {
-			s.errs.Next("run it with psql in the database, as a superuser or the service's administrator")
+			s.errs.Next("run it with psql in the database; if it needs another role, it says which")
 		} else {
 			s.errs.Next("give these permissions to the users in NATS; docs/security.md shows how")
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
+	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -258,7 +259,8 @@ func (o *foundOutbox) addMessage(facts *screen.Facts) {
 
 // next returns what to do after the file is written.
 func (f *initFlags) next(r *initReport) string {
-	file, first, who := configFlag(r.File), "", "a superuser"
+	file := configFlag(r.File)
+	first := ""
 	url, _ := config.WithoutPasswords(f.url)
 	doctor := "tidegate doctor" + file
 	if r.undecided {
@@ -276,9 +278,11 @@ func (f *initFlags) next(r *initReport) string {
 		return first + doctor
 	case f.provider != "self":
 		file += " --provider " + f.provider
-		who = "the administrator"
 	}
-	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url) + " # the role in the URL must be " + who
+	if f.role == "" && r.SourceKind == "poll" {
+		file += grants.RoleFlag(url)
+	}
+	return first + "tidegate init --sql" + file + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url) + " # if it needs another role, it says which"
 }
 
 // configFlag returns the flag that makes another command read a file, or "" if it needs none.

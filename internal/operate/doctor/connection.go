@@ -140,10 +140,11 @@ func (f *Facts) fixConnection(err error, url, key string) []Step {
 	case pg.Code == "28000" && strings.Contains(pg.Message, "not permitted to log in"):
 		return []Step{step(SQL, "ALTER ROLE %s LOGIN", pgquote.Ident(at.User))}
 	case pg.Code == "28000" && strings.Contains(pg.Message, "does not exist"):
-		return []Step{
-			step(Do, "create the role with the first statement, and then grant its privileges with the SQL that the command prints"),
-			step(SQL, "CREATE ROLE %s LOGIN REPLICATION", pgquote.Ident(at.User)), step(Command, "tidegate init --sql"),
+		script := "tidegate init --sql" + grants.RoleFlag(url)
+		if f.provider != "" && f.provider != own {
+			script += " --provider " + f.provider
 		}
+		return []Step{step(Do, "run the SQL that this command prints, which creates the role"), step(Command, "%s", script)}
 	case pg.Code == "42501" && strings.Contains(pg.Message, "permission denied for database"):
 		return []Step{step(SQL, "GRANT CONNECT ON DATABASE %s TO %s", pgquote.Ident(at.Database), pgquote.Ident(at.User))}
 	case pg.Code == "42501":

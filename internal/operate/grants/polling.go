@@ -16,6 +16,8 @@ func (s *script) polling() {
 	s.head(lines)
 	s.roleSection("1. The role: LOGIN, and no REPLICATION.")
 	s.createRole(s.role, s.password)
+	s.maintenanceRole()
+	s.checkOwner()
 
 	s.section("2. The outboxes: read their rows, and " + map[bool]string{true: "mark", false: "delete"}[marks] + " those that are published.")
 	for i := range s.cfg.Outboxes {
@@ -28,9 +30,7 @@ func (s *script) polling() {
 		}
 	}
 	s.readFeatures()
-	if marks { // else the bridge deletes published rows itself
-		s.maintenance()
-	}
+	s.maintenance()
 
 	s.section("3. The indexes of unpublished rows. Without one, every batch reads the whole table. Creating it here blocks writes for a moment,",
 		"so a table above 16 MB only gets a warning: \"tidegate doctor\" prints SQL that creates its index concurrently.")
@@ -48,14 +48,4 @@ func (s *script) requireMark(spec outboxsql.Spec) {
         'Or add a column: ALTER TABLE %%s ADD COLUMN %[2]s timestamptz', %[1]s::regclass);
   END IF;
 END`, pgquote.Literal(spec.Quoted()), spec.MarkColumn())
-}
-
-// createRole creates a role that may log in and connect to the database, and nothing else.
-func (s *script) createRole(name, password string) {
-	create := "CREATE ROLE " + pgquote.Ident(name) + " LOGIN" + password
-	if s.provider.role == byConsole && s.provider.noSlots {
-		create = "RAISE EXCEPTION 'create role % with the service''s own tool first', " + pgquote.Literal(name)
-	}
-	s.privileged("BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n    %s;\n  END IF;\nEND", pgquote.Literal(name), create)
-	s.letConnect(name)
 }

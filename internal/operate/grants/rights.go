@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
 // DefaultName is the name of the role and of the NATS user if the configuration has none.
@@ -27,6 +28,15 @@ func roleOf(url string) string {
 		return DefaultName
 	}
 	return c.User
+}
+
+// RoleFlag returns the flag that makes the script grant to the user of a URL, or "" if it does so anyway.
+func RoleFlag(url string) string {
+	c, err := pgconn.ParseConfig(url)
+	if err != nil || c.User == roleOf(url) {
+		return ""
+	}
+	return " --role " + shquote.Quoted(c.User)
 }
 
 // databaseOf returns the database that the configuration connects to.

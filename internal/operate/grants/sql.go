@@ -46,6 +46,8 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	}
 	s.head(append(slices.Clone(p.prepare), p.mind...))
 	s.login()
+	s.maintenanceRole()
+	s.checkOwner()
 	s.reads()
 	s.publication()
 	s.featuresPublication()
@@ -103,7 +105,7 @@ func (s *script) head(lines []string) {
 	s.text.WriteString(pgquote.ScriptHead)
 	s.comment(
 		"Minimum privileges for tidegate in database {database}, printed by \"tidegate init --sql\". Safe to run again: it adds only what is missing.",
-		"Run it in that database, as a superuser, or as a role that may create the role below and owns the tables:",
+		"Run it in that database, as a superuser, or first as a role that may create roles and then as the owner of the tables:",
 		"  psql -d {database} -v ON_ERROR_STOP=1 -f FILE",
 		"",
 		"The server: "+s.provider.title)
@@ -111,28 +113,6 @@ func (s *script) head(lines []string) {
 		s.comment("  " + line)
 	}
 	s.checkRoleName()
-	s.checkOwner()
-}
-
-func (s *script) login() {
-	s.roleSection("1. The role: LOGIN and REPLICATION, and nothing else.")
-	role, name := pgquote.Ident(s.role), pgquote.Literal(s.role)
-	missing := "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = " + name + ") THEN\n    "
-	switch s.provider.role {
-	case byAttribute:
-		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN REPLICATION%s;\n"+
-			"  ELSIF NOT (SELECT rolcanlogin AND (rolreplication OR rolsuper) FROM pg_roles WHERE rolname = %s) THEN\n    ALTER ROLE %[2]s LOGIN REPLICATION;\n  END IF;\nEND",
-			missing, role, s.password, name)
-	case byMembership:
-		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN%s;\n  END IF;\nEND", missing, role, s.password)
-		s.sql("GRANT rds_replication TO %s", role)
-	case bySupport:
-		s.comment("The service's support adds REPLICATION.")
-		s.privileged("BEGIN\n  %sCREATE ROLE %s LOGIN%s;\n  END IF;\nEND", missing, role, s.password)
-	case byConsole:
-		s.do("BEGIN\n  %sRAISE EXCEPTION 'create role %% in the console first: only roles created there may replicate', %s;\n  END IF;\nEND", missing, name)
-	}
-	s.letConnect(s.role)
 }
 
 func (s *script) reads() {
@@ -236,17 +216,24 @@ func (s *script) monitoring() {
 	s.comment(pgquote.Printable("GRANT pg_monitor TO " + pgquote.Ident(s.role) + ";"))
 }
 
-// maintenance creates the role of tidegate maintain, if that is configured to delete rows.
-func (s *script) maintenance() {
+// maintained returns the outboxes from which tidegate maintain deletes rows.
+func (s *script) maintained() []string {
+	bridgeDeletes := s.cfg.Polls() && s.cfg.Poll.Published != "mark"
+	if s.cfg.Retention.Keep == 0 || bridgeDeletes {
+		return nil
+	}
 	kept := slices.DeleteFunc(slices.Clone(s.cfg.Outboxes), func(o config.Outbox) bool { return o.Rows == "deleted" })
-	if s.cfg.Retention.Keep == 0 || len(kept) == 0 {
+	return outboxesOf(&config.Config{Outboxes: kept})
+}
+
+// maintenance lets the role of tidegate maintain delete rows.
+func (s *script) maintenance() {
+	tables := s.maintained()
+	if len(tables) == 0 {
 		return
 	}
-	name := s.role + "_maintain"
-	role, tables := pgquote.Ident(name), outboxesOf(&config.Config{Outboxes: kept})
-	s.section("The role of tidegate maintain, which deletes published rows (retention.keep). Set a password for it too, and give the command a",
-		"postgres.url of its own.")
-	s.createRole(name, "")
+	role := pgquote.Ident(s.role + "_maintain")
+	s.section("The privileges of tidegate maintain.")
 	s.sql("GRANT USAGE ON SCHEMA %s TO %s", pgquote.Idents(schemasOf(tables)...), role)
 	s.sql("GRANT SELECT, DELETE ON %s TO %s", each(tables, pgquote.Table), role)
 	s.comment("Partitions can only be created and dropped by the owner of the table. If an outbox is partitioned, make the role a member of its owner:")
