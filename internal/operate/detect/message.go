@@ -69,6 +69,7 @@ func (g *guess) message() {
 			g.extra[c.Name] = c.Name
 		}
 	}
+	g.tryHeaders()
 	if len(g.extra) > 0 {
 		g.Keys["headers"] = g.extra
 	}
@@ -91,7 +92,7 @@ func (g *guess) rowHeaders() {
 		return
 	}
 	values := g.sample(g.headers, documentRows)
-	if len(values) > 0 && !slices.ContainsFunc(values, isHeaders) {
+	if !headersFit(values) && !slices.ContainsFunc(values, hasMembers) {
 		g.note("Column " + g.headers.Name + " is not published: headers must be a JSON object.")
 		g.headers, g.Keys["columns.headers"] = nil, ""
 		return

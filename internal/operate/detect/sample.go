@@ -60,12 +60,6 @@ func most(values []string, is func(string) bool) bool {
 
 func isJSON(text string) bool { return event.IsJSON([]byte(text)) }
 
-// isHeaders reports whether text is a JSON object, or stands for an empty one.
-func isHeaders(text string) bool {
-	var members map[string]json.RawMessage
-	return text == "[]" || json.Unmarshal([]byte(text), &members) == nil
-}
-
 // commonMembers returns the sorted names of the strings and numbers that all JSON objects among the documents contain.
 func commonMembers(documents []string) (names []string) {
 	count, objects := map[string]int{}, 0

@@ -62,6 +62,13 @@ CREATE TABLE watermill_events (LIKE watermill_forwarder_topic INCLUDING ALL);
 -- watermill_freight_forwarders: empty decode: base64
 CREATE TABLE watermill_freight_forwarders (LIKE watermill_forwarder_topic INCLUDING ALL);
 
+-- pairs_outbox: rows headers must be a JSON object
+CREATE TABLE pairs_outbox (id bigserial PRIMARY KEY, topic text NOT NULL, payload jsonb, headers jsonb, sent_at timestamptz);
+-- relayed_outbox: rows Tenant | rows invalid name: Nats-Msg-Id, a b.
+CREATE TABLE relayed_outbox (LIKE pairs_outbox INCLUDING ALL);
+-- wrapped_relay_outbox: rows headers.Tenant | rows invalid name: ce-id.
+CREATE TABLE wrapped_relay_outbox (id bigserial PRIMARY KEY, payload jsonb, sent_at timestamptz);
+
 -- Rows
 INSERT INTO verb_outbox VALUES (1, 'User', '7', 'CREATED', '{}');
 INSERT INTO null_topic_outbox VALUES (1, 'orders', 'OrderPaid', '{}');
@@ -78,3 +85,6 @@ INSERT INTO cloud_outbox VALUES (1, '{"specversion": "1.0", "id": "a", "source":
 INSERT INTO mixed_outbox VALUES (1, '{"topic": "orders", "body": {}}'), (2, '{"orderId": 7}');
 INSERT INTO watermill_events (uuid, payload) VALUES ('a', '{"destination_topic": "orders", "uuid": "b", "payload": "CP8/", "metadata": {}}');
 INSERT INTO watermill_freight_forwarders (uuid, payload) VALUES ('a', '{"payload": "20 t"}');
+INSERT INTO pairs_outbox (topic, payload, headers) VALUES ('a', '{}', '[]'), ('a', '{}', '{}'), ('a', '{}', 'null'), ('a', '{}', '[{"key": "k"}]');
+INSERT INTO relayed_outbox (topic, payload, headers) VALUES ('a', '{}', '{"Nats-Msg-Id": "1", "a b": 1}'), ('a', '{}', '{"Tenant": "acme"}');
+INSERT INTO wrapped_relay_outbox (payload) VALUES ('{"topic": "a", "payload": {"n": 1}, "headers": {"ce-id": "1", "Tenant": "acme"}}');
