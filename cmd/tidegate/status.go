@@ -108,6 +108,7 @@ func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen stri
 		read := status.Read(cmd.Context(), cfg, listen)
 		whole, st, tablesSaved = read, &read.Summary, read.TablesSaved
 	}
+	st.CountLeftOut(cmd.Context(), cfg)
 	before()
 	printStatus(s.out, st, listen, tablesSaved)
 	if s.json {

@@ -66,6 +66,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 	for _, u := range st.Skipped {
 		facts.Add("skipped", "%s, %s. If they are needed: %s", u.What, u.Why, u.Command)
 	}
+	for _, l := range st.LeftOut {
+		facts.Add("left out", "%s: %s", l.Table, screen.Printable(l.String()))
+	}
 	if tablesSaved {
 		facts.Add("tables", "as the bridge last saved them")
 	}

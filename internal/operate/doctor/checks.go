@@ -182,7 +182,7 @@ func tableChecks() []check {
 			checkColumns,
 		},
 		{
-			"rows", "whether the newest 100 rows (any 100, if finding those takes 2 s) can be published to their stream, and whether `only` and `published` select any",
+			"rows", "whether the newest 100 rows (any 100, if finding those takes 2 s) can be published to their stream, and whether `only` and `published` select any; it fails if all of the newest would be parked",
 			"a row that cannot be published is parked or stops the bridge, and later rows of its aggregate wait",
 			"correct the mapping, or `streams[].subjects`",
 			[]need{sql, server},

@@ -39,6 +39,8 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 		keys, sql   string
 		stream      string // the subjects of an existing stream, after the first token
 		check, seen string
+		// key is what the fix names if all rows would be parked.
+		key string
 	}{
 		{check: "order", seen: "approximate"},
 		{keys: `"order_by": ""`, check: "order", seen: "no column orders"},
@@ -56,9 +58,18 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 			sql:   `INSERT INTO outbox ("Added") SELECT '2020-01-01' FROM generate_series(1, 200); INSERT INTO outbox ("Content") VALUES ('{'), ('{}')`,
 			check: "rows", seen: "2 of 100 sampled rows would be parked",
 		},
-		{sql: `UPDATE outbox SET "Content" = repeat('x', 1100000)`, check: "rows", seen: "larger than publish.max_row"},
-		{sql: `UPDATE outbox SET "Name" = 'billing.paid'`, check: "rows", seen: `"billing.paid" is outside stream`},
-		{stream: ".invoice.>", check: "rows", seen: `.order.placed" is outside stream`},
+		{sql: `UPDATE outbox SET "Content" = repeat('x', 1100000)`, check: "rows", seen: "larger than publish.max_row", key: "publish.max_row"},
+		{sql: `UPDATE outbox SET "Name" = 'billing.paid'`, check: "rows", seen: `"billing.paid" is outside stream`, key: "streams[].subjects"},
+		{stream: ".invoice.>", check: "rows", seen: `.order.placed" is outside stream`, key: "streams[].subjects"},
+		{sql: `UPDATE outbox SET "Content" = '{'`, check: "rows", seen: "all of the newest", key: "outboxes[0].columns.payload"},
+		{
+			keys: `"columns": {"id": "Id", "created_at": "Added", "payload": "Content", "headers": "meta"}`,
+			sql:  `ALTER TABLE outbox ADD meta jsonb DEFAULT '{"Nats-Msg-Id": "1"}'`, check: "rows", seen: "reserved", key: "outboxes[0].columns.headers",
+		},
+		{
+			keys: `"only": {"lane": "fast"}`, sql: "INSERT INTO outbox (lane) VALUES ('slow'), ('slow'), ('slow')",
+			check: "rows", seen: "newest 3 rows; one has lane = 'slow'",
+		},
 	} {
 		t.Run(c.seen, func(t *testing.T) {
 			t.Parallel()
@@ -71,7 +82,7 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 				s.set("streams[0].create", false)
 			}
 			want := expected{check: c.check, level: doctor.Warn, seen: c.seen}
-			if c.check == "columns" {
+			if c.check == "columns" || c.key != "" {
 				want.level = doctor.Fail
 			}
 			kinds := []string{"wal", "poll"}
@@ -83,6 +94,9 @@ func TestMappingProblemsAreFoundWithoutAdviceToAlterTheTable(t *testing.T) {
 				all := s.runDoctor()
 				if kind == "wal" || c.check != "order" { // with polling, the check "polling" reports the order
 					s.find(all, want)
+				}
+				if c.key != "" && !strings.Contains(s.find(all, want).Fix[0].Text, c.key) {
+					t.Errorf("the fix does not name %s: %v", c.key, s.find(all, want).Fix)
 				}
 				s.wantTableUnaltered(all)
 			}

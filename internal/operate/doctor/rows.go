@@ -28,7 +28,9 @@ type sample struct {
 	rows, pending, done int
 	refused             int
 	reason              error // of the first refused row
-	othersOnly          bool  // the table has rows, and outboxes[].only selects none
+	// newest is false if finding the newest rows took too long.
+	newest  bool
+	leftOut outboxsql.LeftOut
 }
 
 // checkRows makes the messages of each outbox's newest rows, with run's own code.
@@ -46,19 +48,23 @@ func checkRows(ctx context.Context, f *Facts) (all []Finding) {
 			all = append(all, uncounted("its rows", err).of(o.Table.Name))
 			continue
 		}
-		all = append(all, s.finding(i).of(o.Table.Name))
+		all = append(all, s.finding(i, t.outbox).of(o.Table.Name))
 	}
 	return all
 }
 
-func (s sample) finding(outbox int) Finding {
+func (s sample) finding(outbox int, t *outboxsql.Table) Finding {
 	var finding Finding
 	switch {
+	case s.refused > 0 && s.refused == s.rows && s.newest:
+		return found(Fail, fmt.Sprintf("all of the newest rows (%d sampled) would be parked: %s", s.rows, oneLine(s.reason)),
+			fixOfRefusal(s.reason, outbox, t.Table, t.Binding))
 	case s.refused > 0:
 		return found(Warn, fmt.Sprintf("%d of %d sampled rows would be parked: %s", s.refused, s.rows, oneLine(s.reason)),
 			step(Do, "remove the cause, or leave such rows out with outboxes[%d].only; tidegate explain shows the message of a row", outbox))
-	case s.othersOnly:
-		finding = found(Warn, "it has rows, but only selects none of them", step(Do, "compare outboxes[%d].only with the rows; case matters", outbox))
+	case s.leftOut.Stopped:
+		finding = found(Warn, fmt.Sprintf("outboxes[%d].only selects none of the newest %d rows; one has %s", outbox, s.leftOut.Newest, s.leftOut.Example),
+			step(Do, "if such rows are to be published, add their value to outboxes[%d].only; case matters", outbox))
 		finding.Why = "other rows are never published"
 	case s.pending == 0 && s.done < s.rows:
 		finding = found(Warn, fmt.Sprintf("%d of %d sampled rows are neither pending nor done, and none is pending", s.rows-s.done, s.rows),
@@ -74,6 +80,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 	if !hasTime(ctx) {
 		return s, context.DeadlineExceeded
 	}
+	s.newest = newest
 	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, sampleLimits); err != nil {
 			return err
@@ -82,10 +89,11 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 			s.add(r, f.refusal(ctx, o, r, large))
 			return nil
 		})
-		if err != nil || s.rows > 0 || len(t.Only) == 0 {
+		if err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+")").Scan(&s.othersOnly)
+		s.leftOut, err = t.LeftOut(ctx, tx)
+		return err
 	})
 	return s, err
 }
@@ -107,7 +115,7 @@ func (s *sample) add(r outboxsql.Row, refusal error) {
 func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Row, large bool) error {
 	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
 	if large {
-		return fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID)
+		return limitError{fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID), "raise publish.max_row"}
 	}
 	if o.Table.Kind == event.KindFeature {
 		return r.Unpublishable
@@ -117,11 +125,12 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Ro
 	}
 	stream, maxPayload := f.limitsOf(o.StreamName)
 	if subject := r.Pub.Msg.Subject; !stream.Covers(subject) {
-		return fmt.Errorf("row %.100q: the subject %.200q is outside stream %s (%s): add it to the stream's subjects, and to streams[].subjects if that is set",
+		err := fmt.Errorf("row %.100q: the subject %.200q is outside stream %s (%s): add it to the stream's subjects, and to streams[].subjects if that is set",
 			r.Event.ID, subject, stream.Name, strings.Join(stream.Subjects, ", "))
+		return limitError{err, "correct outboxes[].subject, or add the subject to the stream and to streams[].subjects"}
 	}
 	if err := stream.Check(&r.Pub.Msg, maxPayload); err != nil {
-		return fmt.Errorf("row %.100q: %w", r.Event.ID, err)
+		return limitError{fmt.Errorf("row %.100q: %w", r.Event.ID, err), "raise that limit in NATS, or publish less with outboxes[].columns.payload or columns.headers"}
 	}
 	return nil
 }

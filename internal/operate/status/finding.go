@@ -127,6 +127,8 @@ type Summary struct {
 	Skipped []slotmonitor.Unsent `json:"skipped,omitempty"` // by a recent first start; they are no finding
 	// Uncounted has a sentence for each outbox whose part of Unsent is unknown or out of date.
 	Uncounted []string `json:"uncounted,omitempty"`
+	// LeftOut lists the outboxes whose filter leaves rows out. It does not affect Level.
+	LeftOut []LeftOut `json:"left_out,omitempty"`
 	// Verified is the evidence of continuous verification. Its absence is no finding.
 	Verified []slotmonitor.Verification `json:"verified,omitempty"`
 	// Consumers is what an active bridge last saw of them. It does not affect Level.
