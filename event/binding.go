@@ -117,7 +117,7 @@ func (b *Binding) payloadType() string {
 	switch {
 	case f.Column == "" && f.Value == "" && len(f.Columns) == 0:
 		return ""
-	case f.Decode != "":
+	case f.Decode == decodeBase64:
 		return binaryType
 	case fromJSON && uncut:
 		return jsonType

@@ -35,10 +35,21 @@ func TestPayloadIsDecodedFromBase64(t *testing.T) {
 	}
 }
 
+func TestPayloadStaysJSONWithDecodeNone(t *testing.T) {
+	table := minimal(map[string]Field{"payload": {Column: "c", Path: "v", Decode: "none"}})
+	for _, value := range []string{`"noon"`, `""`, `"\u00e9\n"`, `"{\"a\":1}"`, `"null"`, `1.50`, `true`, `{"a":1}`} {
+		ev, err := fillMapped(t, table, oidText, `{"v":`+value+`}`)
+		if err != nil || string(ev.Payload) != value || ev.ContentType != jsonType {
+			t.Errorf("%s: %q as %s, %v", value, ev.Payload, ev.ContentType, err)
+		}
+	}
+}
+
 func TestOnlyThePayloadIsDecodedAndOnlyFromBase64(t *testing.T) {
 	for want, fields := range map[string]map[string]Field{
 		"only columns.payload":  {"aggregate_id": {Column: "c", Decode: "base64"}},
 		"other than base64":     {"payload": {Column: "c", Decode: "hex"}},
+		"none without path":     {"payload": {Column: "c", Decode: "none"}},
 		"decode without column": {"payload": {Value: "e30=", Decode: "base64"}},
 	} {
 		if _, err := fillMapped(t, minimal(fields), oidText, "e30="); err == nil || !strings.Contains(err.Error(), want) {

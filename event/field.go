@@ -18,9 +18,16 @@ type Field struct {
 	Default *string
 	// Columns become the members of a JSON object.
 	Columns []string
-	// Decode is "base64" if the text encodes the value, else "". Only the payload can be decoded. Default is taken as it is.
+	// Decode is "base64" if the text encodes the value, "none" if a string at Path keeps its quotes and escapes, else "".
+	// Only the payload can have it. Default is taken as it is.
 	Decode string
 }
+
+// The values of Field.Decode.
+const (
+	decodeBase64 = "base64"
+	decodeNone   = "none"
+)
 
 // HeaderField is a header that the configuration adds to each message.
 type HeaderField struct {
@@ -49,8 +56,10 @@ func (f Field) Validate() error {
 		return errors.New("has path, default, before, after or decode without column")
 	case f.Before != "" && f.After != "":
 		return errors.New("has both before and after")
-	case f.Decode != "" && f.Decode != "base64":
-		return errors.New("has a decode other than base64")
+	case f.Decode != "" && f.Decode != decodeBase64 && f.Decode != decodeNone:
+		return errors.New("has a decode other than base64 or none")
+	case f.Decode == decodeNone && f.Path == "":
+		return errors.New("has decode: none without path")
 	case slices.Contains(f.Columns, "") || hasRepeats(f.Columns):
 		return errors.New("has an empty or repeated name in columns")
 	}

@@ -181,10 +181,13 @@ func (r *reader) without(reason string, required bool) (value []byte, why string
 	return nil, reason + ": set a default in " + r.key
 }
 
-// decode returns the text of a string, and other JSON as it is.
+// decode returns the text of a string, and other JSON as it is. With decodeNone, a string stays JSON too.
 func (r *reader) decode(ev *Event, member []byte) (value []byte, why string) {
 	if isContainer(member) && r.needsScalar() {
 		return nil, "an object or array cannot be used in " + r.key
+	}
+	if r.Decode == decodeNone {
+		return member, ""
 	}
 	if len(member) == 0 || member[0] != '"' {
 		if r.Decode != "" && len(member) > 0 && string(member) != "null" {
@@ -220,7 +223,7 @@ func (r *reader) cut(ev *Event, text []byte) (value []byte, why string) {
 	if !found {
 		return r.without(fmt.Sprintf("the separator %q is missing", r.After), r.identifies() || r.part == partPayload)
 	}
-	if r.Decode != "" {
+	if r.Decode == decodeBase64 {
 		return r.fromBase64(ev, text)
 	}
 	return slices.Clip(text), ""

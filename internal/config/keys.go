@@ -127,7 +127,7 @@ func Keys() []Key {
 		{Path: "outboxes[].columns.event_type", Doc: "The type of the event. Unmapped: `event`."},
 		{Path: "outboxes[].columns.payload", Kind: "event", Doc: "" +
 			"Kind event: the body of the message. `decode: base64` decodes the text, as in `{column: envelope, path: body, decode: base64}`. " +
-			"A row with invalid base64 is parked."},
+			"A row with invalid base64 is parked. With `decode: none`, a string at `path` stays JSON, with its quotes."},
 		{Path: "outboxes[].columns.created_at", Doc: "When the row was written: a timestamp, or a bigint of milliseconds since 1970."},
 		{Path: "outboxes[].columns.version", Kind: "event", Doc: "" +
 			"Kind event: the aggregate's version, for the header `Tidegate-Version`. Default: `aggregate_version`, if the table has it."},
