@@ -103,6 +103,9 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		d.Notes = append(d.Notes, "Nothing marks published rows, so they are not kept: polling DELETES each row after publishing it "+
 			"(poll.published: delete). To keep them, add a column published_at timestamptz and run init again.")
 	}
+	if columns := markColumns(finds); !polls && columns != nil {
+		d.Notes = append(d.Notes, "A slot never sets "+list(columns)+": for the lag, watch the metric outbox_oldest_unpublished_age_seconds instead.")
+	}
 	if !slices.ContainsFunc(finds, func(f Find) bool { return !f.Own }) {
 		return d
 	}
@@ -113,6 +116,18 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 			"Rows are read from a slot, which neither marks nor deletes them. With --source-kind poll, tidegate does.")
 	}
 	return d
+}
+
+// markColumns returns the names of the columns by which an application's queries may tell that a row is published.
+func markColumns(finds []Find) (names []string) {
+	for _, f := range finds {
+		for _, key := range []string{"published.column", "published.at"} {
+			if name, ok := f.Keys[key].(string); ok {
+				names = append(names, name)
+			}
+		}
+	}
+	return distinct(names)
 }
 
 // selects reports whether a column shows which rows are pending.

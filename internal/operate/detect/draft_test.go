@@ -1,6 +1,7 @@
 package detect_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
@@ -18,6 +19,16 @@ func TestDraftSkipsOnlyUnorderedRowsWithoutMark(t *testing.T) {
 	} {
 		if got := detect.Draft(c.finds, nil, false).Values["slot.snapshot"]; got != c.want {
 			t.Errorf("%+v: slot.snapshot is %q, want %q", c.finds, got, c.want)
+		}
+	}
+}
+
+func TestDraftNamesTheMetricForLagIfASlotLeavesAMarkUnset(t *testing.T) {
+	finds := []detect.Find{{Marks: true, Keys: map[string]any{"published.column": "sent_at"}}}
+	for _, polls := range []bool{false, true} {
+		notes := strings.Join(detect.Draft(finds, nil, polls).Notes, "\n")
+		if strings.Contains(notes, "never sets sent_at: for the lag, watch the metric outbox_oldest_unpublished_age_seconds") == polls {
+			t.Errorf("polling %t: %s", polls, notes)
 		}
 	}
 }

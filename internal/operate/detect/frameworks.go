@@ -19,6 +19,7 @@ type framework struct {
 func frameworkOf(t *relation) *framework {
 	for _, f := range []framework{
 		{"Axon", "globalindex eventidentifier aggregateidentifier payloadtype type", axon},
+		{"Axon", "globalindex identifier aggregateidentifier aggregatesequencenumber type", axon5},
 		{"CAP", "id name content added statusname", dotnetCAP},
 		{"Debezium", "id aggregatetype aggregateid type tracingspancontext", debezium},
 		{"django-jaiminho", "message function kwargs sentat", private("message", "pickled Python calls")},
@@ -59,8 +60,15 @@ func axon(g *guess) {
 	g.aggregateType, g.headers, g.NotPolled = g.t.called("type"), nil, eventStore // its metadata is often XML
 }
 
+// axon5 is for the table of Axon 5, in which type is that of the event.
+func axon5(g *guess) {
+	g.id = g.t.called("identifier")
+	g.version = g.t.named("aggregatesequencenumber", (*column).isInteger)
+	g.NotPolled = eventStore
+}
+
 func dotnetCAP(g *guess) {
-	g.Keys["columns.payload"] = field{Column: g.nameOf("content"), Path: "Value"}
+	g.Keys["columns.payload"] = field{Column: g.nameOf("content"), Path: "Value", Decode: "none"}
 	g.Keys["columns.headers"] = field{Column: g.nameOf("content"), Path: "Headers"}
 	g.extra["Content-Type"] = field{Value: "application/json"}
 	g.mark = mark{Column: g.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
@@ -95,6 +103,9 @@ func eventuate(g *guess) {
 
 func marten(g *guess) {
 	g.Keys["subject"], g.NotPolled = "outbox.{column:"+g.nameOf("tenantid")+"}.{event_type}", eventStore
+	if c := g.t.called("bdata"); c != nil {
+		g.note("Events with a binary serializer are published with the body {}, because Marten keeps their data in " + c.Name + ".")
+	}
 }
 
 func massTransit(g *guess) {
@@ -111,28 +122,14 @@ func messageDB(g *guess) {
 	g.Keys["subject"], g.NotPolled = "outbox.{aggregate_type}.{aggregate_id}", eventStore
 }
 
-var idMember = regexp.MustCompile(`^\w+(Id|ID|_id)$`)
-
-func modulith(g *guess) {
-	g.mark, g.status = mark{Column: g.nameOf("completiondate")}, nil
-	g.share("listenerid", "externaliz", "org.springframework.modulith.events.support.DelegatingEventExternalizer.externalize(java.lang.Object)")
-	body := g.t.called("serializedevent")
-	keys := slices.DeleteFunc(commonMembers(g.sample(body, documentRows)), func(name string) bool {
-		return !idMember.MatchString(name) || among([]string{name}, idNames+" "+contextNames) != nil
-	})
-	if len(keys) == 1 { // a wrong key would reorder events
-		g.Keys["columns.aggregate_id"] = field{Column: body.Name, Path: keys[0], Default: anyAggregate}
-	}
-}
-
 func symfony(g *guess) {
 	g.aggregateID, g.mark, g.Deletes = g.t.called("queuename"), mark{}, true // delivered_at is a worker's lock
 	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
 	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
 	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
-	own := ""
+	var own []string
 	if g.Streamed { // a question would stop a source that runs
-		own = "outbox"
+		own = []string{"outbox"}
 	}
 	g.share("queuename", "outbox|event", own)
 }
@@ -151,8 +148,8 @@ func watermill(g *guess) {
 }
 
 // share selects the rows of a table that the application also uses for its own work: those whose column matches a pattern. If no row
-// does, it takes the framework's own value, or else asks.
-func (g *guess) share(folded, pattern, own string) {
+// does, it takes the framework's own values, or else asks.
+func (g *guess) share(folded, pattern string, own []string) {
 	c, wanted := g.t.called(folded), regexp.MustCompile(pattern)
 	var ours, others []string
 	for _, v := range g.sample(c, labelRows) {
@@ -164,9 +161,9 @@ func (g *guess) share(folded, pattern, own string) {
 	}
 	switch {
 	case ours != nil:
-	case own != "":
-		ours = []string{own}
-		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so the usual one was taken. No other row is published.")
+	case own != nil:
+		ours = slices.Clone(own)
+		g.note("Check only: no row shows which " + c.Name + " is meant for other services, so the usual choice was taken. No other row is published.")
 	default:
 		q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
 		for _, v := range append(others[:min(len(others), mostAnswers)], "outbox") {

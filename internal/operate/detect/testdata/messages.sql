@@ -4,6 +4,16 @@
 -- action_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: entity_type | !Run init again
 CREATE TABLE action_outbox (id serial PRIMARY KEY, entity_type text NOT NULL, action text NOT NULL, payload jsonb, published_at timestamptz);
 
+-- aggregate_event_entry: columns.id: identifier | event_type: type | aggregate_identifier | version: aggregate_sequence_number | it is an event store
+CREATE TABLE aggregate_event_entry (global_index bigint PRIMARY KEY, aggregate_type text, aggregate_identifier text, aggregate_sequence_number bigint,
+  type text NOT NULL, version text NOT NULL, timestamp text NOT NULL, payload bytea, metadata bytea, identifier text NOT NULL);
+
+-- mt_events: Marten keeps their data in bdata | columns.payload: data
+CREATE TABLE mt_events (seq_id bigint PRIMARY KEY, id uuid NOT NULL, stream_id uuid, data jsonb, bdata bytea, type text, tenant_id text, mt_dotnet_type text);
+
+-- published: payload: {column: Content, path: Value, decode: none}
+CREATE TABLE published ("Id" bigint PRIMARY KEY, "Name" text NOT NULL, "Content" text, "Added" timestamp NOT NULL, "StatusName" text NOT NULL);
+
 -- op_outbox: subject: outbox.{aggregate_type...}.{event_type...} | aggregate_type: table_name | event_type: op
 CREATE TABLE op_outbox (id serial PRIMARY KEY, table_name text NOT NULL, op text NOT NULL, payload jsonb);
 
