@@ -88,6 +88,7 @@ func hintToken(connect *pgconn.ConnectError, pe *pgconn.PgError) string {
 const (
 	fixReplication = "ALTER ROLE <role> REPLICATION; on RDS and Aurora: GRANT rds_replication TO <role>"
 	fixUseTLS      = "pg_hba.conf has no entry for this host without TLS: set sslmode=require (or verify-full) in postgres.url, or add an entry"
+	fixBalancer    = "set app_name_redirect_preference_list = 'tidegate.*:primary' in pgpool.conf and restart Pgpool-II, or use the primary's own address in the URL"
 	fixDirect      = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint"
 )
 

@@ -2,6 +2,7 @@ package slot
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -56,7 +57,11 @@ func SetUp(pc *pgconn.Config, application string) {
 
 func applySettings(ctx context.Context, pg *pgconn.PgConn, replication bool) error {
 	if !replication { // no pooler shares a walsender
-		if err := pgsession.Detect(ctx, pg); err != nil {
+		err := pgsession.Detect(ctx, pg)
+		if errors.Is(err, pgsession.ErrBalanced) {
+			return &RefusedError{Check: "pooler", Seen: err.Error(), Fix: fixBalancer, Err: err}
+		}
+		if err != nil {
 			return err
 		}
 	}

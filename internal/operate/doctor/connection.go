@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -84,9 +85,12 @@ func checkSame(_ context.Context, f *Facts) []Finding {
 }
 
 // checkPooler detects a pooler by the process id of the session: a pooler reports ids of its own.
-func checkPooler(_ context.Context, f *Facts) []Finding {
+func checkPooler(ctx context.Context, f *Facts) []Finding {
 	if f.databaseErr != nil {
 		return one(unseen("whether there is a pooler", f.databaseErr))
+	}
+	if err := f.findBalancer(ctx); err != nil {
+		return one(found(Fail, cause(err), step(Do, "%s", slot.Explain(err))))
 	}
 	claimed := int(f.sql.PgConn().PID())
 	if claimed == f.database.backend {
@@ -107,6 +111,28 @@ func checkPooler(_ context.Context, f *Facts) []Finding {
 		return one(found(Fail, seen, fix...))
 	}
 	return one(found(Warn, seen, fix...))
+}
+
+// findBalancer returns the refusal of a further connection whose reads go to a standby. Pgpool-II draws a server for each session, so
+// the first one may have been lucky.
+func (f *Facts) findBalancer(ctx context.Context) error {
+	if !pgsession.Proxied(f.sql.PgConn()) || len(f.database.standbys) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	const sessions = 12
+	for range sessions {
+		conn, err := slot.ConnectSQL(ctx, f.slot, "doctor")
+		if errors.Is(err, pgsession.ErrBalanced) {
+			return err
+		}
+		if err != nil {
+			break
+		}
+		_ = conn.Close(ctx)
+	}
+	return nil
 }
 
 // cause returns the core of an error, without the check's name and the fix, which the finding already shows.

@@ -38,21 +38,27 @@ func (s Setting) literal() string {
 const dataKey = "tidegate.prelude"
 
 // Detect finds out whether a new connection leads through a pooler, which reports process ids of its own. Without a call of
-// Detect, a connection counts as direct.
+// Detect, a connection counts as direct. The error is ErrBalanced if the pooler sends reads to a standby.
 func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 	results, err := pg.Exec(ctx, "SET LOCAL statement_timeout = 0; "+readCommitted+
-		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery()").ReadAll()
+		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery(), pg_catalog.inet_client_port()").ReadAll()
 	if err != nil {
 		return err
 	}
-	if len(results) != 3 || len(results[2].Rows) != 1 || len(results[2].Rows[0]) != 2 {
+	if len(results) != 3 || len(results[2].Rows) != 1 || len(results[2].Rows[0]) != 3 {
 		return errors.New("read process id: unexpected result")
 	}
 	row := results[2].Rows[0]
+	standby := string(row[1]) == "t"
+	if !standby {
+		if err := refuseBalancer(ctx, pg, string(row[2])); err != nil {
+			return err
+		}
+	}
 	if string(row[0]) == strconv.FormatUint(uint64(pg.PID()), 10) {
 		return nil
 	}
-	p := install(pg, string(row[1]) == "t")
+	p := install(pg, standby)
 	pg.CustomData()[dataKey] = p
 	return p.set([]Setting{{"statement_timeout", ""}, {"role", ""}, {"search_path", ""}}) // another client may have changed them
 }

@@ -1,0 +1,46 @@
+package pgsession
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// ErrBalanced means that a connection writes to the primary, but may read older data from a standby.
+var ErrBalanced = errors.New("a pooler, such as Pgpool-II, sends reads to a standby, which may lack the newest rows")
+
+// proxiedKey is set in the custom data of a connection that Proxied reports.
+const proxiedKey = "tidegate.proxied"
+
+// Proxied reports whether Detect could not rule out a proxy in front of the primary. Pgpool-II passes the server's process id on, so
+// Pooled does not report it.
+func Proxied(pg *pgconn.PgConn) bool { return pg.CustomData()[proxiedKey] != nil }
+
+// refuseBalancer returns ErrBalanced if a standby answers a read on a connection to a primary, which sees it come from clientPort.
+func refuseBalancer(ctx context.Context, pg *pgconn.PgConn, clientPort string) error {
+	_, ownPort, err := net.SplitHostPort(pg.Conn().LocalAddr().String())
+	if err == nil && ownPort == clientPort {
+		return nil
+	}
+	pg.CustomData()[proxiedKey] = true
+	// Pgpool-II balances only single statements without volatile functions. It can be set to choose a server for each of them.
+	const (
+		probe         = "SELECT 1 WHERE pg_catalog.current_setting('in_hot_standby', true) = 'on'"
+		probes        = 8
+		queryCanceled = "57014"
+	)
+	for range probes {
+		results, err := pg.Exec(ctx, probe).ReadAll()
+		refusal, refused := errors.AsType[*pgconn.PgError](err)
+		switch {
+		case refused && refusal.Code == queryCanceled: // statement_timeout is not turned off yet
+		case err != nil:
+			return err
+		case len(results) == 1 && len(results[0].Rows) > 0:
+			return ErrBalanced
+		}
+	}
+	return nil
+}
