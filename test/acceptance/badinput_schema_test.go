@@ -156,6 +156,29 @@ func TestRowsAfterAColumnRenameAreParked(t *testing.T) {
 	s.wantRecovery(t, nil)
 }
 
+func TestDeletedRowsThatAreOlderThanAMappedColumnArePublished(t *testing.T) {
+	t.Parallel()
+	for _, rows := range []string{"deleted", "kept"} {
+		t.Run(rows, func(t *testing.T) {
+			t.Parallel()
+			s := sharedSystem(t)
+			s.runOnce(t)
+			written := uint64(s.rows(t))
+			testkit.Exec(t, s.url, "DELETE FROM outbox; ALTER TABLE outbox ADD tenant text")
+			p := s.startWith(t, outboxes(`[{"table": "public.outbox", "rows": "`+rows+`", "headers": {"Tenant": "tenant"}}]`))
+			if rows == "kept" {
+				reason := s.awaitParked(t, 3)[0].Reason
+				if !contains(reason, "tidegate parked retry --all") {
+					t.Errorf("the reason advises no retry: %s", reason)
+				}
+				s.wantOutput(t, "Asked to retry", "parked", "retry", "--all", "--timeout", "0")
+			}
+			testkit.Eventually(t, 20*time.Second, func() bool { return s.messages(t) == written }, "every row is stored")
+			stop(t, p)
+		})
+	}
+}
+
 func TestPublicationWithoutTheTableIsDrift(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()

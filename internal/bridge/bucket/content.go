@@ -120,6 +120,7 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
 		binding, err := o.Table.BindColumns(p.Content.Columns)
+		lacked := source.LackedColumn(err, p.Content.Columns)
 		switch selected := binding.Selects(p.Content.Values); {
 		case !selected && !mayHaveLostType(o.Table, &p.Content):
 			return nil, nil, ErrExcluded
@@ -127,6 +128,8 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 			why = "was parked with a value that outboxes[].only may exclude"
 		case o.Changes == nil && inflight.CheckStray(binding, p.Content.Values) != nil:
 			why = "was parked with a byte that cannot be converted to UTF-8"
+		case lacked != "":
+			why = "was parked without column " + lacked + ", which is mapped now"
 		case err != nil:
 			why = "was parked without a column that is mapped now (" + err.Error() + ")"
 		default:
@@ -169,7 +172,7 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		id = []byte(event.KeyID(p.Key))
 	}
 	if id == nil {
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s", why, o.Table.Name)}
+		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 	}
 	row, err := outboxsql.One(ctx, conn, o.Spec(), id, p.Key)
 	if err != nil && slot.Transient(err) {
@@ -188,9 +191,35 @@ func (b *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	sameKey := values != nil && isOf(&found, p) && !idMappedAnew
 	unchanged := restore(binding.Columns(), values, &p.Content)
 	if !sameKey && !unchanged {
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s", why, o.Table.Name)}
+		return b.withoutTable(ctx, conn, o, p, why)
 	}
 	return binding, values, b.checkRow(o, row)
+}
+
+// withoutTable returns the values of a parked row that is no longer in its table, if it only lacks columns that were added after it.
+func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox, p *parking.Row, why string) (*event.Binding, decoder.Tuple, error) {
+	// Other rows are parked with only their mapped columns, so they may have had a value.
+	if p.Aggregate == o.TableQueueKey {
+		columns, err := b.res.Source.FittingColumns(ctx, conn, o)
+		if err != nil {
+			return nil, nil, err
+		}
+		binding := source.BindOlder(o.Table, p.Content.Columns, columns)
+		if binding != nil {
+			values := source.WithNulls(binding, p.Content.Values)
+			return binding, values, b.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
+		}
+	}
+	return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
+}
+
+// mappingAdvice returns the end of the error for a row that lacks a mapped column, and "" for any other.
+func mappingAdvice(o *source.Outbox, p *parking.Row) string {
+	_, err := o.Table.BindColumns(p.Content.Columns)
+	if p.Content.Columns == nil || source.LackedColumn(err, p.Content.Columns) == "" {
+		return ""
+	}
+	return ": restart the bridge with the mapping for which the row was written, and retry it"
 }
 
 // checkRow returns an *UnpublishableError if a row that was read from its table cannot be published now.

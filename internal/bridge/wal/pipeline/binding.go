@@ -53,6 +53,8 @@ type tableBinding struct {
 	binding *event.Binding
 	// drift says why the outbox cannot be read with these columns, or is nil. binding then reads those that it can.
 	drift error
+	// older means that binding also has the columns that were added to the table after relation.
+	older bool
 	// formerName means that relation has a name that the outbox had before the session began.
 	formerName bool
 	// announces holds the counts of the features table that the outbox's rows are about.
@@ -89,6 +91,7 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	switch {
 	case b.outbox != nil:
 		b.binding, b.drift = b.outbox.Table.Bind(rel)
+		s.bindOlder(b)
 	case s.oids[rel.OID] != nil:
 		b.outbox = s.oids[rel.OID]
 		b.binding, _ = b.outbox.Table.Bind(rel)
@@ -113,6 +116,37 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 	}
 	s.bindings[rel.OID] = b
 	return b
+}
+
+// bindOlder corrects the binding of rows that were written before their table got a mapped column. If the table keeps its rows, they
+// are still parked, because a migration may have filled the column there.
+func (s *receiver) bindOlder(b *tableBinding) {
+	table := b.outbox.Table
+	now := s.columns[b.outbox]
+	lacked := source.LackedColumn(b.drift, b.binding.Columns())
+	if lacked == "" || now == nil || s.begin.FinalLSN >= s.namedAt {
+		return
+	}
+	binding := source.BindOlder(table, b.binding.Columns(), now)
+	if binding == nil || b.outbox.Config.Rows != "deleted" {
+		b.drift = &event.SchemaError{
+			Table: table.Name, Column: lacked,
+			Reason: "the table has it now, but the slot sent this older row without it: run tidegate parked retry --all",
+		}
+		return
+	}
+	s.log.Warn("rows are older than a mapped column, which counts as NULL in them", "table", table.Name, "column", lacked)
+	b.binding = binding
+	b.drift = nil
+	b.older = true
+}
+
+// complete returns the values of an insert, with one for each column of the binding.
+func (b *tableBinding) complete(values decoder.Tuple) decoder.Tuple {
+	if b.older {
+		return source.WithNulls(b.binding, values)
+	}
+	return values
 }
 
 // warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.

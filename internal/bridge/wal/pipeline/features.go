@@ -6,7 +6,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // ReadTables reads the OIDs of the outboxes, and decides whether this session reads the features' publication: only if the slot
@@ -16,6 +18,9 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 		return err
 	}
 	if s.receiver.oids, err = s.source().TableOIDs(ctx, sql); err != nil {
+		return err
+	}
+	if err := s.readColumns(ctx, sql); err != nil {
 		return err
 	}
 	b := s.Resources
@@ -40,6 +45,19 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 		s.receiver.published, err = b.Source.PublishedTables(ctx, sql, s.slot.Changes)
 	}
 	return err
+}
+
+// readColumns tells the receiver the columns of the outboxes that fit their mappings.
+func (s *Session) readColumns(ctx context.Context, sql *pgx.Conn) error {
+	s.receiver.columns = map[*source.Outbox][]event.Column{}
+	for _, o := range s.source().Outboxes {
+		columns, err := s.source().FittingColumns(ctx, sql, o)
+		if err != nil {
+			return err
+		}
+		s.receiver.columns[o] = columns
+	}
+	return nil
 }
 
 // canReadFeatures reports whether a session that reads without the features' publication could read it now.

@@ -50,6 +50,8 @@ type receiver struct {
 	oids map[uint32]*source.Outbox
 	// namedAt is an LSN at which the tables of oids had their configured names.
 	namedAt decoder.LSN
+	// columns holds the columns that each outbox had then, if they fit its mapping.
+	columns map[*source.Outbox][]event.Column
 	// published says which publication had each table when the session began.
 	published source.PublishedTables
 	// bindings holds the last result of bind for each OID.
@@ -169,7 +171,7 @@ func (s *receiver) Oversize(e *slot.TooLargeError) error {
 		return err
 	}
 	rec := s.record(b, at, partOf(e))
-	for i := len(e.Prefix); i < len(rec.Values); i++ {
+	for i := len(e.Prefix); i < len(e.Relation.Columns); i++ {
 		rec.Values[i].Kind = decoder.ValueUnchanged // unknown: NULL would get a default, or be filtered
 	}
 	if s.filters(b, rec.Values) {
@@ -295,7 +297,7 @@ func (s *receiver) insert(m *decoder.Message) error {
 // filters reports whether outboxes[].only excludes an insert, and counts it. The insert must have its position already, so that a change
 // of the filter does not renumber a transaction that is sent again.
 func (s *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
-	if b.binding.Selects(values) {
+	if b.binding.Selects(b.complete(values)) {
 		return false
 	}
 	s.metrics.Filtered.Inc()
@@ -305,7 +307,7 @@ func (s *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
 // record returns the record of an insert in the open transaction.
 func (s *receiver) record(b *tableBinding, at event.Position, values decoder.Tuple) inflight.Record {
 	return inflight.Record{
-		Outbox: b.outbox, Binding: b.binding, Values: values, Unreadable: b.drift,
+		Outbox: b.outbox, Binding: b.binding, Values: b.complete(values), Unreadable: b.drift,
 		Origin: inflight.Origin{Position: at, CommittedAt: s.begin.CommitTime, XID: s.begin.XID},
 	}
 }
