@@ -67,8 +67,14 @@ func afterDoctor(cmd *cobra.Command, all []doctor.Finding) string {
 	} else if doctor.BridgeRuns(all) {
 		return ""
 	}
-	if file := cmd.Flag("config"); file.Changed {
-		next += " --config " + shquote.Quoted(file.Value.String())
+	return next + givenConfig(cmd)
+}
+
+// givenConfig returns the flag --config as a further command needs it, or "" if it was not given.
+func givenConfig(cmd *cobra.Command) string {
+	file := cmd.Flag("config")
+	if !file.Changed {
+		return ""
 	}
-	return next
+	return " --config " + shquote.Quoted(file.Value.String())
 }

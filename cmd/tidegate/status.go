@@ -110,7 +110,7 @@ func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen stri
 	}
 	st.CountLeftOut(cmd.Context(), cfg)
 	before()
-	printStatus(s.out, st, listen, tablesSaved)
+	printStatus(s.out, st, listen, givenConfig(cmd), tablesSaved)
 	if s.json {
 		if err := printJSON(cmd.OutOrStdout(), whole); err != nil {
 			return err

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,8 +26,11 @@ func toneOf(level slotmonitor.Level) screen.Tone {
 	return screen.Good
 }
 
+// advisedCommand matches the commands in a step that must read the same configuration as tidegate status.
+var advisedCommand = regexp.MustCompile(`tidegate (run|doctor|recover|parked|verify)\b( --(yes|all|repair|dismiss)\b)*`)
+
 // printStatus prints the findings, the most urgent first, then the facts, and the next step for the first finding.
-func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSaved bool) {
+func printStatus(out *screen.Screen, st *status.Summary, listen, flags string, tablesSaved bool) {
 	f, findings := &st.Facts, status.ByUrgency(&st.Facts)
 	findings = slices.DeleteFunc(findings, func(found status.Finding) bool { return found.Level == slotmonitor.OK && found.Kind != status.Drift })
 	for _, found := range findings {
@@ -77,9 +81,9 @@ func printStatus(out *screen.Screen, st *status.Summary, listen string, tablesSa
 	}
 	out.Facts("", facts)
 	if i := slices.IndexFunc(findings, func(found status.Finding) bool { return found.Next() != "" }); i >= 0 {
-		out.Next(findings[i].Next())
+		out.Next(advisedCommand.ReplaceAllStringFunc(findings[i].Next(), func(command string) string { return command + flags }))
 	} else if readers.InTrouble > 0 {
-		out.Next("tidegate consumers")
+		out.Next("tidegate consumers" + flags)
 	}
 }
 
@@ -123,7 +127,7 @@ func addBacklog(facts *screen.Facts, f *status.Facts) {
 // addSlot adds the facts of a slot, and the causes of retained WAL that the findings do not name.
 func addSlot(facts *screen.Facts, r *slotmonitor.Report, findings []status.Finding) {
 	if r.Exists && r.Level != slotmonitor.Lost {
-		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), limitText(r))
+		facts.Add("retained WAL", "%s, %s", units.Size(r.Retained), r.LimitText())
 		facts.Add("growth", "%s", growthText(r))
 	}
 	facts.Add("spill files", "%s", r.Spill.Text())
@@ -150,13 +154,6 @@ func slotText(r *slotmonitor.Report) string {
 		return "not read for " + r.Inactive.Span("")
 	}
 	return "not being read"
-}
-
-func limitText(r *slotmonitor.Report) string {
-	if !r.Limit.Known() {
-		return "no limit is set"
-	}
-	return fmt.Sprintf("%.0f%% of %s (%s), %s left", 100*float64(r.Used), units.Size(r.Limit), r.LimitFrom, units.Size(r.Safe))
 }
 
 // growthText returns growth rates, each with the time over which it was measured. That is shorter than the window at first. It returns ""

@@ -185,6 +185,25 @@ func TestServerWALLimitOverridesTheConfiguredOne(t *testing.T) {
 	}
 }
 
+func TestUsedAndLeftWALAddUpToTheLimit(t *testing.T) {
+	for _, c := range []struct {
+		keep, safe, retained Number
+		want                 string
+	}{
+		{256 * mib, 48 * mib, 218 * mib, "85% of 256 MiB (max_slot_wal_keep_size), 38.0 MiB left"},
+		{256 * mib, 8 * mib, 261 * mib, "102% of 256 MiB (max_slot_wal_keep_size), nothing left"},
+		{200 * mib, 20 * mib, 174 * mib, "90% of 200 MiB (max_slot_wal_keep_size) as PostgreSQL counts it, in whole segments, 20.0 MiB left"},
+		{256 * mib, Unknown(), Unknown(), "the limit is 256 MiB (max_slot_wal_keep_size)"},
+	} {
+		r := Report{Retained: c.retained}
+		Limits{}.room(&r, c.keep, c.safe)
+		got := r.LimitText()
+		if got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
 // facts returns the facts of a bridge that is behind, but otherwise healthy.
 func facts() Facts {
 	s := Slot{Name: "tidegate", Type: "logical", Plugin: "pgoutput", Confirmed: 2000 * mib, Restart: 1990 * mib, WALStatus: "extended", Holder: &Holder{PID: 7}, SenderSeen: true, SenderWaitType: "Activity"}

@@ -83,6 +83,35 @@ func (l Limits) room(r *Report, keep Number, safe Number) {
 	}
 }
 
+// Usage returns a report that has only the slot's retained WAL, and how that compares with the limit.
+func (l Limits) Usage(v *View, s *Slot) *Report {
+	r := &Report{Retained: v.Retained(s)}
+	l.room(r, v.Keep, s.Safe)
+	return r
+}
+
+// LimitText says how much of the limit is used and how much is left. The two add up to the limit, whereas Safe may include up to one
+// segment beyond it.
+func (r *Report) LimitText() string {
+	if !r.Limit.Known() {
+		return "no limit is set"
+	}
+	limit := fmt.Sprintf("%s (%s)", units.Size(r.Limit), r.LimitFrom)
+	if !r.Used.Known() {
+		return "the limit is " + limit
+	}
+	text := fmt.Sprintf("%.0f%% of %s", 100*float64(r.Used), limit)
+	left := r.Limit - r.Retained
+	if r.Safe < left {
+		left = r.Safe
+		text += " as PostgreSQL counts it, in whole segments"
+	}
+	if left <= 0 {
+		return text + ", nothing left"
+	}
+	return text + ", " + units.Size(left) + " left"
+}
+
 // Judge returns the level of a report, and the reasons if it is not ok. settled means that the slot's state has lasted long
 // enough for a forecast to justify a warning: a reader that restarts does not.
 func (l Limits) Judge(r *Report, settled bool) (Level, []string) {

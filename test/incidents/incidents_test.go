@@ -62,7 +62,7 @@ func TestGuideResolvesItsIncident(t *testing.T) {
 			t.Run(i.page+"/both", func(t *testing.T) { followWithTable(t, i, false) })
 		}
 		for _, mode := range env.Modes() {
-			if mode.Polls() && i.slotOnly != "" || (!i.short || mode.Polls()) && os.Getenv(allEnv) == "" {
+			if !i.runsIn(mode) {
 				continue
 			}
 			t.Run(i.page+"/"+mode.String(), func(t *testing.T) {
@@ -80,6 +80,37 @@ func TestGuideResolvesItsIncident(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPrintedAdviceResolvesTheIncident(t *testing.T) {
+	for _, i := range incidents {
+		for _, mode := range env.Modes() {
+			// With polling, the bridge goes on after its database was replaced, as it does after a failover with the slot.
+			needsNoStep := i.in(mode).page == "failover"
+			if needsNoStep || !i.runsIn(mode) {
+				continue
+			}
+			t.Run(i.page+"/"+mode.String(), func(t *testing.T) {
+				t.Parallel()
+				i := i.in(mode)
+				s := newSystem(t, &i)
+				i.cause(s)
+				s.awaitSymptoms(readPage(t, i.page))
+				s.checkErrorAdvice()
+				s.followAdvice()
+				s.checkResolved()
+			})
+		}
+	}
+}
+
+// runsIn reports whether the incident can happen in a mode, and is part of this run.
+func (i incident) runsIn(mode env.Mode) bool {
+	all := os.Getenv(allEnv) != ""
+	if mode.Polls() {
+		return all && i.slotOnly == ""
+	}
+	return all || i.short
 }
 
 func loseSlot(s *system) {

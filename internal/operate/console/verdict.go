@@ -49,6 +49,7 @@ var differences = map[status.Kind]struct {
 	status.Problem:           {hide: serverIsDown},
 	status.BridgeWithoutNATS: {hide: serverIsDown},
 	status.NotStored:         {hide: serverIsDown},
+	status.RowsWait:          {hide: serverIsDown},
 	status.Restriction:       {hide: serverIsDown},
 	status.StreamUnreadable:  {hide: serverIsDown},
 }

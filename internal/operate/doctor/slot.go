@@ -99,13 +99,22 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	if s == nil {
 		return one(ok("no slot yet"))
 	}
-	retained := v.Retained(s)
+	monitor := f.config.Monitor
+	usage := slotmonitor.Limits{WALLimit: monitor.WALLimit}.Usage(v, s)
+	retained := usage.Retained
+	reaches := func(share float64) bool { return share > 0 && float64(usage.Used) >= share }
+	advance := step(Do, "start the bridge")
+	if s.Holder != nil {
+		advance = step(Do, "the slot is being read: tidegate status shows what holds it back")
+	}
 	switch {
 	case s.Lost():
 		return one(found(Unknown, "not checked: the slot is lost (slot)"))
 	case s.WALStatus == "unreserved":
 		return one(found(Fail, fmt.Sprintf("unreserved, %s retained: the next checkpoint of PostgreSQL may remove WAL that the slot needs", units.Size(retained)),
-			append(f.setting("max_slot_wal_keep_size", fmt.Sprintf("%.0fGB", math.Ceil(2*float64(retained)/(1<<30))), false), step(Do, "start the bridge"))...))
+			append(f.setting("max_slot_wal_keep_size", fmt.Sprintf("%.0fGB", math.Ceil(2*float64(retained)/(1<<30))), false), advance)...))
+	case reaches(monitor.Warn.Used), reaches(monitor.Critical.Used):
+		return one(found(Warn, fmt.Sprintf("%s retained, %s", units.Size(retained), usage.LimitText()), advance))
 	case s.WALStatus == "extended":
 		return one(found(Warn, fmt.Sprintf("extended: %s retained, more than max_wal_size", units.Size(retained)),
 			step(Do, "start the bridge, or check its log for what it is waiting for")))

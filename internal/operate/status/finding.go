@@ -114,6 +114,7 @@ const (
 	NotStored // NATS does not store what the bridge sends
 	Problem
 	Restriction
+	RowsWait // a restriction that keeps rows from being published
 	Parked
 	Unsent
 	Table

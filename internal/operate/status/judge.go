@@ -46,7 +46,9 @@ const runDoctor = "tidegate doctor"
 
 // Judge returns what is wrong. It is the only place that judges health, for tidegate status and for the console.
 func Judge(f *Facts) []Finding {
-	return slices.Concat(f.stored(), f.servers(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
+	all := slices.Concat(f.stored(), f.servers(), f.slot(), f.backlog(), f.bridge(), f.unsent(), f.tables())
+	f.adviseOnSymptoms(all)
+	return all
 }
 
 // stored judges the captures and the gap.
@@ -122,7 +124,10 @@ func (f *Facts) slot() (all []Finding) {
 		if len(r.Reasons) == 0 {
 			return all
 		}
-		state.Kind, state.Title, state.Why, state.Command = SlotRetains, sentence(r.Reasons[0]), strings.Join(slices.Concat(r.Reasons[1:], causes), "; "), runDoctor
+		state.Kind = SlotRetains
+		state.Title = sentence(r.Reasons[0])
+		state.Why = strings.Join(slices.Concat(r.Reasons[1:], causes), "; ")
+		state.Command = ""
 	}
 	return slices.Insert(all, 0, state)
 }
@@ -144,7 +149,7 @@ func (f *Facts) backlog() []Finding {
 	default:
 		return nil
 	}
-	return []Finding{finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", runDoctor)}
+	return []Finding{finding(Backlog, level, "the oldest unpublished row is "+b.Age.Span("")+" old", "", "")}
 }
 
 // noBridge is only a warning, because the bridge may run on another machine.
@@ -185,7 +190,9 @@ func (f *Facts) bridge() (all []Finding) {
 	case !b.Ready:
 		all = append(all, finding(Starting, slotmonitor.Warn, "the bridge is starting", b.NATSDown, ""))
 	case b.NATSDown != "":
-		all = append(all, finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, runDoctor))
+		down := finding(BridgeWithoutNATS, slotmonitor.Critical, "the bridge is not connected to NATS", b.NATSDown, "")
+		down.Hint = restartNATS
+		all = append(all, down)
 	case f.ParkedUnknown != "":
 		unknown := finding(Restriction, slotmonitor.Warn, "it is not known whether rows are parked or missing", f.ParkedUnknown, "")
 		unknown.Hint = askActive

@@ -3,14 +3,49 @@ package status
 import (
 	"errors"
 	"maps"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
+
+func TestNextStepAddressesTheCause(t *testing.T) {
+	cfg := &config.Config{}
+	cfg.Monitor.Warn.Age = time.Minute
+	cfg.Monitor.Critical.Age = time.Hour
+	ready := &slotmonitor.Bridge{Ready: true}
+	old := &slotmonitor.Backlog{Age: 3600}
+	filling := func(cause slotmonitor.Kind) *slotmonitor.Report {
+		return &slotmonitor.Report{
+			Exists: true, Active: cause != slotmonitor.CauseBridgeDown, Level: slotmonitor.Critical,
+			LimitFrom: "monitor.wal_limit", Reasons: []string{"85% is used"}, Causes: []slotmonitor.Cause{{Kind: cause}},
+		}
+	}
+	for want, facts := range map[string]Facts{
+		"tidegate run; if it has ended": {Slot: filling(slotmonitor.CauseBridgeDown)},
+		"tidegate run; if it runs":      {Backlog: old},
+		"tidegate recover":              {Slot: filling(slotmonitor.CauseDrift)},
+		"--bridge":                      {Slot: filling(slotmonitor.CauseOtherSlot)},
+		"raise monitor.wal_limit":       {Bridge: ready, Slot: filling(slotmonitor.CauseOtherSlot)},
+		"pg_terminate_backend":          {Bridge: ready, Slot: filling(slotmonitor.CauseTransaction)},
+		"ROLLBACK PREPARED":             {Bridge: ready, Slot: filling(slotmonitor.CausePrepared)},
+		"NATS is running":               {Bridge: &slotmonitor.Bridge{Ready: true, NATSDown: "refused"}, Slot: filling(slotmonitor.CauseNATSDown)},
+		"tidegate parked":               {Bridge: &slotmonitor.Bridge{Ready: true, Parked: 1}, Backlog: old},
+		"holds the lock":                {Bridge: &slotmonitor.Bridge{Ready: true, Degraded: []health.Problem{{What: "lock on outbox"}}}, Backlog: old},
+		"create a consumer":             {Bridge: &slotmonitor.Bridge{Problems: []health.Problem{{What: health.ProblemConsumers}}}},
+	} {
+		facts.Config = cfg
+		got := ByUrgency(&facts)[0].Next()
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want a step with %q", got, want)
+		}
+	}
+}
 
 func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 	type findings map[Kind]slotmonitor.Level

@@ -50,10 +50,21 @@ func titleOf(p health.Problem) string {
 	return cmp.Or(titles[p.What], titles[name], "The bridge needs attention: "+p.What)
 }
 
+// reported returns the finding for something that the bridge reports.
+func reported(kind Kind, level slotmonitor.Level, reason string, p health.Problem) Finding {
+	found := finding(kind, level, reason, p.Why, "")
+	found.Title = titleOf(p)
+	found.Since = p.Since
+	found.Hint = ownStep(p)
+	if found.Hint == "" {
+		found.Command = runDoctor
+	}
+	return found
+}
+
 // problem returns the finding for what keeps a bridge from publishing.
 func problem(p health.Problem) Finding {
-	found := finding(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p.Why, runDoctor)
-	found.Title, found.Since = titleOf(p), p.Since
+	found := reported(Problem, slotmonitor.Critical, "the bridge cannot publish: "+p.What, p)
 	switch p.What {
 	case health.ProblemNATS:
 		found.Kind, found.Hint, found.Command = BridgeWithoutNATS, restartNATS, ""
@@ -74,13 +85,18 @@ const restartNATS = "check that NATS is running, and that the bridge can reach i
 
 // restriction returns the finding for what needs attention although the bridge publishes.
 func restriction(p health.Problem) Finding {
-	found := finding(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p.Why, runDoctor)
-	found.Title, found.Since = titleOf(p), p.Since
-	switch p.What {
+	found := reported(Restriction, slotmonitor.Warn, "the bridge works with a restriction: "+p.What, p)
+	name, _, _ := strings.Cut(p.What, " ")
+	switch name {
+	case health.ProblemLock, health.ProblemMapping:
+		found.Kind = RowsWait
+	case health.ProblemParked:
+		found.Command = "tidegate parked"
 	case health.ProblemGap:
 		found.Kind, found.Title, found.Command = GapOpen, gapTitle, incident.Command
 		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+source.GapHint), time.Time{}
 	case health.ProblemActive:
+		found.Kind = RowsWait
 		found.Level, found.Since, found.Hint, found.Command = slotmonitor.Critical, time.Time{}, askActive, ""
 		found.Reasons = []string{"the active bridge makes no progress: " + p.Why}
 	case health.ProblemRollback:

@@ -1,0 +1,113 @@
+package status
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+)
+
+const (
+	endTransaction = "let the transaction that is shown finish, or roll it back with SELECT pg_terminate_backend(pid)"
+	startStandby   = "start the synchronous standby, or remove it from synchronous_standby_names"
+	catchUp        = "let the bridge catch up; if the number of unpublished rows does not fall, look for warnings in its log"
+)
+
+// causeSteps say what ends each cause of retained WAL. Causes that always have a finding of their own are not listed, and neither is
+// another slot, which does not hold this one back.
+var causeSteps = map[slotmonitor.Kind]string{
+	slotmonitor.CauseCommitWaits: startStandby,
+	slotmonitor.CauseNoSession:   "look in the bridge's log for why it does not read the slot",
+	slotmonitor.CauseCreation:    endTransaction,
+	slotmonitor.CauseSyncSlots:   "let the standby catch up, starting it if it is down, or remove its slot from synchronized_standby_slots",
+	slotmonitor.CausePaused:      catchUp,
+	slotmonitor.CauseSlow:        catchUp,
+	slotmonitor.CauseHuge:        "wait until PostgreSQL has decoded the transaction; a restart of the bridge makes it begin again",
+	slotmonitor.CausePrepared:    "end the prepared transaction that is shown, with COMMIT PREPARED or ROLLBACK PREPARED",
+	slotmonitor.CauseTransaction: endTransaction,
+}
+
+// adviseOnSymptoms gives retained WAL and an old backlog the step against their cause, whose own finding may be less urgent.
+func (f *Facts) adviseOnSymptoms(all []Finding) {
+	stopped := stepOf(all, Drift, NoBridge, BridgeWithoutNATS, NotStored, Problem)
+	for i := range all {
+		found := &all[i]
+		switch {
+		case found.Kind != SlotRetains && found.Kind != Backlog:
+		case stopped != "":
+			found.Hint = stopped
+		case found.Kind == SlotRetains:
+			found.Hint = retainedStep(f.Slot, all)
+		default:
+			found.Hint = backlogStep(all)
+		}
+	}
+}
+
+// stepOf returns the step for the first of the kinds that has a finding, or "".
+func stepOf(all []Finding, kinds ...Kind) string {
+	for _, kind := range kinds {
+		i := slices.IndexFunc(all, func(found Finding) bool { return found.Kind == kind })
+		if i >= 0 {
+			return all[i].Next()
+		}
+	}
+	return ""
+}
+
+// retainedStep returns the step for a slot that is behind, although no bridge is known to have stopped.
+func retainedStep(r *slotmonitor.Report, all []Finding) string {
+	for _, c := range r.Causes {
+		step, ok := causeSteps[c.Kind]
+		if ok {
+			return step
+		}
+	}
+	step := stepOf(all, BridgeUnreachable, RowsWait)
+	switch {
+	case step != "":
+		return step
+	case r.LimitFrom == "":
+		return catchUp
+	}
+	return "let the bridge catch up; if the retained WAL does not fall within a minute, raise " + r.LimitFrom + " as far as the disk has room"
+}
+
+// backlogStep returns the step for old rows in a polled outbox, although the bridge runs.
+func backlogStep(all []Finding) string {
+	step := stepOf(all, RowsWait, Parked)
+	if step == "" {
+		return catchUp
+	}
+	return step
+}
+
+// ownStep returns the step for a problem that only the running bridge sees, or "" if tidegate doctor checks for it.
+func ownStep(p health.Problem) string {
+	name, concerns, _ := strings.Cut(p.What, " ")
+	switch name {
+	case health.ProblemSlot:
+		return endTransaction
+	case health.ProblemLock:
+		return "let the session that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
+	case health.ProblemLookup:
+		if strings.HasPrefix(p.Why, "commit of xid") {
+			return startStandby
+		}
+		return "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
+	case health.ProblemPublish:
+		return "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages"
+	case health.ProblemConsumers:
+		return "create a consumer for the subject that is shown, with nats consumer add"
+	case health.ProblemContested:
+		return "stop the other environment's bridge, or correct its configuration"
+	case health.ProblemCopy:
+		return "end the cause that is shown; the copy then goes on by itself"
+	case health.ProblemMapping:
+		if concerns != "" { // Only polling names a table: its instances disagree.
+			return "give all instances the same configuration of this outbox, and restart those that you changed"
+		}
+	}
+	return ""
+}
