@@ -190,9 +190,9 @@ func TestUsedAndLeftWALAddUpToTheLimit(t *testing.T) {
 		keep, safe, retained Number
 		want                 string
 	}{
-		{256 * mib, 48 * mib, 218 * mib, "85% of 256 MiB (max_slot_wal_keep_size), 38.0 MiB left"},
+		{256 * mib, 48 * mib, 218 * mib, "85% of 256 MiB (max_slot_wal_keep_size), 38 MiB left"},
 		{256 * mib, 8 * mib, 261 * mib, "102% of 256 MiB (max_slot_wal_keep_size), nothing left"},
-		{200 * mib, 20 * mib, 174 * mib, "90% of 200 MiB (max_slot_wal_keep_size) as PostgreSQL counts it, in whole segments, 20.0 MiB left"},
+		{200 * mib, 20 * mib, 174 * mib, "90% of 200 MiB (max_slot_wal_keep_size) as PostgreSQL counts it, in whole segments, 20 MiB left"},
 		{256 * mib, Unknown(), Unknown(), "the limit is 256 MiB (max_slot_wal_keep_size)"},
 	} {
 		r := Report{Retained: c.retained}

@@ -10,6 +10,7 @@ import (
 
 var (
 	nextStep     = regexp.MustCompile(`(?m)^(?:Next|  what to do): (.*)$`)
+	manualSQL    = regexp.MustCompile(`(?m)^ +\d+\. you: .*\n +(.*;)$`)
 	namedCommand = regexp.MustCompile(`tidegate (?:run|status|doctor|recover|accept|verify)\b(?: --[a-z-]+)*`)
 )
 
@@ -35,6 +36,9 @@ func (s *system) followAdvice() {
 			s.Fatalf("the incident is not over, and the output has no new step:\n%s", out)
 		}
 		taken[step] = true
+		for _, statement := range manualSQL.FindAllStringSubmatch(out, -1) {
+			testkit.Exec(s.T, s.URL, statement[1])
+		}
 		out, resolved = s.take(step)
 	}
 }

@@ -83,6 +83,8 @@ func TestGuideResolvesItsIncident(t *testing.T) {
 }
 
 func TestPrintedAdviceResolvesTheIncident(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
 	for _, i := range incidents {
 		for _, mode := range env.Modes() {
 			// With polling, the bridge goes on after its database was replaced, as it does after a failover with the slot.
