@@ -31,10 +31,16 @@ func (r *Result) apply(ctx context.Context, conn *pgx.Conn, gis string) error {
 		if _, err := conn.Exec(ctx, lockTimeout+"SET LOCAL search_path = "+searchPath(gis)+";\n"+sql+m.record()); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
+		leftOut, err := m.holds(ctx, conn, m.leftOut())
+		if err != nil {
+			return err
+		}
 		if err := endStep(ctx, conn); err != nil {
 			return err
 		}
-		r.Applied = append(r.Applied, m)
+		if !leftOut { // otherwise its notice is in Kept
+			r.Applied = append(r.Applied, m)
+		}
 	}
 	return nil
 }

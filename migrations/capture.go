@@ -301,8 +301,7 @@ func (s *captureScript) checkOutbox(needs []string) error {
 	}
 	for _, c := range s.outbox.columns {
 		if c.NotNull && !c.Default && !slices.ContainsFunc(s.values(), func(v value) bool { return v.column == c.Name }) {
-			return refuse("give it a default: ALTER TABLE "+s.outbox.ident()+" ALTER COLUMN "+pgquote.Ident(c.Name)+" SET DEFAULT ...",
-				"column %s of outbox %s needs a value, and has no default", c.Name, s.outbox.name)
+			return refuse(s.unfilledHint(c), "column %s of outbox %s needs a value, and has no default", c.Name, s.outbox.name)
 		}
 	}
 	return nil

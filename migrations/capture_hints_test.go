@@ -58,3 +58,20 @@ func TestSQLOfAHintSeparatesLayersAndEndsACapture(t *testing.T) {
 		t.Errorf("after %s: %v, %v", faults[0].Fix, left, err)
 	}
 }
+
+func TestHintsForUnfilledColumnsInventNoValues(t *testing.T) {
+	c := newCaptureTest(t, `CREATE TABLE strict (id text PRIMARY KEY, feature_id bigint, feature_version bigint, event_type text,
+		routing_key text NOT NULL, published_at timestamptz NOT NULL, "A b" text NOT NULL, created_at timestamptz NOT NULL, schema_version int NOT NULL)`)
+	features := migrations.Capture{Table: "features", Outbox: "strict"}
+	const unfilled = 6
+	for range unfilled {
+		var refused *migrations.CaptureError
+		if _, err := features.Create(t.Context(), c.url); !errors.As(err, &refused) {
+			t.Fatal(err)
+		}
+		c.exec(regexp.MustCompile(`ALTER TABLE .*`).FindString(refused.Hint))
+	}
+	c.create(features)
+	c.exec("INSERT INTO features (id) VALUES (1), (2)")
+	c.want(query[string](t, c.conn, `SELECT count(created_at)::text FROM strict WHERE (routing_key, published_at, "A b") IS NULL`), "2")
+}

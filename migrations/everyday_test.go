@@ -141,3 +141,26 @@ func TestPlaceIsTheBeginningOfPreviousPlace(t *testing.T) {
 			'MULTIPOINT(EMPTY,1 1)', 'CIRCULARSTRING(0 0,1 1,2 0)', 'GEOMETRYCOLLECTION(POINT(1 1),POLYGON((0 0,5 0,5 5,0 0)))', 'TIN(((0 0,1 0,1 1,0 0)))',
 			'LINESTRING(0 0,1e300 1e300)']) wkt, ST_SetSRID(wkt::geometry, srid) g WHERE tidegate.place(g) IS DISTINCT FROM (tidegate.previous_place(g))[1:7]`), "")
 }
+
+func TestOneHintLetsTheOwnerMigrateAfterASuperuser(t *testing.T) {
+	for name, change := range map[string]string{
+		"nothing is pending":   "SELECT",
+		"a step is pending":    "DROP FUNCTION tidegate.emit",
+		"the schema is closed": "REVOKE ALL ON SCHEMA tidegate FROM PUBLIC",
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCaptureTest(t, change, "DO $$ BEGIN CREATE ROLE late_owner LOGIN; EXCEPTION WHEN duplicate_object THEN NULL; END $$",
+				"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I OWNER TO late_owner', current_database()); END $$")
+			url := c.url + "&user=late_owner"
+			_, err := migrations.Up(t.Context(), url, migrations.Options{})
+			refused, ok := errors.AsType[*pgconn.PgError](err)
+			if !ok {
+				t.Fatal(err)
+			}
+			_, grants, _ := strings.Cut(refused.Hint, "run: ")
+			c.exec(grants)
+			up(t, url, migrations.Options{})
+			c.want(states(t, url), allApplied)
+		})
+	}
+}

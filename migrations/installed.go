@@ -86,6 +86,14 @@ func (m Migration) undone(needsFeatures bool) string {
 	return "NOT (" + m.installed() + ")"
 }
 
+// leftOut returns the SQL condition that a migration which has run did not create its object.
+func (m Migration) leftOut() string {
+	if m.Version == emitVersion {
+		return "NOT " + hasFunction("emit")
+	}
+	return "false"
+}
+
 // holds evaluates an SQL condition about the migration.
 func (m Migration) holds(ctx context.Context, conn *pgx.Conn, condition string) (is bool, err error) {
 	if err := conn.QueryRow(ctx, "SELECT "+condition).Scan(&is); err != nil {

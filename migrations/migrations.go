@@ -123,14 +123,14 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	}
 	gis, err := prepare(ctx, guard, o)
 	if err != nil {
-		return nil, err
+		return nil, withGrants(ctx, guard, err)
 	}
 	before, err := outboxes(ctx, guard)
 	if err != nil {
 		return nil, err
 	}
 	if err := forgetUndone(ctx, guard, o.RequirePostGIS); err != nil {
-		return nil, err
+		return nil, withGrants(ctx, guard, err)
 	}
 	err = r.completeFormat1(ctx, guard)
 	applying = true
@@ -148,7 +148,7 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	if err == nil {
 		err = commit(ctx, guard)
 	}
-	return &r, err
+	return &r, withGrants(ctx, guard, err)
 }
 
 // parse parses a connection string for the sessions of a migration. If it names several hosts, the primary is used.

@@ -195,6 +195,9 @@ func TestExistingTableIsNotChanged(t *testing.T) {
 	if got := query[bool](t, conn, "SELECT to_regproc('tidegate.emit') IS NULL"); !got {
 		t.Error("emit was created for a table that it cannot write")
 	}
+	if got := states(t, url); strings.Contains(names(r.Applied), "emit") || !strings.Contains(got, "emit: left out") {
+		t.Errorf("applied %s; states %s", names(r.Applied), got)
+	}
 }
 
 func TestScriptDoesWhatUpDoes(t *testing.T) {

@@ -2,6 +2,7 @@ package migrations
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -26,6 +27,46 @@ func refuseClosedSchema(ctx context.Context, conn *pgx.Conn, owner string) error
 		return err
 	}
 	return &pgconn.PgError{Severity: "ERROR", Code: "42501", Message: "permission denied for schema " + schema, SchemaName: schema, Hint: grant}
+}
+
+// missingGrants selects advice for a role that was refused. The database's owner is to get all that migrations need, and any other role
+// only what shows that none is pending. If several roles have to grant, the advice names the first.
+const missingGrants = `WITH me AS (SELECT pg_has_role(datdba, 'USAGE') AS owns FROM pg_database WHERE datname = current_database()),
+	versions AS (SELECT oid, relowner FROM pg_class WHERE relnamespace = to_regnamespace($1) AND relname = 'schema_version'),
+	missing (grantor, what) AS (
+		SELECT nspowner, format('%s ON SCHEMA %I', string_agg(p, ', '), nspname) FROM me, pg_namespace, unnest('{USAGE,CREATE}'::text[]) p
+		WHERE nspname IN ($1, 'public') AND NOT has_schema_privilege(oid, p) AND (owns OR (p = 'USAGE' AND EXISTS (SELECT FROM versions)))
+		GROUP BY nspowner, nspname
+		UNION ALL
+		SELECT relowner, string_agg(p, ', ') || ' ON ` + versionTable + `' FROM me, versions, unnest('{SELECT,INSERT,DELETE}'::text[]) p
+		WHERE NOT has_table_privilege(oid, p) AND (owns OR p = 'SELECT') GROUP BY relowner
+		UNION ALL -- the migration of tidegate.emit plans an insert
+		SELECT relowner, 'INSERT ON public.outbox' FROM me, pg_class WHERE relnamespace = to_regnamespace('public') AND relname = 'outbox'
+		AND owns AND NOT has_table_privilege(oid, 'INSERT'))
+	SELECT owns, coalesce((SELECT format('as %s, run: %s', grantor::regrole, string_agg(format('GRANT %s TO %I', what, current_user), '; ' ORDER BY what))
+		FROM missing GROUP BY grantor ORDER BY grantor LIMIT 1), '') FROM me`
+
+// withGrants adds the missing grants to a refusal, in the form of refuseClosedSchema, and ends the failed transaction. Other errors stay
+// as they are.
+func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
+	refusal, ok := errors.AsType[*pgconn.PgError](failure)
+	if !ok || refusal.Code != "42501" || refusal.Hint != "" {
+		return failure
+	}
+	if _, err := conn.Exec(ctx, "ROLLBACK"); err != nil {
+		return errors.Join(failure, err)
+	}
+	var ownsDatabase bool
+	if err := conn.QueryRow(ctx, missingGrants, schema).Scan(&ownsDatabase, &refusal.Hint); err != nil {
+		return errors.Join(failure, err)
+	}
+	if refusal.Hint == "" && ownsDatabase {
+		refusal.Hint = "owning the database is not enough here: run it once as the owner of the object that the error names, or as a superuser"
+	}
+	if refusal.Hint != "" {
+		refusal.SchemaName = schema
+	}
+	return failure
 }
 
 // mayReplacePlace reports whether this role can replace tidegate.place. Otherwise the earlier definition goes on working, and an

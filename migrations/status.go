@@ -14,6 +14,8 @@ const (
 	Applied      = "applied"
 	Pending      = "pending"
 	NeedsPostGIS = "needs postgis"
+	// LeftOut is the state of tidegate.emit beside a table public.outbox that it cannot write.
+	LeftOut = "left out"
 )
 
 // Status is the state of a migration in a database.
@@ -42,7 +44,7 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 	}
 	applied, err := appliedAt(ctx, db)
 	if err != nil {
-		return nil, err
+		return nil, withGrants(ctx, db, err)
 	}
 	gis, err := postGIS(ctx, db)
 	if err != nil {
@@ -67,9 +69,16 @@ func List(ctx context.Context, conn string) ([]Status, error) {
 		if err != nil {
 			return nil, err
 		}
-		if done && !incomplete {
+		leftOut, err := m.holds(ctx, db, m.leftOut())
+		if err != nil {
+			return nil, err
+		}
+		switch {
+		case done && leftOut:
+			s.State = LeftOut
+		case done && !incomplete:
 			s.State, s.AppliedAt = Applied, at
-		} else if m.PostGIS && gis == "" {
+		case m.PostGIS && gis == "":
 			s.State = NeedsPostGIS
 		}
 		all = append(all, s)

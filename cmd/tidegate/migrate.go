@@ -168,7 +168,7 @@ func (m *migrateCmd) newStatusCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Print which migrations have been applied",
-		Long:  "Prints the state of each migration: applied, pending or needs postgis. It changes nothing.",
+		Long:  "Prints the state of each migration: applied, pending, left out or needs postgis. It changes nothing.",
 		Args:  noArgs,
 	}
 	asJSON := addJSON(cmd)
@@ -194,7 +194,11 @@ func printMigrations(out *screen.Screen, list []migrations.Status) {
 	var table [][]string
 	pending := 0
 	for _, s := range list {
-		table = append(table, []string{fmt.Sprint(s.Version), s.Name, s.State, appliedAt(s), contents[s.Name]})
+		creates := contents[s.Name]
+		if s.State == migrations.LeftOut {
+			creates = "nothing: tidegate.emit needs tidegate's own public.outbox"
+		}
+		table = append(table, []string{fmt.Sprint(s.Version), s.Name, s.State, appliedAt(s), creates})
 		if s.State == migrations.Pending {
 			pending++
 		}
