@@ -30,7 +30,9 @@ func printPlan(out *screen.Screen, r *recovery.Recovery, yes bool) {
 			out.Say("Stream %s lacks %s of %s.", o.Stream, rows(n), o.Table)
 		}
 	}
-	printCosts(out, "Not restored:", r.Lost)
+	losses, checks := r.Losses(&r.State)
+	printCosts(out, "Not restored:", losses)
+	printCosts(out, "To check:", checks)
 	printCosts(out, "May arrive twice:", r.Twice)
 	switch {
 	case len(r.Steps) == 0:

@@ -19,11 +19,47 @@ func (p *Plan) lose(kind, table string, rows int64, format string, args ...any) 
 	p.Lost = append(p.Lost, Cost{kind, table, rows, fmt.Sprintf(format, args...)})
 }
 
+// Losses divides Lost into what an incident can have cost, and what the operator should check although nothing points to a loss.
+func (p *Plan) Losses(s *State) (losses, checks []Cost) {
+	for _, c := range p.Lost {
+		if p.isCheck(s, c) {
+			checks = append(checks, c)
+		} else {
+			losses = append(losses, c)
+		}
+	}
+	return losses, checks
+}
+
+func (p *Plan) isCheck(s *State, c Cost) bool {
+	switch c.Kind {
+	case "mirrors", "done_before":
+		return true
+	case "not_examined":
+		return !s.lostRecords()
+	case "foreign_events":
+		return c.Rows == 0
+	case "deleted":
+		return !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Table == c.Table && p.concerns(s, o.Stream) })
+	}
+	return false
+}
+
+// concerns reports whether an incident can have cost events of a stream that no recovery finds.
+func (p *Plan) concerns(s *State, stream string) bool {
+	return slices.ContainsFunc(p.Happened, func(i Incident) bool {
+		if i.Kind == StreamLost {
+			return !s.isIntact(stream)
+		}
+		return !slices.Contains([]Kind{RowsUnsent, RowsUnproven, TableUnpublished}, i.Kind)
+	})
+}
+
 // count adds what cannot be restored, and what may arrive twice.
 func (p *Plan) count(s *State) {
-	incident := slices.ContainsFunc(p.Happened, func(i Incident) bool { return i.Kind != RowsUnsent && i.Kind != RowsUnproven })
 	for i := range s.Outboxes {
 		o := &s.Outboxes[i]
+		incident := p.concerns(s, o.Stream)
 		switch {
 		case incident && !o.Kept:
 			p.lose("not_kept", o.Table, 0, "%s keeps no published rows, so its events that the incident has cost cannot be found or published", o.Table)
@@ -36,7 +72,7 @@ func (p *Plan) count(s *State) {
 		p.countTwice(s, o)
 	}
 	for _, t := range s.Tables {
-		if incident || t.Problem != "" {
+		if p.concerns(s, t.Stream) || t.Problem != "" {
 			p.lose("table_changes", t.Name, 0, "changes of %s that the incident has cost are lost; the bridge copies its present rows", t.Name)
 		}
 		p.sentAgain(s, t.Name, s.stream(t.Stream), false)

@@ -219,3 +219,24 @@ func TestMissingSlotWarnsOfReusedIDs(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyWhatAnIncidentCanHaveCostIsALoss(t *testing.T) {
+	outboxes := []Outbox{{Table: "a", Stream: "A", Kept: true}, {Table: "b", Stream: "B", Kept: true}}
+	oneDeleted := []Stream{{Name: "A", Missing: true}, {Name: "B"}}
+	for name, test := range map[string]struct {
+		state          State
+		losses, checks int
+	}{
+		"a takeover":             {State{Slot: Held, Outboxes: []Outbox{{Table: "a", Kept: true, DoneBefore: 3, Older: 2}}}, 0, 3},
+		"one stream of two":      {State{Slot: Free, Outboxes: outboxes, Streams: oneDeleted, Tables: []Table{{Name: "t", Stream: "B"}}}, 1, 1},
+		"a stream and the slot":  {State{Slot: Lost, Outboxes: outboxes, Streams: oneDeleted}, 2, 1},
+		"a loss without a time":  {State{Slot: Free, Outboxes: outboxes, Streams: oneDeleted, Divergences: []Incident{StreamLost.Incident("B: restored")}}, 2, 1},
+		"polling proves nothing": {State{Slot: Polled, Outboxes: outboxes, Streams: oneDeleted}, 2, 1},
+	} {
+		test.state.Counted = true
+		losses, checks := Make(&test.state).Losses(&test.state)
+		if len(losses) != test.losses || len(checks) != test.checks {
+			t.Errorf("%s: losses %v, checks %v", name, losses, checks)
+		}
+	}
+}

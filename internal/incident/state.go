@@ -2,6 +2,7 @@ package incident
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -173,6 +174,17 @@ func (s *State) stream(name string) Stream {
 		return s.Streams[i]
 	}
 	return Stream{}
+}
+
+// isIntact reports whether the checkpoint and the comparison both show that a stream has kept its messages. Polling has no checkpoint.
+func (s *State) isIntact(name string) bool {
+	st := s.stream(name)
+	examined := s.Slot != Polled && s.Counted && st.Name != ""
+	// Emptied is not set for a loss whose time is unknown, but each such divergence names its stream.
+	named := slices.ContainsFunc(s.Divergences, func(i Incident) bool { return strings.Contains(i.What, " "+name+": ") })
+	suspect := named || st.lostMessages() || st.InDoubt
+	lacksRows := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Stream == name && o.Missing+o.Doubtful > 0 })
+	return examined && !suspect && !lacksRows
 }
 
 func (s *State) needsAccept() bool {
