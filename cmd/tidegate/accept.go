@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -104,8 +105,19 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 		out.Say("gap: %s", gap)
 	}
 	if accepted {
-		out.Next("tidegate recover --yes publishes the missing rows that are still in their tables; then start the bridge")
+		out.Next(afterAcceptance(a))
 	}
+}
+
+// afterAcceptance returns the next step. Once a purge is accepted, a recovery cannot tell its messages from expired ones.
+func afterAcceptance(a *accept.Acceptance) string {
+	for _, f := range a.Findings {
+		if strings.Contains(f.What, "it was purged") {
+			return "if you want the purged events back, tidegate recover --yes --all publishes the missing rows that are still in their tables, " +
+				"also those whose messages have expired. Without --all, it leaves out purged and expired ones. Then start the bridge"
+		}
+	}
+	return "tidegate recover --yes publishes the missing rows that are still in their tables; then start the bridge"
 }
 
 // shownEvents is how many events are printed without --list.
