@@ -57,7 +57,7 @@ func stopBridge(tr *testRun) {
 	checkFewResent(tr)
 	env.Stop(tr, tr.bridge)
 	tr.waitOutage()
-	tr.bridge = tr.Launch(tr)
+	tr.startAsAdvised(tr.awaitAdvice("start the bridge"))
 }
 
 // maxResent is how many rows PostgreSQL may send again after a clean stop: those after the last check of publication and tables,

@@ -29,7 +29,7 @@ func revokePrivileges(tr *testRun) {
 	testkit.Exec(tr, tr.URL, fmt.Sprintf("REVOKE ALL ON ALL TABLES IN SCHEMA public FROM %[1]q; ALTER ROLE %[1]q NOREPLICATION", tr.Role.Name))
 	testkit.Exec(tr, tr.URL, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
 	tr.waitOutage()
-	tr.Role.Grant(tr, tr.Config, nil)
+	tr.commit(tr.fixesIn(tr.diagnose(tr.Role.Name), printedGrant))
 }
 
 func revokePermission(tr *testRun) {
@@ -38,5 +38,5 @@ func revokePermission(tr *testRun) {
 	granted := leastprivilege.Permissions(tr, tr.Config, nil).Block("  ")
 	tr.NATS.Permit(tr, strings.ReplaceAll(granted, `"outbox.`, `"other.`))
 	tr.waitOutage()
-	tr.NATS.Permit(tr, granted)
+	tr.NATS.Permit(tr, tr.fixesIn(tr.diagnose("outbox."), printedPermissions))
 }

@@ -52,6 +52,8 @@ type fault struct {
 	check func(*testRun)
 	// compare compares rows with messages; nil: the table with the whole stream.
 	compare func(*testRun) *audit.Report
+	// afterwards runs when the events are counted and the bridge is stopped, so what it repairs cannot hide a loss.
+	afterwards func(*testRun)
 	// parks is set if rows are parked and released, which makes them late with a slot.
 	parks bool
 	// republishes is set if lost rows are stored again. Those stored after later rows are late.

@@ -55,6 +55,7 @@ func fillStream(tr *testRun) {
 	if after, ok := tr.Stored(); !ok || after > before+5 { // messages of unequal size may still fit
 		tr.Errorf("round %d: the full stream took %d messages", tr.round, after-before)
 	}
+	tr.awaitAdvice("max_bytes or max_msgs")
 	config.MaxMsgs, config.MaxBytes = unlimited, unlimited
 	tr.update(config)
 }
@@ -83,6 +84,7 @@ func fillServer(tr *testRun) {
 		return strings.Count(tr.NATS.Log(), limitReached) > refused
 	}, "the server's limit is reached")
 	tr.waitOutage()
+	tr.awaitAdvice("max_file_store")
 	tr.NATS.Reconfigure(tr, testkit.NATSMaxFileStore("8GB"))
 }
 
@@ -115,6 +117,7 @@ func (d *smallDisk) fill(tr *testRun) {
 		return strings.Count(tr.NATS.Log(), diskFull) > refused
 	}, "the disk is full")
 	tr.waitOutage()
+	tr.awaitAdvice("disk")
 	d.resize(tr, diskSize)
 	tr.NATS.Restart(tr)
 }

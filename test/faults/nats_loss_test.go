@@ -31,7 +31,7 @@ func lossFaults() []fault {
 		l := &loss{lose: lose}
 		return fault{
 			name: name + ": exit 6", description: description + "; the bridge names the lost range, and continues after `tidegate accept`",
-			republishes: true, inject: l.inject, compare: l.compare,
+			republishes: true, inject: l.inject, compare: l.compare, afterwards: restoreAsAdvised,
 		}
 	}
 	return []fault{
@@ -47,7 +47,7 @@ func lossFaults() []fault {
 			name:        "stream purged, checkpoint ahead of the slot: exit 6",
 			description: "stored rows are not confirmed yet when the bridge is killed and the stream purged; after `tidegate accept`, they are stored again",
 			short:       1, except: map[env.Mode]string{env.Mark: "needs a slot", env.Delete: "needs a slot"},
-			inject: ahead.purgeAhead, compare: ahead.compare,
+			inject: ahead.purgeAhead, compare: ahead.compare, afterwards: restoreAsAdvised,
 		},
 	}
 }
@@ -130,20 +130,22 @@ func (l *loss) purgeAhead(tr *testRun) {
 	if _, err := open.Exec(tr.Context(), "ROLLBACK"); err != nil {
 		tr.Fatal(err)
 	}
-	refused := tr.Launch(tr)
-	if code := refused.Wait(tr, patience); code != exitNATS {
+	tr.bridge = tr.Launch(tr)
+	if code := tr.bridge.Wait(tr, patience); code != exitNATS {
 		tr.Errorf("round %d: the bridge ended with %d", tr.round, code)
 	}
 	tr.accept()
 }
 
-// accept accepts the loss, and starts the bridge.
+// accept follows the error of the bridge to a plan, accepts the loss instead, and starts the bridge.
 func (tr *testRun) accept() {
 	tr.Helper()
+	tr.followToPlan(tr.bridge)
 	accepted := tr.Program.Start(tr, testkit.Call{Args: []string{"accept", "--yes"}, Config: tr.Config})
 	if code := accepted.Wait(tr, patience); code != 0 {
 		tr.Fatalf("accept ended with %d: %s", code, accepted.Log())
 	}
+	tr.afterAccept = adviceOf(accepted.Log())
 	tr.bridge = tr.Launch(tr)
 }
 

@@ -27,6 +27,7 @@ func killNATS(tr *testRun) {
 	testkit.Eventually(tr, patience, func() bool { return tr.Rows(tr) > rows }, "a row is committed that NATS cannot have stored")
 	limit := tr.walEnd()
 	tr.waitOutage()
+	tr.followToStoppedNATS()
 	testkit.Eventually(tr, patience, func() bool { return tr.Rows(tr) >= rows+50 }, "rows are committed during the outage")
 	if tr.Mode.Polls() {
 		query := "SELECT (SELECT count(*) FROM " + tr.Table.Rows() + ") - count(*) FROM " + tr.Mode.Unpublished()

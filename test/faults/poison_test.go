@@ -165,6 +165,7 @@ func poisonOfEveryKind(tr *testRun) {
 		tr.commit("BEGIN; SAVEPOINT s;", poisonRow(kind, a), "ROLLBACK TO s;", goodRow(kind, a), "COMMIT;") // rolled back
 	}
 	tr.awaitEveryReason()
+	tr.followToParkedRows()
 	tr.AwaitStored(tr, 50)
 	killBridge(tr)
 	tr.AwaitStored(tr, 50)

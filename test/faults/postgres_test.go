@@ -28,6 +28,7 @@ func postgresFaults() []fault {
 			short: 1, inject: func(tr *testRun) {
 				tr.stopPostgres()
 				tr.waitOutage()
+				tr.diagnose("refused")
 				tr.PG.Start(tr)
 			},
 		},

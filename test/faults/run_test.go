@@ -26,6 +26,9 @@ type testRun struct {
 
 	replicas int // of the stream, if the test creates it; 0: 1
 
+	// afterAccept is the next step that tidegate accept has last printed.
+	afterAccept string
+
 	recovery time.Duration // the longest
 	faultEnd time.Time     // end of a fault that has not recovered yet; zero: now
 }
@@ -73,7 +76,11 @@ func run(t *testing.T, f settings, x fault, mode env.Mode, rounds int) result {
 		tr.awaitRecovery()
 	}
 	tr.finish(x)
-	return tr.evaluate(x)
+	counted := tr.evaluate(x)
+	if x.afterwards != nil {
+		x.afterwards(tr)
+	}
+	return counted
 }
 
 // wait lets the load continue for a while. All other waits end on a condition.

@@ -16,14 +16,21 @@ func (tr *testRun) instances() []*testkit.Process {
 	return slices.DeleteFunc([]*testkit.Process{tr.bridge, tr.standby}, func(p *testkit.Process) bool { return p == nil || !p.Running() })
 }
 
+// status returns what tidegate status prints when it asks an instance.
+func (tr *testRun) status(p *testkit.Process) string {
+	tr.Helper()
+	call := testkit.Call{Args: []string{"status", "--bridge", strings.TrimPrefix(p.URL(""), "http://")}, Config: tr.Config, Env: tr.Env}
+	_, out := tr.Program.Run(tr, patience, call)
+	return out
+}
+
 // signals returns whether an instance is ready and, if so, the level that tidegate status gives when it asks that instance.
 func (tr *testRun) signals(p *testkit.Process) (ready bool, level string) {
 	tr.Helper()
 	if !p.IsReady() {
 		return false, ""
 	}
-	call := testkit.Call{Args: []string{"status", "--bridge", strings.TrimPrefix(p.URL(""), "http://")}, Config: tr.Config, Env: tr.Env}
-	_, out := tr.Program.Run(tr, patience, call)
+	out := tr.status(p)
 	found := regexp.MustCompile(`(?m)^level +(\w+)`).FindStringSubmatch(out)
 	if found == nil {
 		tr.Fatalf("tidegate status prints no level: %s", out)
