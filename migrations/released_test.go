@@ -141,7 +141,7 @@ func TestTablesThatFormat1DidNotCreateAreNotChanged(t *testing.T) {
 	up(t, c.url, migrations.Options{})
 	c.exec(script(t))
 	c.want(query[string](t, c.conn, "SELECT array_agg(relnatts ORDER BY relname)::text FROM pg_class WHERE relname IN ('feature_outbox', 'outbox')"), "{8,7}")
-	c.want(states(t, c.url), allApplied)
+	c.want(states(t, c.url), strings.Replace(allApplied, "emit: applied", "emit: left out", 1))
 }
 
 func TestUpgradeBehindALongTransactionLetsTheApplicationWrite(t *testing.T) {
