@@ -39,7 +39,8 @@ func (tr *testRun) commandIn(advice string) testkit.Call {
 	if found == nil {
 		tr.Fatalf("the advice names no command: %q", advice)
 	}
-	return testkit.Call{Args: strings.Fields(found[1]), Config: tr.Config, Env: tr.Env}
+	args, _, _ := strings.Cut(found[1], " --config") // each call gets its own copy of the file
+	return testkit.Call{Args: strings.Fields(args), Config: tr.Config, Env: tr.Env}
 }
 
 // follow runs the first command that an advice names, and returns its output. That must not send the user to the same command at once.
@@ -133,7 +134,7 @@ func restoreAsAdvised(tr *testRun) {
 // startAsAdvised starts the bridge, which must be the first command that the advice names.
 func (tr *testRun) startAsAdvised(advice string) {
 	tr.Helper()
-	if printedCommand.FindString(advice) != "tidegate run" {
+	if tr.commandIn(advice).Args[0] != "run" {
 		tr.Fatalf("the advice does not start the bridge: %q", advice)
 	}
 	tr.bridge = tr.Launch(tr)
