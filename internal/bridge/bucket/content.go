@@ -120,7 +120,7 @@ func (b *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 	why := "was larger than publish.max_row when it was parked"
 	if p.Content.Columns != nil {
 		binding, err := o.Table.BindColumns(p.Content.Columns)
-		lacked := source.LackedColumn(err, p.Content.Columns)
+		lacked := outboxsql.LackedColumn(err, p.Content.Columns)
 		switch selected := binding.Selects(p.Content.Values); {
 		case !selected && !mayHaveLostType(o.Table, &p.Content):
 			return nil, nil, ErrExcluded
@@ -204,9 +204,9 @@ func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Out
 		if err != nil {
 			return nil, nil, err
 		}
-		binding := source.BindOlder(o.Table, p.Content.Columns, columns)
+		binding := outboxsql.BindOlder(o.Table, p.Content.Columns, columns)
 		if binding != nil {
-			values := source.WithNulls(binding, p.Content.Values)
+			values := outboxsql.WithNulls(binding, p.Content.Values)
 			return binding, values, b.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
 		}
 	}
@@ -216,7 +216,7 @@ func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Out
 // mappingAdvice returns the end of the error for a row that lacks a mapped column, and "" for any other.
 func mappingAdvice(o *source.Outbox, p *parking.Row) string {
 	_, err := o.Table.BindColumns(p.Content.Columns)
-	if p.Content.Columns == nil || source.LackedColumn(err, p.Content.Columns) == "" {
+	if p.Content.Columns == nil || outboxsql.LackedColumn(err, p.Content.Columns) == "" {
 		return ""
 	}
 	return ": restart the bridge with the mapping for which the row was written, and retry it"

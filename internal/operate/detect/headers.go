@@ -6,15 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/router"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
-
-// isHeaders reports whether the bridge can make a message of a row that has these headers.
-func isHeaders(text string) bool {
-	route, err := router.New(router.Config{Source: "init", Table: &event.Table{Kind: event.KindEvent}, Subject: "sample"})
-	return err == nil && route.Fill(new(event.Message), &event.Event{Headers: []byte(text)}, nil) == nil
-}
 
 // membersOf returns the members of a JSON object, and nil for any other text.
 func membersOf(text string) (members map[string]json.RawMessage) {
@@ -31,7 +24,7 @@ func hasMembers(text string) bool { return len(membersOf(text)) > 0 }
 func headersFit(values []string) bool {
 	var good, bad int
 	for _, v := range values {
-		switch accepted := isHeaders(v); {
+		switch accepted := inflight.AcceptsHeaders(v); {
 		case !accepted && hasMembers(v):
 			return false
 		case !accepted:
@@ -70,14 +63,14 @@ func (g *guess) tryHeaders() {
 		values = append(values, v)
 		maps.Copy(names, membersOf(v))
 	}
-	strayRows := g.native && most(values, isHeaders) // the writers of our own layout know its rules
+	strayRows := g.native && most(values, inflight.AcceptsHeaders) // the writers of our own layout know its rules
 	if strayRows || headersFit(values) {
 		return
 	}
 	g.Keys["columns.headers"] = ""
 	var refused []string
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if !isHeaderName(name) || !isHeaders(`{"`+name+`": ""}`) {
+		if !isHeaderName(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
 			refused = append(refused, name)
 		} else if !g.hasHeader(name) {
 			header := c.member(name, "")

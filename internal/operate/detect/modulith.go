@@ -4,10 +4,9 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // modulithListeners holds the listener_id of externalized events before Spring Modulith 2.1, and since.
@@ -70,8 +69,8 @@ func (g *guess) modulithMark() mark {
 
 // alignStatus returns the statement that makes Spring Modulith's status agree with its completion date.
 func alignStatus(table string, state, date *column) string {
-	status := pgx.Identifier{state.Name}.Sanitize()
-	completed := pgx.Identifier{date.Name}.Sanitize() + " IS NOT NULL"
+	status := pgquote.Ident(state.Name)
+	completed := pgquote.Ident(date.Name) + " IS NOT NULL"
 	return "UPDATE " + outboxsql.Quote(table) + " SET " + status + " = CASE WHEN " + completed + " THEN 'COMPLETED' ELSE 'PUBLISHED' END" +
 		" WHERE (" + status + " = 'COMPLETED') IS DISTINCT FROM (" + completed + ");"
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -123,11 +124,11 @@ func (s *receiver) bind(rel *decoder.Relation) *tableBinding {
 func (s *receiver) bindOlder(b *tableBinding) {
 	table := b.outbox.Table
 	now := s.columns[b.outbox]
-	lacked := source.LackedColumn(b.drift, b.binding.Columns())
+	lacked := outboxsql.LackedColumn(b.drift, b.binding.Columns())
 	if lacked == "" || now == nil || s.begin.FinalLSN >= s.namedAt {
 		return
 	}
-	binding := source.BindOlder(table, b.binding.Columns(), now)
+	binding := outboxsql.BindOlder(table, b.binding.Columns(), now)
 	if binding == nil || b.outbox.Config.Rows != "deleted" {
 		b.drift = &event.SchemaError{
 			Table: table.Name, Column: lacked,
@@ -144,7 +145,7 @@ func (s *receiver) bindOlder(b *tableBinding) {
 // complete returns the values of an insert, with one for each column of the binding.
 func (b *tableBinding) complete(values decoder.Tuple) decoder.Tuple {
 	if b.older {
-		return source.WithNulls(b.binding, values)
+		return outboxsql.WithNulls(b.binding, values)
 	}
 	return values
 }

@@ -1,4 +1,4 @@
-package source_test
+package outboxsql_test
 
 import (
 	"strings"
@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
 func TestOlderRowGetsNullOnlyWhereNothingIsLost(t *testing.T) {
@@ -33,7 +33,7 @@ func TestOlderRowGetsNullOnlyWhereNothingIsLost(t *testing.T) {
 		"filter includes NULL":   {"id payload", "id payload tenant", map[string][]string{"tenant": {"a", event.Null}}, true},
 	} {
 		table := &event.Table{Name: "public.outbox", Kind: event.KindEvent, Carried: []string{"tenant"}, Only: tc.only}
-		binds := source.BindOlder(table, columns(tc.row), columns(tc.table)) != nil
+		binds := outboxsql.BindOlder(table, columns(tc.row), columns(tc.table)) != nil
 		if binds != tc.binds {
 			t.Errorf("%s: binds is %t", name, binds)
 		}
