@@ -254,13 +254,14 @@ func (d *deletedBucket) inject(tr *testRun) {
 	if code := tr.bridge.Wait(tr, patience); code != exitNATS || !strings.Contains(tr.bridge.Log(), publish.ParkedStream) {
 		tr.Errorf("round %d: the bridge ended with %d", tr.round, code)
 	}
-	tr.accept()
 	if tr.Mode.Polls() {
+		tr.startAsAdvised(adviceOf(tr.bridge.Log()))
 		tr.AwaitActive(tr, tr.bridge)
 		tr.awaitParked(rows + rows/10)
 		tr.fixAndRetry(tr.killWhenLeft(), slices.Concat(fixLimits, fixHeaders)...)
 		return
 	}
+	tr.accept()
 	d.lost += lost
 	tr.RecordLost(uint64(lost))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -38,7 +39,18 @@ func (b *Relay) poll(ctx context.Context) error {
 		defer cancel()
 		_ = b.guard.Release(ctx, b.conn()) // otherwise the next start may wait for some seconds
 	}
-	return err
+	return adviseOnLostBucket(err)
+}
+
+// adviseOnLostBucket corrects the hint if a poller has lost its bucket. Its parked rows are still pending in their tables, and Save has
+// created the bucket again, so tidegate recover would find nothing.
+func adviseOnLostBucket(err error) error {
+	lost, ok := errors.AsType[*publish.LostError](err)
+	if !ok || lost.Stream != publish.ParkedStream {
+		return err
+	}
+	const hint = "start the bridge again with tidegate run. It parks the same rows again, and reports it if a stream has lost events too"
+	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: hint}
 }
 
 // runPoller prepares NATS and polls. Takeovers are recorded first, while no mark of this poller can be taken for another relay's.
