@@ -6,12 +6,16 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 const (
 	endTransaction = "let the transaction that is shown finish, or roll it back with SELECT pg_terminate_backend(pid)"
 	startStandby   = "start the synchronous standby, or remove it from synchronous_standby_names"
 	catchUp        = "let the bridge catch up; if the number of unpublished rows does not fall, look for warnings in its log"
+
+	// A server with a full disk does not answer writes, and tidegate doctor writes nothing.
+	checkNATSDisk = "if the log of nats-server says that its disk is full, make room and restart it; otherwise run tidegate doctor"
 )
 
 // causeSteps say what ends each cause of retained WAL. Causes that always have a finding of their own are not listed, and neither is
@@ -97,7 +101,14 @@ func ownStep(p health.Problem) string {
 		}
 		return "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"
 	case health.ProblemPublish:
-		return "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages"
+		return "the bridge goes on by itself; if this lasts, check in NATS that the stream exists, has a leader and accepts the bridge's messages, " +
+			"and that the disk is not full"
+	case health.ProblemCheckpoint:
+		return checkNATSDisk
+	case health.ProblemSession:
+		if strings.Contains(p.Why, publish.ParkedBucket) { // A poller writes there before it publishes.
+			return checkNATSDisk
+		}
 	case health.ProblemConsumers:
 		return "create a consumer for the subject that is shown, with nats consumer add"
 	case health.ProblemContested:
