@@ -206,6 +206,7 @@ func (b *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Out
 		}
 		binding := outboxsql.BindOlder(o.Table, p.Content.Columns, columns)
 		if binding != nil {
+			b.res.Log.Warn("a deleted row was parked without a mapped column, which counts as NULL in it", "table", o.Table.Name, "reason", why)
 			values := outboxsql.WithNulls(binding, p.Content.Values)
 			return binding, values, b.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
 		}
