@@ -30,7 +30,7 @@ from shipping import NAME, Shipping, delete_ids, skip_statement
 
 STREAM = "OUTBOX"
 PREFIX = "outbox.shop_order."
-# No row stays in the outbox for longer than this. With 0, rows may stay for ever, and so do their ids.
+# No row stays in the outbox for longer than this. With 0, rows may stay without limit, and so do their ids.
 OUTBOX_DAYS = int(os.environ.get("OUTBOX_KEEP_DAYS") or 0)
 
 

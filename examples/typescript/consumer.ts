@@ -18,7 +18,7 @@ const prefix = "outbox.shop_order.";
 const partitions = Number(process.argv[2] ?? 0);
 if (!Number.isInteger(partitions) || partitions < 0) throw new Error("the argument is the N of {partition:N} in the subject");
 const subjects = partitions > 0 ? Array.from({ length: partitions }, (_, i) => prefix + i) : [`${prefix}*`];
-// No row stays in the outbox for longer than this. With 0, rows may stay for ever, and so do their ids.
+// No row stays in the outbox for longer than this. With 0, rows may stay without limit, and so do their ids.
 const outboxDays = Number(process.env.OUTBOX_KEEP_DAYS ?? 0);
 if (!Number.isInteger(outboxDays) || outboxDays < 0) throw new Error("OUTBOX_KEEP_DAYS must be a whole number of days");
 

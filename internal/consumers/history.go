@@ -155,7 +155,7 @@ func (h history) show(c *Consumer, now time.Time) {
 		c.Lost = true
 		c.ProbablyLost = !h.Loss.Certain
 		c.Dropped = h.Loss.Count
-		if c.GivenUp == 0 { // NATS does not say which events it has given up
+		if c.GivenUp == 0 { // NATS does not say which events have reached max_deliver
 			c.LostSince = h.Loss.Since
 		}
 	case c.CatchingUp:

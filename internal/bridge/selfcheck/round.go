@@ -178,7 +178,7 @@ func (r *Round) await(ctx context.Context, reason string, holds func(context.Con
 	}
 }
 
-// ErrReconnected means that a round was given up, because its cuts may be those of another server.
+// ErrReconnected means that a round was abandoned, because its cuts may be those of another server.
 var ErrReconnected = errors.New("the connection to PostgreSQL was lost during the round")
 
 // sleep waits, and meanwhile leaves a shared connection to others.

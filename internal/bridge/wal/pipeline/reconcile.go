@@ -21,7 +21,7 @@ type reconciling struct {
 const reconcileRetry = 250 * time.Millisecond
 
 // startReconcile finds out in the background which messages with an unknown outcome the streams hold, if there are any and NATS
-// is connected. Each request has a time limit. The whole has none, or a long read would begin again for ever.
+// is connected. Each request has a time limit. The whole has none, or a long read would never finish.
 func (s *Session) startReconcile(now time.Time) {
 	reason, uncertain := s.Publisher.Uncertain()
 	if !uncertain {
