@@ -101,21 +101,26 @@ func address(c *pgx.ConnConfig) string { return net.JoinHostPort(c.Host, strconv
 
 // eachHost returns a configuration for each host of all, which accepts a standby too.
 func eachHost(all *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
-	first := &pgconn.FallbackConfig{Host: all.Host, Port: all.Port, TLSConfig: all.TLSConfig}
-	for _, f := range append([]*pgconn.FallbackConfig{first}, all.Fallbacks...) {
+	for i, f := range attempts(all) {
 		if n := len(hosts) - 1; n >= 0 && hosts[n].Host == f.Host && hosts[n].Port == f.Port { // the same host with or without TLS
-			hosts[n].Fallbacks = append(hosts[n].Fallbacks, f)
 			continue
 		}
 		c := all.Copy()
+		own := attempts(c)[i:] // pgx finds the client certificate only for a TLS configuration of the same copy
 		c.Host = f.Host
 		c.Port = f.Port
-		c.TLSConfig = f.TLSConfig
-		c.Fallbacks = nil
+		c.TLSConfig = own[0].TLSConfig
+		c.Fallbacks = slices.DeleteFunc(own[1:], func(other *pgconn.FallbackConfig) bool { return other.Host != f.Host || other.Port != f.Port })
 		c.ValidateConnect = nil
 		hosts = append(hosts, c)
 	}
 	return hosts
+}
+
+// attempts returns the ways in which c tries to connect, in their order.
+func attempts(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
+	first := &pgconn.FallbackConfig{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}
+	return append([]*pgconn.FallbackConfig{first}, c.Fallbacks...)
 }
 
 // standbySlot returns nil if the host is no standby of ours, or has no such slot.

@@ -106,14 +106,18 @@ func brief(err error) string {
 }
 
 // backoff grows from its first value to 3 s, with jitter.
-type backoff struct{ next retry.Backoff }
-
-func newBackoff(first time.Duration) backoff {
-	return backoff{retry.WithJitterPercent(20, retry.WithCappedDuration(3*time.Second, retry.NewExponential(first)))}
+type backoff struct {
+	delay   retry.Backoff
+	retries uint64
 }
 
-func (b backoff) wait(ctx context.Context) error {
-	d, _ := b.next.Next()
+func newBackoff(first time.Duration) *backoff {
+	return &backoff{delay: retry.WithJitterPercent(20, retry.WithCappedDuration(3*time.Second, retry.NewExponential(first)))}
+}
+
+func (b *backoff) wait(ctx context.Context) error {
+	d, _ := b.delay(b.retries)
+	b.retries++
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
