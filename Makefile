@@ -173,10 +173,16 @@ test-release: setup ## install, upgrade and remove the Debian package of dist/ o
 
 RELEASED := bin/released/1e0e163/tidegate bin/released/dedcfe5/tidegate bin/released/dedcfe5/consumer bin/released/8e3129e8/tidegate bin/released/8e3129e8/consumer \
 	bin/released/70b98081/tidegate bin/released/70b98081/consumer bin/released/2b9f8d18/tidegate bin/released/2b9f8d18/consumer \
-	bin/released/5b5eae35/tidegate bin/released/5b5eae35/consumer
+	bin/released/5b5eae35/tidegate bin/released/5b5eae35/consumer bin/released/0c85c664/tidegate bin/released/0c85c664/consumer
+LAST_RELEASE := 0c85c664
+# ONLY chooses a release since dedcfe5. TESTS are then those that have a subtest for it, and need no other release.
+ONLY_RELEASE = $(patsubst last,$(LAST_RELEASE),$(ONLY))
+EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|TakeTurns|ContinuesBetween
 
-test-upgrade: setup $(RELEASED) ## upgrade from every release and go back to those of format 3 under load, and count lost events (needs the git history)
-	go test -count=1 -vet=off -parallel 3 -timeout 15m -v -tags upgrade $(FLAGS) ./test/upgrade
+test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release and go back to those of format 3 under load, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
+	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 3 -timeout 20m -v -tags upgrade \
+		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)') $(FLAGS) ./test/upgrade
+	$(if $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)),,$(error ONLY=$(ONLY) is no release))
 
 bin/released/%/tidegate:
 	test/upgrade/build.sh $* ./cmd/tidegate $@
@@ -197,12 +203,13 @@ recoveries: programs ## cause every pair of incidents beside supervised bridges,
 	TMPDIR=$$(scripts/tmpdir.sh) RECOVERIES=all SEED=$(SEED) LOGS=$(CURDIR)/bin/recoveries TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 60m -parallel $(or $(AT_ONCE),10) -v -run '/$(ONLY)' $(FLAGS) ./test/recoveries
 
-retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate bin/released/5b5eae35/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
+retention: programs bin/released/70b98081/tidegate bin/released/2b9f8d18/tidegate bin/released/5b5eae35/tidegate bin/released/0c85c664/tidegate ## mix takeovers, requeued rows, partitions and incidents with tidegate maintain, also on PostgreSQL 14 and after an upgrade (SEEDS=10 SEED=1)
 	$(RETENTION)
 	POSTGRES_BIN=$$(echo $$(scripts/versions.sh)/postgres-14.*/bin) $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/70b98081/tidegate $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/2b9f8d18/tidegate $(RETENTION)
 	UPGRADE_FROM=$(CURDIR)/bin/released/5b5eae35/tidegate $(RETENTION)
+	UPGRADE_FROM=$(CURDIR)/bin/released/0c85c664/tidegate $(RETENTION)
 
 RETENTION = SEEDS=$(or $(SEEDS),10) SEED=$(SEED) $(GOTEST) -parallel 6 -skip TestRoutine $(FLAGS) ./test/retention
 

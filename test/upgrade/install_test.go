@@ -73,8 +73,14 @@ var release050 = release{
 	subjects: []string{partitioned},
 }
 
+// release060 adds the records of verification and of consumers: see release060_test.go.
+var release060 = release{
+	commit: "0c85c664", waiting: "waiting", noWait: "--timeout=0", features: audit.FeatureOutbox(source), config: format2.config,
+	subjects: []string{partitioned},
+}
+
 // ofFormat3 are the releases that can continue with all state of today's program.
-var ofFormat3 = []release{format3, release030, release040, release050}
+var ofFormat3 = []release{format3, release030, release040, release050, release060}
 
 // sinceFormat2 runs a parallel subtest for each release that can take turns with today's program, with a slot and with polling.
 func sinceFormat2(t *testing.T, test func(t *testing.T, from release, kind string)) {
@@ -91,6 +97,18 @@ func eachRelease(t *testing.T, releases []release, test func(t *testing.T, from 
 			})
 		}
 	}
+}
+
+// bothWays runs a parallel subtest in which today's program follows that of the release, and one in which it precedes it.
+func (r release) bothWays(t *testing.T, test func(t *testing.T, first, second *testkit.Program)) {
+	t.Run(r.commit+"/upgrade", func(t *testing.T) {
+		t.Parallel()
+		test(t, r.program(t, "tidegate"), testkit.Binary(t))
+	})
+	t.Run(r.commit+"/back", func(t *testing.T) {
+		t.Parallel()
+		test(t, testkit.Binary(t), r.program(t, "tidegate"))
+	})
 }
 
 func (r release) program(t testing.TB, name string) *testkit.Program {

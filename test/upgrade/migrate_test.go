@@ -15,7 +15,7 @@ func TestReleasesTakeTurnsInMigrating(t *testing.T) {
 	for _, from := range append([]release{format2}, ofFormat3...) {
 		t.Run(from.commit, func(t *testing.T) {
 			s := install(t, from, "poll")
-			samePlace := from.commit == release050.commit // it has today's tidegate.place
+			samePlace := from.commit == release050.commit || from.commit == release060.commit // they have today's tidegate.place
 			for _, p := range []*testkit.Program{s.old, s.today, s.old, s.today} {
 				s.migrate(p, "up")
 				s.migrate(p, "status")

@@ -64,15 +64,11 @@ func TestTableIsAddedAfterTheUpgrade(t *testing.T) {
 func TestCopyContinuesBetweenFormat3AndToday(t *testing.T) {
 	t.Parallel()
 	for _, r := range ofFormat3 {
-		released, today := r.program(t, "tidegate"), testkit.Binary(t)
-		for name, programs := range map[string][2]*testkit.Program{"upgrade": {released, today}, "back": {today, released}} {
-			t.Run(r.commit+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				s := newSystem(t, "wal", tablesConfig)
-				s.killDuringCopy(programs[0])
-				s.checkCopyContinues(programs[1])
-			})
-		}
+		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			s := newSystem(t, "wal", tablesConfig)
+			s.killDuringCopy(first)
+			s.checkCopyContinues(second)
+		})
 	}
 }
 
