@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -77,7 +78,7 @@ func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *park
 // checkFormat returns an error if the source's state is of another format, whose parked rows would be missed or misread.
 func checkFormat(ctx context.Context, b *relay.Relay, conn *publish.Conn) error {
 	if b.Resources.Source.Polls() {
-		return errorpolicy.ToExit(b.Resources.Source.Records(conn).CheckPolledFormat(ctx))
+		return errorpolicy.ToExit(records.Of(b.Resources.Source, conn).CheckPolledFormat(ctx))
 	}
 	cp, err := conn.ReadCheckpoint(ctx, b.Resources.Config.Source.Name)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // verifyFlags holds the flags of verify.
@@ -30,7 +30,7 @@ type verifyFlags struct {
 	polls      bool     // the messages have no position, so their order is not checked
 	leftOut    []string // outboxes whose rows are deleted, and tables
 	tables     []string
-	gap        func() *source.OpenGap
+	gap        func() *records.OpenGap
 }
 
 func newVerifyCmd(s *settings) *cobra.Command {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -31,7 +32,7 @@ func digest(text string) string {
 func (r *Reader) recall(ctx context.Context, conn *publish.Conn) (memory, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	recorded, err := source.ReadConsumers[memory](ctx, r.Source.Records(conn))
+	recorded, err := records.ReadConsumers[memory](ctx, records.Of(r.Source, conn))
 	all := memory{}
 	maps.Copy(all, r.memory)
 	for key, h := range recorded {
@@ -104,5 +105,5 @@ func (s *survey) record(ctx context.Context, m memory) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	limit := min(mostRecorded, s.conn.MaxPayload()/historySize)
-	return source.WriteConsumers(ctx, s.reader.Source.Records(s.conn), m.notable(s.Consumers, limit))
+	return records.WriteConsumers(ctx, records.Of(s.reader.Source, s.conn), m.notable(s.Consumers, limit))
 }

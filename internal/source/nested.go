@@ -11,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
-// checkNested refuses to poll both a table and one that inherits from it, or is its partition, unless their filters keep them apart.
-func (s *Source) checkNested(ctx context.Context, sql *pgx.Conn) error {
+// CheckNested refuses to poll both a table and one that inherits from it, or is its partition, unless their filters keep them apart.
+func (s *Source) CheckNested(ctx context.Context, sql *pgx.Conn) error {
 	if !s.Polls() || len(s.Outboxes) < 2 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -53,7 +54,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
 		return nil, err
 	}
-	if err := src.Records(conn).CheckIDs(ctx, sql); err != nil {
+	if err := earlier.In(src, conn).CheckIDs(ctx, sql); err != nil {
 		return nil, err
 	}
 	outboxes, err := checkOutboxes(ctx, src, sql, conn, cp)

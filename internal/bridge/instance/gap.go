@@ -4,23 +4,22 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // ShowGap reads whether the source has an open gap, and reports it.
 func (r *Resources) ShowGap(ctx context.Context) error {
-	gap, err := r.Source.Records(r.Conn).ReadGap(ctx)
+	gap, err := records.Of(r.Source, r.Conn).ReadGap(ctx)
 	if err != nil {
 		return err
 	}
 	why := ""
 	if gap != nil {
-		why = gap.String() + "; " + source.GapHint
+		why = gap.String() + "; " + records.GapHint
 	}
 	hadGap := r.hasGap.Swap(gap != nil)
 	if gap != nil && !hadGap {
-		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", source.GapHint)
+		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", records.GapHint)
 	}
 	r.Health.Degrade(health.ProblemGap, why)
 	return nil

@@ -5,12 +5,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // Verified holds what continuous verification has shown, and exports it. It is safe for concurrent use.
 type Verified struct {
-	outboxes atomic.Pointer[[]slotmonitor.Verification]
+	outboxes atomic.Pointer[[]records.Verification]
 }
 
 var (
@@ -21,10 +21,10 @@ var (
 )
 
 // Set replaces the results.
-func (v *Verified) Set(outboxes []slotmonitor.Verification) { v.outboxes.Store(&outboxes) }
+func (v *Verified) Set(outboxes []records.Verification) { v.outboxes.Store(&outboxes) }
 
 // Get returns the results.
-func (v *Verified) Get() []slotmonitor.Verification {
+func (v *Verified) Get() []records.Verification {
 	outboxes := v.outboxes.Load()
 	if outboxes == nil {
 		return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -27,7 +28,7 @@ const (
 
 // CheckAlone returns an *exitcode.Error if another source polls the same rows: each would get a part of them.
 func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
-	me, err := src.Records(conn).AsPoller(ctx)
+	me, err := records.Of(src, conn).AsPoller(ctx)
 	if err != nil {
 		return err
 	}
@@ -35,7 +36,7 @@ func CheckAlone(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 	if err != nil || len(peers) == 0 {
 		return err
 	}
-	if me, err = src.Records(conn).AsPoller(ctx); err != nil { // an instance of this source may have begun meanwhile
+	if me, err = records.Of(src, conn).AsPoller(ctx); err != nil { // an instance of this source may have begun meanwhile
 		return err
 	}
 	for _, peer := range peers {

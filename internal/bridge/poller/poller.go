@@ -26,6 +26,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -265,7 +266,7 @@ func (p *Poller) checkMappings(ctx context.Context) error {
 			return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
 		}
 		if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
-			as, err := p.res.Source.Records(p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
+			as, err := records.Of(p.res.Source, p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
 			if err != nil {
 				return err
 			}
@@ -316,13 +317,13 @@ func (p *Poller) open(ctx context.Context) (err error) {
 
 // prepareBucket makes sure that the source is not published from a slot too, and removes old entries from the bucket.
 func (p *Poller) prepareBucket(ctx context.Context) (err error) {
-	if err := p.res.Source.Records(p.res.Conn).CheckKind(ctx); err != nil {
+	if err := records.Of(p.res.Source, p.res.Conn).CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := p.res.Source.Records(p.res.Conn).MarkPolled(ctx); err != nil {
+	if err := records.Of(p.res.Source, p.res.Conn).MarkPolled(ctx); err != nil {
 		return err
 	}
-	if p.presence.me, err = p.res.Source.Records(p.res.Conn).AsPoller(ctx); err != nil {
+	if p.presence.me, err = records.Of(p.res.Source, p.res.Conn).AsPoller(ctx); err != nil {
 		return err
 	}
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, p.res))

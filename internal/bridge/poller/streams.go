@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -140,7 +141,7 @@ const checkEvery = 2 * time.Second
 
 // Load reads the stream records before a session. It returns them as a checkpoint, whose streams must not be created again.
 func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Checkpoint, error) {
-	if err := r.Source.Records(r.Conn).CheckPolledFormat(ctx); err != nil {
+	if err := records.Of(r.Source, r.Conn).CheckPolledFormat(ctx); err != nil {
 		return nil, err
 	}
 	if s.byName == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -19,7 +20,7 @@ func (s *Streams) CheckWiped(ctx context.Context, r *instance.Resources) error {
 	if s.byName == nil {
 		return nil
 	}
-	forgotten, err := r.Source.Records(r.Conn).NeverPolled(ctx)
+	forgotten, err := records.Of(r.Source, r.Conn).NeverPolled(ctx)
 	if err != nil || !forgotten {
 		return err
 	}
@@ -47,7 +48,7 @@ func AcceptWiped(ctx context.Context, src *source.Source, conn *publish.Conn, st
 	if !src.Polls() {
 		return nil
 	}
-	forgotten, err := src.Records(conn).NeverPolled(ctx)
+	forgotten, err := records.Of(src, conn).NeverPolled(ctx)
 	if err != nil || !forgotten {
 		return err
 	}

@@ -75,7 +75,7 @@ func (b *Relay) checkSourceName(ctx context.Context, srv *slot.Server) error {
 			return err
 		}
 	}
-	return b.records().CheckName(ctx, here)
+	return b.earlier().CheckName(ctx, here)
 }
 
 // checkOrder returns an error if this start publishes rows from the tables and no column defines their order. A first start with

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -63,7 +64,7 @@ func (b *Relay) DriftError(ctx context.Context, sql *pgx.Conn, srv *slot.Server,
 // OwnerError returns the error for a source that is published from another server, or for a slot that another source has read. It does
 // not look for other pollers, because they would report that as a contest.
 func (b *Relay) OwnerError(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, srv *slot.Server) error {
-	if err := b.source.Records(conn).CheckOwner(ctx, sql); err != nil {
+	if err := records.Of(b.source, conn).CheckOwner(ctx, sql); err != nil {
 		return err
 	}
 	if b.source.Polls() {

@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -16,7 +16,6 @@ import (
 // whether it has found any.
 func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) (bool, error) {
 	r := b.Resources
-	records := r.Source.Records(r.Conn)
 	copiesAll := o.Mode == pipeline.ModeCopy && len(r.Source.LeftOut()) == 0
 	switch {
 	case o.Mode == pipeline.ModeReplay && o.Found == nil && r.Server.Differs(cp): // a restore may have left no other trace
@@ -24,16 +23,16 @@ func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipelin
 	case !isFirst(o.Mode) || copiesAll:
 		return false, nil
 	case cp != nil: // an interrupted first start
-		gap, err := records.ReadGap(ctx)
-		return gap != nil && gap.Why == source.HistoryLost, err
+		gap, err := b.records().ReadGap(ctx)
+		return gap != nil && gap.Why == records.HistoryLost, err
 	case o.Found != nil:
 		return false, nil
 	}
-	gap, err := records.GapOfEarlierSlot(ctx)
+	gap, err := b.earlier().GapOfEarlierSlot(ctx)
 	if gap == nil {
 		return false, err
 	}
-	return true, records.RecordGap(ctx, gap)
+	return true, b.records().RecordGap(ctx, gap)
 }
 
 // endLostHistory completes the records of recordLostHistory, once the slot and the boundaries exist.
@@ -41,7 +40,7 @@ func (b *Relay) endLostHistory(ctx context.Context, sql *pgx.Conn, mode pipeline
 	if err := b.doubtRows(ctx, sql); err != nil || !isFirst(mode) {
 		return err
 	}
-	end := &missing.Gap{Why: source.HistoryLost}
+	end := &missing.Gap{Why: records.HistoryLost}
 	if err := end.End(ctx, sql); err != nil {
 		return err
 	}

@@ -100,5 +100,5 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := poller.CheckAlone(ctx, b.source, sql, b.conn()); err != nil {
 		return err
 	}
-	return b.records().CheckIDs(ctx, sql)
+	return b.earlier().CheckIDs(ctx, sql)
 }

@@ -19,11 +19,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -108,7 +110,9 @@ func withResources(r *instance.Resources) *Relay {
 // conn returns the connection to NATS. It is nil before dialNATS, and after closeRefused has closed it.
 func (b *Relay) conn() *publish.Conn { return b.Resources.Conn }
 
-func (b *Relay) records() source.Records { return b.source.Records(b.conn()) }
+func (b *Relay) records() records.Store { return records.Of(b.source, b.conn()) }
+
+func (b *Relay) earlier() earlier.Search { return earlier.In(b.source, b.conn()) }
 
 func (b *Relay) sourceName() string { return b.config.Source.Name }
 

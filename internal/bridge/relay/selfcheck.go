@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -113,13 +113,13 @@ func (b *Relay) runRound(ctx context.Context, round *selfcheck.Round) (err error
 }
 
 // complete adds a failure or a delay to what the records show.
-func (s *selfCheck) complete(recorded []slotmonitor.Verification) (all []slotmonitor.Verification) {
+func (s *selfCheck) complete(recorded []records.Verification) (all []records.Verification) {
 	failed := *cmp.Or(s.failed.Load(), new(map[string]error))
 	delay := s.delay.Load()
 	for _, v := range recorded {
 		switch err := failed[v.Table]; {
 		case err != nil:
-			v = v.Because(slotmonitor.VerifyFailed)
+			v = v.Because(records.VerifyFailed)
 			v.Why += ": " + err.Error()
 		case delay != nil && v.Reason == "":
 			v = v.Because(*delay)

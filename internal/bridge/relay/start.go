@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -117,7 +118,7 @@ func (b *Relay) moreSerious(loadErr, lost error) error {
 // checkSameSource refuses a configuration that changes message ids or source.kind, or that drops the outbox by accident. It also describes
 // the published tables: their subjects depend on their columns, and later steps search the streams by these subjects.
 func (b *Relay) checkSameSource(ctx context.Context, found *findings) error {
-	if err := b.records().CheckIDs(ctx, found.sql); err != nil {
+	if err := b.earlier().CheckIDs(ctx, found.sql); err != nil {
 		return err
 	}
 	if err := b.source.DescribeTablesOf(ctx, found.sql, found.checkpoint); err != nil {
@@ -212,7 +213,7 @@ func (b *Relay) hasEarlierEvents(ctx context.Context, srv *slot.Server, cp *publ
 	if cp != nil || srv.Slot != nil || r.Config.Slot.Snapshot == "skip" {
 		return false, nil
 	}
-	last, err := r.Source.Records(r.Conn).LastPublished(ctx)
+	last, err := earlier.In(r.Source, r.Conn).LastPublished(ctx)
 	if err != nil || last.IsZero() {
 		return false, errorpolicy.FromNATS(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -34,7 +35,7 @@ type Status struct {
 	// Uncounted has a sentence for each outbox whose part of Unsent is unknown or out of date.
 	Uncounted []string `json:"uncounted,omitempty"`
 	// Verified is set while the bridge is active with a slot.
-	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	Verified []records.Verification `json:"verified,omitempty"`
 	// Consumers is set while the bridge is active, once it has read them.
 	Consumers *consumers.Digest `json:"consumers,omitempty"`
 }

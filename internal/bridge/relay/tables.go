@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -101,7 +102,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		}
 		p.Ledger = changes.NewLedger(reading, func(table string) string {
 			if lostHistory {
-				return source.HistoryLost
+				return records.HistoryLost
 			}
 			if b.config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"

@@ -28,26 +28,26 @@ func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp
 
 // recordPolledTakeovers does the same for a polling source. If NATS has lost the records of an earlier life, it opens a gap.
 func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
-	records := b.records()
-	neverPolled := func() (bool, error) { return records.NeverPolled(ctx) }
+	store := b.records()
+	neverPolled := func() (bool, error) { return store.NeverPolled(ctx) }
 	first, err := neverPolled()
-	var lives map[*source.Outbox]source.PolledLife
+	var lives map[*source.Outbox]earlier.PolledLife
 	var lost *missing.Gap
 	if err == nil && first {
-		lives, lost, err = records.PolledLives(ctx)
+		lives, lost, err = b.earlier().PolledLives(ctx)
 	}
 	if lost != nil {
-		err = records.OpenPolledGap(ctx, lost)
+		err = store.OpenPolledGap(ctx, lost)
 	}
 	if err != nil {
 		return err
 	}
-	gap, err := records.ReadGap(ctx)
+	gap, err := store.ReadGap(ctx)
 	if err != nil {
 		return err
 	}
 	for _, o := range b.source.Outboxes {
-		was, err := records.PolledWith(ctx, o.Table.Name)
+		was, err := store.PolledWith(ctx, o.Table.Name)
 		if err != nil {
 			return err
 		}
@@ -58,14 +58,14 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		switch {
 		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
 			if namesMark {
-				err = records.RecordNoTakeover(ctx, o)
+				err = store.RecordNoTakeover(ctx, o)
 			}
 		case past.Life == earlier.Published && past.TakesOver:
-			err = records.RecordTakeover(ctx, o, past.Began, neverPolled)
+			err = store.RecordTakeover(ctx, o, past.Began, neverPolled)
 		case past.Life == earlier.Published, ownEventsLost: // the marks are our own
-			err = records.RecordNoTakeover(ctx, o)
+			err = store.RecordNoTakeover(ctx, o)
 		case namesMark || past.TakesOver: // the record also tells new rows with an unknown status from old ones
-			err = records.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
+			err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 		}
 		if err != nil {
 			return err

@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -23,16 +23,16 @@ type outbox struct {
 	source *source.Outbox
 	table  *outboxsql.Table
 	stream *publish.Stream
-	scope  source.VerifiedScope
+	scope  records.VerifiedScope
 	// obstacle is the reason why it cannot be verified, or "".
 	obstacle string
 
 	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
-	cut     source.Cut
+	cut     records.Cut
 	highest string
 
 	// record is as it was last read or saved.
-	record source.Verified
+	record records.Verified
 	// rows belongs to the present pass.
 	rows rows
 	// found counts the rows that the passes so far have found. flawed is set if they have not found all, and lapse is the last verdict.lapse.
@@ -89,15 +89,15 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 		o.scope.Accepted = cp.AcceptedAt.UnixMicro()
 	}
 	if o.stream.Retention != jetstream.LimitsPolicy {
-		o.obstacle = slotmonitor.VerifyConsumed
+		o.obstacle = records.VerifyConsumed
 	} else if err := r.read(ctx, o.cutTable); errorpolicy.IsSchema(err) || errors.Is(err, outboxsql.ErrMissing) {
-		o.obstacle = slotmonitor.VerifyNoTable
+		o.obstacle = records.VerifyNoTable
 	} else if err != nil {
 		return err
 	}
-	return r.Source.Records(r.NATS).ChangeVerified(ctx, o.name, func(stored source.Verified) source.Verified {
+	return records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		if cp == nil {
-			stored = source.Verified{Missing: stored.Missing}
+			stored = records.Verified{Missing: stored.Missing}
 		}
 		o.record = o.resume(stored)
 		return o.record
@@ -106,7 +106,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 
 // resume returns the record from which the round goes on. If the stored one does not fit, verification begins at the cut. Rows that are known
 // to be missing stay so.
-func (o *outbox) resume(v source.Verified) source.Verified {
+func (o *outbox) resume(v records.Verified) records.Verified {
 	v.Obstacle = o.obstacle
 	if o.obstacle != "" {
 		return v
@@ -118,7 +118,7 @@ func (o *outbox) resume(v source.Verified) source.Verified {
 		v.Missing.IDs = nil
 	}
 	if v.Scope != o.scope || widened || restored {
-		v = source.Verified{Scope: o.scope, After: o.highest, ReadFrom: o.cut.Seq, Last: o.cut, Earlier: o.cut, Since: o.cut.At, Missing: v.Missing}
+		v = records.Verified{Scope: o.scope, After: o.highest, ReadFrom: o.cut.Seq, Last: o.cut, Earlier: o.cut, Since: o.cut.At, Missing: v.Missing}
 	}
 	v.Only = only
 	return v
@@ -155,12 +155,12 @@ func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx) (err error) {
 func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (column, obstacle string, err error) {
 	may, err := t.MayRead(ctx, tx)
 	if err != nil || !may {
-		return "", slotmonitor.VerifyNoSelect, err
+		return "", records.VerifyNoSelect, err
 	}
 	growing := t.Growing()
 	best := slices.IndexFunc(growing, t.Has)
 	if best < 0 {
-		return "", slotmonitor.VerifyNoColumn, nil
+		return "", records.VerifyNoColumn, nil
 	}
 	column, _, err = t.IndexedColumn(ctx, tx, t.Quoted())
 	if err != nil || column != "" {
@@ -168,7 +168,7 @@ func chooseColumn(ctx context.Context, tx pgx.Tx, t *outboxsql.Table) (column, o
 	}
 	size, err := t.Activity(ctx, tx)
 	if err != nil || size.Bytes > outboxsql.SmallTable {
-		return "", slotmonitor.VerifyNoIndex, err
+		return "", records.VerifyNoIndex, err
 	}
 	return growing[best], "", nil
 }

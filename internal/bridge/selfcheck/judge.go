@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // verdict is what a pass has shown about the rows that it has not found.
@@ -26,7 +25,7 @@ const NoProof uint64 = math.MaxUint64
 // ProvenFrom returns the transaction id from which a row without a message never had one. Such a row was written after a cut since which
 // the stream has kept every message, and since which nothing excuses a row. removed is the highest stream sequence that may have lost
 // its message, and excusedUpTo the time up to which rows may lack one for a known reason.
-func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...source.Cut) uint64 {
+func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...records.Cut) uint64 {
 	xid := NoProof
 	for _, cut := range cuts {
 		if removed <= cut.Seq && excusedUpTo.Before(cut.At) {
@@ -37,19 +36,19 @@ func ProvenFrom(removed uint64, excusedUpTo time.Time, cuts ...source.Cut) uint6
 }
 
 // judge calls a row missing only with proof. The cuts are in their order.
-func judge(r *rows, cuts ...source.Cut) (v verdict) {
+func judge(r *rows, cuts ...records.Cut) (v verdict) {
 	provenFrom := ProvenFrom(r.removed, r.excusedUpTo, cuts...)
 	if r.tooMany {
-		v.lapse = slotmonitor.VerifyInDoubt
+		v.lapse = records.VerifyInDoubt
 	}
 	for id, xid := range r.unmatched {
 		switch {
 		case xid >= provenFrom:
 			v.missing = append(v.missing, event.KeyID(id))
 		case r.removed > cuts[0].Seq:
-			v.lapse = slotmonitor.VerifyRemoved
+			v.lapse = records.VerifyRemoved
 		default:
-			v.lapse = slotmonitor.VerifyInDoubt
+			v.lapse = records.VerifyInDoubt
 		}
 	}
 	slices.Sort(v.missing)
@@ -64,15 +63,15 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	began := o.record
 	v := judge(&o.rows, began.Earlier, began.Last)
 	// Once messages are removed, each further pass would read to the end of the stream in vain.
-	o.done = o.rows.within.UpTo == o.highest || v.lapse == slotmonitor.VerifyRemoved
+	o.done = o.rows.within.UpTo == o.highest || v.lapse == records.VerifyRemoved
 	outdated := false
-	err := r.Source.Records(r.NATS).ChangeVerified(ctx, o.name, func(stored source.Verified) source.Verified {
+	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		movedByAnother := stored.After != began.After || !stored.Last.At.Equal(began.Last.At)
 		outdated = movedByAnother || !stored.Forgotten.Equal(began.Forgotten)
 		if outdated {
 			return stored
 		}
-		o.record = o.advance(stored, v, source.MostIDs(r.NATS))
+		o.record = o.advance(stored, v, records.MostIDs(r.NATS))
 		return o.record
 	})
 	switch {
@@ -89,7 +88,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 }
 
 // advance returns the record after a pass. mostIDs limits the list of missing rows.
-func (o *outbox) advance(record source.Verified, v verdict, mostIDs int) source.Verified {
+func (o *outbox) advance(record records.Verified, v verdict, mostIDs int) records.Verified {
 	if len(v.missing) > 0 {
 		record.Missing = record.Missing.With(v.missing, o.rows.within, o.rows.seenAt, mostIDs)
 	}

@@ -4,16 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // LimitRows lets tests take several passes with few rows.
 func (r *Round) LimitRows(most int) { r.mostRows = most }
 
 func TestARowIsMissingOnlyWithProof(t *testing.T) {
-	earlier := source.Cut{Seq: 10, XID: 100, At: time.Unix(1000, 0)}
-	last := source.Cut{Seq: 20, XID: 200, At: time.Unix(2000, 0)}
+	earlier := records.Cut{Seq: 10, XID: 100, At: time.Unix(1000, 0)}
+	last := records.Cut{Seq: 20, XID: 200, At: time.Unix(2000, 0)}
 	const missing = ""
 	for _, c := range []struct {
 		name         string
@@ -23,13 +22,13 @@ func TestARowIsMissingOnlyWithProof(t *testing.T) {
 	}{
 		{"it was written after the last cut", 200, 0, 0, missing},
 		{"its transaction was open at the last cut", 100, 0, 0, missing},
-		{"it is older than both cuts", 99, 0, 0, slotmonitor.VerifyInDoubt},
-		{"another record accounts for it", 0, 0, 0, slotmonitor.VerifyInDoubt},
+		{"it is older than both cuts", 99, 0, 0, records.VerifyInDoubt},
+		{"another record accounts for it", 0, 0, 0, records.VerifyInDoubt},
 		{"a message from before its cut is gone", 200, 20, 0, missing},
-		{"a message from after its cut is gone", 200, 21, 0, slotmonitor.VerifyRemoved},
-		{"a message is gone that may have preceded its commit", 199, 11, 0, slotmonitor.VerifyRemoved},
+		{"a message from after its cut is gone", 200, 21, 0, records.VerifyRemoved},
+		{"a message is gone that may have preceded its commit", 199, 11, 0, records.VerifyRemoved},
 		{"a row from before its cut was forgotten", 200, 0, 1999, missing},
-		{"a row of its time was forgotten", 200, 0, 2000, slotmonitor.VerifyInDoubt},
+		{"a row of its time was forgotten", 200, 0, 2000, records.VerifyInDoubt},
 	} {
 		got := judge(&rows{unmatched: map[string]uint64{"7": c.xid}, removed: c.removed, excusedUpTo: time.Unix(c.excused, 0)}, earlier, last)
 		if got.lapse != c.want || (len(got.missing) == 1) != (c.want == missing) {

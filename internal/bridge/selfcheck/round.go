@@ -1,5 +1,5 @@
 // Package selfcheck compares the new rows of outboxes with their streams while a slot publishes them. It knows no causes of a loss, uses
-// nothing that the path of a row remembers, and repairs nothing. It writes a source.Verified for each outbox, from which package unsent
+// nothing that the path of a row remembers, and repairs nothing. It writes a records.Verified for each outbox, from which package unsent
 // reports missing rows.
 //
 // A round has these steps:
@@ -27,8 +27,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -38,7 +38,7 @@ type Round struct {
 	// SQL must be borrowed from Source.Shared if that is set. Run may then replace it, also by nil.
 	SQL  *pgx.Conn
 	NATS *publish.Conn
-	// Waiting is called with a reason of slotmonitor.Verification while the round waits. If it returns an error, the round ends with that.
+	// Waiting is called with a reason of records.Verification while the round waits. If it returns an error, the round ends with that.
 	Waiting func(reason string) error
 	// Failed holds the errors of single outboxes after Run, by table. They do not stop the others.
 	Failed map[string]error
@@ -130,7 +130,7 @@ func (r *Round) readCheckpoint(ctx context.Context) (*publish.Checkpoint, error)
 
 // awaitTransactions returns when all transactions below an id have ended.
 func (r *Round) awaitTransactions(ctx context.Context, xid uint64) error {
-	return r.await(ctx, slotmonitor.VerifyTransaction, func(ctx context.Context) (bool, error) {
+	return r.await(ctx, records.VerifyTransaction, func(ctx context.Context) (bool, error) {
 		ended, err := outboxsql.OldRows(ctx, r.SQL)
 		return ended.XID >= xid, err
 	})
@@ -145,7 +145,7 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 		return fmt.Errorf("read the end of the WAL: %w", err)
 	}
 	_ = outboxsql.FlushWAL(bounded, r.SQL, lsn) // without it, the wait only takes longer
-	return r.await(ctx, slotmonitor.VerifyBacklog, func(ctx context.Context) (confirmed bool, err error) {
+	return r.await(ctx, records.VerifyBacklog, func(ctx context.Context) (confirmed bool, err error) {
 		const query = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn >= $2::text::pg_lsn)"
 		err = r.SQL.QueryRow(ctx, query, r.Source.Slot.Slot, lsn.String()).Scan(&confirmed)
 		if err != nil || !confirmed {

@@ -12,9 +12,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -62,11 +62,11 @@ func (c *checked) must(err error) {
 }
 
 // verify runs a round, and returns the record.
-func (c *checked) verify() source.Verified {
+func (c *checked) verify() records.Verified {
 	c.t.Helper()
 	c.must(c.round.Run(c.t.Context()))
 	c.must(c.round.Failed["public.outbox"])
-	record, err := c.round.Source.Records(c.round.NATS).ReadVerified(c.t.Context(), "public.outbox")
+	record, err := records.Of(c.round.Source, c.round.NATS).ReadVerified(c.t.Context(), "public.outbox")
 	c.must(err)
 	return record
 }
@@ -86,7 +86,7 @@ func (c *checked) lost() []string {
 	return testkit.Column[string](c.t, c.URL, "SELECT id::text FROM outbox WHERE aggregate_id = 'lost' ORDER BY id")
 }
 
-func (c *checked) wantMissing(record source.Verified, want []string) {
+func (c *checked) wantMissing(record records.Verified, want []string) {
 	c.t.Helper()
 	got := slices.Sorted(slices.Values(record.Missing.IDs))
 	if !slices.Equal(got, want) || len(record.Missing.Ranges) > 0 {
@@ -168,12 +168,12 @@ func TestRemovedMessagesAndForgottenRowsAreNotMissing(t *testing.T) {
 	c.parking.Resolve(parking.Discard, c.parking.Rows())
 	c.parking.Resolve(parking.Forget, c.parking.Rows())
 	c.parking.WantStates("")
-	wantLapse(slotmonitor.VerifyInDoubt)
+	wantLapse(records.VerifyInDoubt)
 
 	c.exec(insertSQL("order", "a", 1) + insertSQL("order", "erased", 1) + insertSQL("order", "b", 1))
 	c.AwaitConfirmed(t, timeout)
 	c.must(c.stream().Purge(t.Context(), jetstream.WithPurgeSubject("outbox.order.erased")))
-	wantLapse(slotmonitor.VerifyRemoved)
+	wantLapse(records.VerifyRemoved)
 
 	c.exec(insertSQL("order", "a", 2))
 	c.AwaitConfirmed(t, timeout)
@@ -182,7 +182,7 @@ func TestRemovedMessagesAndForgottenRowsAreNotMissing(t *testing.T) {
 	_, err := c.JS.UpdateStream(t.Context(), expiring)
 	c.must(err)
 	testkit.Eventually(t, timeout, func() bool { return c.stream().CachedInfo().State.Msgs == 0 }, "the messages expire")
-	wantLapse(slotmonitor.VerifyRemoved)
+	wantLapse(records.VerifyRemoved)
 
 	c.exec(loseSQL(1)) // older removals do not hide it
 	c.wantMissing(c.verify(), c.lost())
@@ -192,11 +192,11 @@ func TestVerificationSaysWhyItCannotRun(t *testing.T) {
 	t.Parallel()
 	c := start(t, "")
 	for _, step := range []struct{ sql, want string }{
-		{"ALTER TABLE outbox ENABLE ROW LEVEL SECURITY", slotmonitor.VerifyNoSelect},
+		{"ALTER TABLE outbox ENABLE ROW LEVEL SECURITY", records.VerifyNoSelect},
 		{"ALTER TABLE outbox DISABLE ROW LEVEL SECURITY, DROP CONSTRAINT outbox_seq_key, SET (fillfactor = 10)", ""},
-		{insertSQL("other", strings.Repeat("x", 900), 2100), slotmonitor.VerifyNoIndex},
+		{insertSQL("other", strings.Repeat("x", 900), 2100), records.VerifyNoIndex},
 		{"CREATE INDEX ON outbox (created_at)", ""},
-		{"ALTER TABLE outbox DROP aggregate_type", slotmonitor.VerifyNoTable},
+		{"ALTER TABLE outbox DROP aggregate_type", records.VerifyNoTable},
 	} {
 		c.exec(step.sql)
 		if got := c.verify().Obstacle; got != step.want {

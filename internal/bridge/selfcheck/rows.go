@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // rows holds the rows of an outbox that one pass compares.
@@ -112,7 +113,7 @@ func (r *Round) excuse(ctx context.Context, outboxes []*outbox) error {
 	if err != nil {
 		return err
 	}
-	dismissed, err := r.Source.Records(r.NATS).DismissedAt(ctx)
+	dismissed, err := records.Of(r.Source, r.NATS).DismissedAt(ctx)
 	if err != nil {
 		return err
 	}

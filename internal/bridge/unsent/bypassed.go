@@ -12,12 +12,13 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Boundary returns the boundary that applies to an outbox, with the partitions that were attached since it was stored.
 func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table) (outboxsql.Boundary, error) {
-	b, err := c.Source.Records(conn).ReadBoundary(ctx, o)
+	b, err := records.Of(c.Source, conn).ReadBoundary(ctx, o)
 	if err != nil {
 		return b, err
 	}
@@ -39,8 +40,8 @@ func (c *Counter) applicable(ctx context.Context, sql *pgx.Conn, conn *publish.C
 
 // countBypassed counts the rows that the slot has not sent, and that the stream lacks. The boundary describes these rows,
 // and also the unproven ones, of which no record shows whether they were sent.
-func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, verified source.Verified, last *counted) error {
-	b, err := c.Source.Records(conn).ReadBoundaryWith(ctx, o, verified)
+func (c *Counter) countBypassed(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, verified records.Verified, last *counted) error {
+	b, err := records.Of(c.Source, conn).ReadBoundaryWith(ctx, o, verified)
 	if err == nil {
 		b, err = c.applicable(ctx, sql, conn, o, t, b)
 	}
@@ -146,7 +147,7 @@ func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.
 		return err
 	})
 	if err == nil && c.MayRecord && !maps.Equal(parts, b.Parts) {
-		err = c.Source.Records(conn).ChangeBoundary(ctx, o, withParts(b, parts))
+		err = records.Of(c.Source, conn).ChangeBoundary(ctx, o, withParts(b, parts))
 	}
 	for _, part := range parts {
 		c.StaleUntil = max(c.StaleUntil, part.StaleUntil)

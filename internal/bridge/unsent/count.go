@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -32,7 +33,7 @@ type Counter struct {
 	// Uncounted is set by Count: a sentence for each outbox whose count is unknown or out of date.
 	Uncounted []string
 	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
-	Verified []slotmonitor.Verification
+	Verified []records.Verification
 
 	// last holds the last count of each table.
 	last map[string]*counted
@@ -99,11 +100,11 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 			last = &counted{}
 			c.last[o.Table.Name] = last
 		}
-		var verified source.Verified
+		var verified records.Verified
 		var unread error
 		if !c.Source.Polls() {
 			if o.Replayable() == nil {
-				verified, unread = c.Source.Records(conn).ReadVerified(ctx, o.Table.Name)
+				verified, unread = records.Of(c.Source, conn).ReadVerified(ctx, o.Table.Name)
 			}
 			c.Verified = append(c.Verified, c.verification(o, verified, unread))
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // Doubt records that the rows that some outboxes have now may not all be published. It is for incidents after which no transaction id shows
@@ -36,7 +37,7 @@ func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
 	if err != nil {
 		return fmt.Errorf("record the rows of %s: %w", o.Table.Name, err)
 	}
-	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) { // otherwise the next start records them
 			b.Unknown = sets[0]
 			b.Skipped = outboxsql.Skipped{}

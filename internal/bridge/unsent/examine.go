@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -82,11 +83,11 @@ func (x *examination) readKeys(ctx context.Context, tx pgx.Tx, rule rowstate.Rul
 
 // recordRequeued lists the requeued rows in the boundary, unless another process has settled it since.
 func (x *examination) recordRequeued(ctx context.Context, lacking *missing.Keys) error {
-	return x.Source.Records(x.conn).ChangeBoundary(ctx, x.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
+	return records.Of(x.Source, x.conn).ChangeBoundary(ctx, x.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if !reflect.DeepEqual(b.Withheld, x.boundary.Withheld) {
 			return b
 		}
-		return b.WithRequeued(lacking.IDs(rowstate.Requeued), source.MostIDs(x.conn))
+		return b.WithRequeued(lacking.IDs(rowstate.Requeued), records.MostIDs(x.conn))
 	})
 }
 
@@ -100,7 +101,7 @@ func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 		lacks[event.KeyID(key)] = true
 	}
 	found := slices.DeleteFunc(slices.Clone(x.boundary.Missing.IDs), func(id string) bool { return lacks[id] })
-	return x.Source.Records(x.conn).DropMissing(ctx, x.outbox, outboxsql.MissingRows{IDs: found})
+	return records.Of(x.Source, x.conn).DropMissing(ctx, x.outbox, outboxsql.MissingRows{IDs: found})
 }
 
 // settle removes the rows that the slot has not sent from the boundary, if the stream has them all. With proves, it also removes each
@@ -108,7 +109,7 @@ func (x *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 func (x *examination) settle(ctx context.Context, proves bool) error {
 	s := outboxsql.Settlement{Unsent: true}
 	t := x.table
-	most := source.MostIDs(x.conn)
+	most := records.MostIDs(x.conn)
 	_, lacking, err := x.compare(ctx, func(tx pgx.Tx, keys *missing.Keys) error {
 		s.Examined = x.boundary
 		if proves {
@@ -130,7 +131,7 @@ func (x *examination) settle(ctx context.Context, proves bool) error {
 			return err
 		}
 	}
-	if err := x.Source.Records(x.conn).Settle(ctx, x.outbox, s); err != nil || !proves {
+	if err := records.Of(x.Source, x.conn).Settle(ctx, x.outbox, s); err != nil || !proves {
 		return err
 	}
 	x.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])
@@ -142,7 +143,7 @@ func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *
 	if len(keys.Labels) == 0 {
 		return nil
 	}
-	parked, err := src.Records(conn).ParkedRows(ctx)
+	parked, err := records.Of(src, conn).ParkedRows(ctx)
 	if err != nil {
 		return err
 	}
@@ -151,7 +152,7 @@ func DropStored(ctx context.Context, src *source.Source, conn *publish.Conn, o *
 	if err != nil {
 		return err
 	}
-	as, err := src.Records(conn).StoredIDs(ctx, o)
+	as, err := records.Of(src, conn).StoredIDs(ctx, o)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -90,7 +91,7 @@ func (s *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if err != nil {
 		return err
 	}
-	return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 }
 
 // countSkipped counts the pending rows of a table, if the role may read it.
@@ -128,7 +129,7 @@ func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 
 // resume brings the boundary of an outbox up to date with its table and its settings.
 func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	stored, err := s.Source.Records(s.NATS).ReadBoundary(ctx, o)
+	stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -142,13 +143,13 @@ func (s *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 		return err
 	}
 	if t.Applies(stored, b) {
-		return s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+		return records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
 			now.Selection = b.Selection
 			return now
 		})
 	}
 	if b, err = s.Derive(ctx, o, t, stored); err == nil {
-		err = s.Source.Records(s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+		err = records.Of(s.Source, s.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
 	if err != nil { // while no boundary applies, every row is kept
 		s.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)
@@ -187,7 +188,7 @@ func (s *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 // unprovenByOldRecords returns the condition for the pending rows about which the records of releases without boundaries say nothing.
 func (s *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t *outboxsql.Table) (where string, k outboxsql.Takeover, err error) {
 	all := t.Unpublished()
-	k, err = s.Source.Records(s.NATS).Takeover(ctx, o)
+	k, err = records.Of(s.Source, s.NATS).Takeover(ctx, o)
 	if err != nil {
 		return all, k, err
 	}
@@ -283,7 +284,7 @@ func (s *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			continue
 		}
 		if may {
-			sets[i], err = t.ReadRowSet(ctx, tx, where, source.MostIDs(s.NATS))
+			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(s.NATS))
 		}
 		if !may || outboxsql.TimedOut(err) {
 			sets[i] = all

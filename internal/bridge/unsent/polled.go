@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -25,7 +26,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 	if len(t.Published.Pending) == 0 || last.rests() { // without such values, every row is one or the other
 		return nil
 	}
-	takeover, err := c.Source.Records(conn).Takeover(ctx, o)
+	takeover, err := records.Of(c.Source, conn).Takeover(ctx, o)
 	if err != nil || !takeover.Recorded {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -24,7 +25,7 @@ func (s *Recorder) recordLeaving(ctx context.Context) {
 		if slices.Contains(s.Source.Slot.Tables, table) {
 			continue
 		}
-		if err := s.Source.Records(s.NATS).RecordLeft(ctx, table, left); err != nil {
+		if err := records.Of(s.Source, s.NATS).RecordLeft(ctx, table, left); err != nil {
 			s.Source.Log.Warn("cannot record how far a removed outbox was published", "table", table, "error", err)
 		}
 	}
@@ -33,8 +34,7 @@ func (s *Recorder) recordLeaving(ctx context.Context) {
 // rejoin corrects the new boundary of an outbox that the slot has published before. Only the rows since then are unsent. The older ones
 // are unproven.
 func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
-	records := s.Source.Records(s.NATS)
-	stored, err := records.ReadBoundary(ctx, o)
+	stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	case !left.At.IsZero():
 		facts.Records = true
 	default:
-		left.At, err = records.LastSent(ctx, o)
+		left.At, err = earlier.In(s.Source, s.NATS).LastSent(ctx, o)
 		facts.Events = !left.At.IsZero()
 	}
 	if err != nil || b.Joined.IsZero() || !earlier.Judge(facts).IsProven() {

@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -17,7 +18,7 @@ import (
 func (s *Recorder) KeepSelections(ctx context.Context) {
 	for delay := time.Second / 2; retry.Sleep(ctx, delay) == nil; delay = min(2*delay, 5*time.Minute) {
 		for o, own := range s.recorded {
-			stored, err := s.Source.Records(s.NATS).ReadBoundary(ctx, o)
+			stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
 			if err != nil {
 				break // the session reports a server that is down
 			}

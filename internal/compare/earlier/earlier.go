@@ -1,5 +1,5 @@
 // Package earlier decides whether a source or an outbox has had an earlier life. A missing checkpoint does not prove a first start, so
-// every other trace counts too. It reads nothing.
+// every other trace counts too. Search reads the traces, and Judge decides.
 package earlier
 
 // Facts holds the traces of a source, or of one of its outboxes. A trace that was not looked for is false.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -24,6 +25,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -112,7 +114,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if err := a.source.Records(a.conn).CheckKind(ctx); err != nil {
+	if err := records.Of(a.source, a.conn).CheckKind(ctx); err != nil {
 		return err
 	}
 	if err := a.describeTables(ctx, cp); err != nil {
@@ -128,7 +130,7 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 		a.refuse(a.NoSlot) // a replay of its own would not know where to begin
 	}
 	if cp == nil {
-		if err := a.source.Records(a.conn).CheckName(ctx, srv.Identity); err != nil {
+		if err := earlier.In(a.source, a.conn).CheckName(ctx, srv.Identity); err != nil {
 			return err
 		}
 	}
@@ -203,14 +205,14 @@ func (a *Acceptance) findOwner(ctx context.Context) (owner.Contest, error) {
 		return owner.Contest{}, err
 	}
 	defer source.CloseSQL(ctx, sql)
-	if err := a.source.Records(a.conn).CheckIDs(ctx, sql); err != nil {
+	if err := earlier.In(a.source, a.conn).CheckIDs(ctx, sql); err != nil {
 		return owner.Contest{}, err
 	}
 	if a.server, err = a.source.ReadServer(ctx, sql); err != nil {
 		return owner.Contest{}, err
 	}
 	guard := a.source.NewGuard()
-	rival, err := a.source.Records(a.conn).FindRival(ctx, guard, &a.server)
+	rival, err := records.Of(a.source, a.conn).FindRival(ctx, guard, &a.server)
 	if err != nil {
 		return owner.Contest{}, err
 	}

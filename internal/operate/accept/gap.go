@@ -7,12 +7,14 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -23,7 +25,7 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 	if cp == nil {
 		return nil
 	}
-	gap := source.GapAfter(cp, srv.Horizon(cp), "")
+	gap := records.GapAfter(cp, srv.Horizon(cp), "")
 	switch {
 	case drifted:
 		gap.Why = "the publication or a table was altered"
@@ -65,7 +67,7 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.Source)...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	return a.source.Records(a.conn).RecordGap(ctx, gap)
+	return records.Of(a.source, a.conn).RecordGap(ctx, gap)
 }
 
 // WholeGap returns the rows that a recovery looks for besides those of the open gap, or nil.
@@ -75,16 +77,16 @@ func (a *Acceptance) WholeGap() *missing.Gap { return a.whole }
 func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
 	a.whole = a.gap
 	if cp != nil && a.State.Phase != incident.FirstStart && (a.NoSlot != nil || a.State.Phase == incident.Replaying) {
-		a.whole = source.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)
+		a.whole = records.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)
 	}
 	unknown := false // nothing shows which rows were published
 	if cp == nil && a.NoSlot != nil {
-		since, err := a.source.Records(a.conn).LastPublished(ctx)
+		since, err := earlier.In(a.source, a.conn).LastPublished(ctx)
 		if err != nil {
 			return err
 		}
 		if unknown = since.IsZero(); !unknown {
-			a.whole = &missing.Gap{Why: source.HistoryLost, Since: since}
+			a.whole = &missing.Gap{Why: records.HistoryLost, Since: since}
 		}
 	}
 	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
@@ -150,9 +152,9 @@ func (a *Acceptance) forgetDismissal(ctx context.Context) error {
 	if !slices.ContainsFunc(a.State.Divergences, func(i incident.Incident) bool { return i.Kind == incident.StreamLost }) {
 		return nil
 	}
-	records := a.source.Records(a.conn)
-	if at, err := records.DismissedAt(ctx); err != nil || at.IsZero() {
+	store := records.Of(a.source, a.conn)
+	if at, err := store.DismissedAt(ctx); err != nil || at.IsZero() {
 		return err
 	}
-	return records.RecordDismissal(ctx, time.Time{}, nil)
+	return store.RecordDismissal(ctx, time.Time{}, nil)
 }

@@ -5,10 +5,12 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -20,7 +22,7 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	if _, err := a.findOwner(ctx); err != nil {
 		return err
 	}
-	if err := a.source.Records(a.conn).CheckKind(ctx); err != nil {
+	if err := records.Of(a.source, a.conn).CheckKind(ctx); err != nil {
 		return err
 	}
 	if a.lostRecords, err = poller.FindLostRecords(ctx, a.source, a.conn); err != nil {
@@ -40,7 +42,7 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 
 // findPolledGap finds the rows that the streams have lost. Without the bucket, only the traces of an earlier life show a loss.
 func (a *Acceptance) findPolledGap(ctx context.Context) error {
-	forgot, err := a.source.Records(a.conn).NeverPolled(ctx)
+	forgot, err := records.Of(a.source, a.conn).NeverPolled(ctx)
 	if err != nil {
 		return err
 	}
@@ -51,7 +53,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	}
 	var past *missing.Gap
 	if forgot {
-		if _, past, err = a.source.Records(a.conn).PolledLives(ctx); err != nil {
+		if _, past, err = earlier.In(a.source, a.conn).PolledLives(ctx); err != nil {
 			return err
 		}
 	}

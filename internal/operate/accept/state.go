@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -97,7 +98,7 @@ func (a *Acceptance) findUnused(ctx context.Context, cp *publish.Checkpoint) err
 	if cp != nil || a.State.Slot != incident.Missing {
 		return nil
 	}
-	life, err := a.source.Records(a.conn).LifeInNATS(ctx)
+	life, err := earlier.In(a.source, a.conn).LifeInNATS(ctx)
 	a.State.Unused = life == earlier.None
 	return err
 }
@@ -140,7 +141,7 @@ func (a *Acceptance) mayPublish(ctx context.Context, sql *pgx.Conn, publication 
 
 // readStreams adds the streams, and the open gap.
 func (a *Acceptance) readStreams(ctx context.Context) error {
-	open, err := a.source.Records(a.conn).ReadGap(ctx)
+	open, err := records.Of(a.source, a.conn).ReadGap(ctx)
 	if err != nil {
 		return err
 	}

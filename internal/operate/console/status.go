@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -37,7 +38,7 @@ type statusJSON struct {
 }
 
 type verifiedJSON struct {
-	slotmonitor.Verification
+	records.Verification
 	// Text is the sentence that tidegate status prints.
 	Text string `json:"text"`
 }

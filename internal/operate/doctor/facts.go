@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -120,7 +121,7 @@ func (f *Facts) readReplication(ctx context.Context) {
 	f.walsender, f.replicationErr = history.ServerOf(ctx, stream, f.server, f.slot.Slot)
 	if f.replicationErr == nil && f.server.Slot != nil && f.checkpoint == nil && f.checkpointErr == nil {
 		f.sourceNameErr = f.refusals.ask(ctx, func(ctx context.Context) error {
-			return f.bridge.Resources.Source.Records(f.nats).CheckName(ctx, f.walsender.Identity)
+			return earlier.In(f.bridge.Resources.Source, f.nats).CheckName(ctx, f.walsender.Identity)
 		})
 	}
 }

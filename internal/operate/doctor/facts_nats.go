@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -70,7 +71,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})
-	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return f.bridge.Resources.Source.Records(f.nats).CheckKind(ctx) })
+	f.kindErr = f.refusals.ask(ctx, func(ctx context.Context) error { return records.Of(f.bridge.Resources.Source, f.nats).CheckKind(ctx) })
 	if !f.polls() {
 		f.readCheckpoint(ctx)
 	}

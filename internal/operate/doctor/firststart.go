@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // checkFirstStart repeats the plan that init has shown, until the first start.
@@ -54,7 +55,7 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	never := true
 	if f.nats != nil {
 		_ = f.refusals.ask(ctx, func(ctx context.Context) error { // other checks report what NATS refuses
-			isNew, err := f.bridge.Resources.Source.Records(f.nats).NeverPolled(ctx)
+			isNew, err := records.Of(f.bridge.Resources.Source, f.nats).NeverPolled(ctx)
 			never = isNew || err != nil
 			return err
 		})

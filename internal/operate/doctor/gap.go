@@ -7,7 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -87,9 +87,9 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 	if f.natsErr != nil {
 		return nil
 	}
-	var gap *source.OpenGap
+	var gap *records.OpenGap
 	err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-		gap, err = f.bridge.Resources.Source.Records(f.nats).ReadGap(ctx)
+		gap, err = records.Of(f.bridge.Resources.Source, f.nats).ReadGap(ctx)
 		return err
 	})
 	if err != nil || gap == nil { // other checks report a bucket that cannot be read

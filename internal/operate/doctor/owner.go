@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
@@ -12,7 +13,7 @@ import (
 func checkOwner(ctx context.Context, f *Facts) []Finding {
 	err := f.bridge.OwnerError(ctx, f.sql, f.nats, f.server)
 	if err == nil {
-		err = f.bridge.Resources.Source.Records(f.nats).CheckIDs(ctx, f.sql)
+		err = earlier.In(f.bridge.Resources.Source, f.nats).CheckIDs(ctx, f.sql)
 	}
 	switch {
 	case errorpolicy.IsCoded(err):

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -125,7 +125,7 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 // checkHistory compares the database with the one that the checkpoint belongs to.
 func checkHistory(_ context.Context, f *Facts) []Finding {
 	cp := f.checkpoint
-	var renamed *source.SourceNameError
+	var renamed *earlier.SourceNameError
 	switch {
 	case errors.As(f.sourceNameErr, &renamed):
 		return one(found(Fail, oneLine(renamed), step(Config, "source.name: %s", renamed.Former), step(Do, "%s", renamed.Hint())))

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -27,7 +28,7 @@ const shownChanges = 10
 func (x *explaining) explainKey(ctx context.Context) error {
 	out := x.out
 	out.IsKey = true
-	ledger, err := x.Source.Records(x.conn).ReadLedger(ctx)
+	ledger, err := records.Of(x.Source, x.conn).ReadLedger(ctx)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}

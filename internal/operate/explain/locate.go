@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -19,7 +20,7 @@ import (
 // locate determines where the row is. The stream takes precedence over the parked rows. If neither has the row, locate waits a
 // few seconds for a running bridge that may be about to publish it.
 func (x *explaining) locate(ctx context.Context) error {
-	x.as, _ = x.Source.Records(x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
+	x.as, _ = records.Of(x.Source, x.conn).CurrentIDs(ctx, x.sql, x.outbox) // findParked notes a bucket that cannot be read
 	if x.Source.Polls() {
 		defer x.noteDue()
 		return x.locatePolled(ctx)

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // judge corrects the state of a row without a message, if the records show that it was not sent, or leave that open.
@@ -21,27 +22,27 @@ func (x *explaining) judge(ctx context.Context) error {
 	if t == nil {
 		return err
 	}
-	var records rowstate.Records
+	var recorded rowstate.Records
 	if !x.Source.Polls() {
 		counter := unsent.Counter{Source: x.Source, Timeout: source.AnswerTimeout}
-		if records.Boundary, err = counter.Boundary(ctx, x.sql, x.conn, x.outbox, t); err != nil {
+		if recorded.Boundary, err = counter.Boundary(ctx, x.sql, x.conn, x.outbox, t); err != nil {
 			return err
 		}
 	}
-	gap, err := x.Source.Records(x.conn).ReadGap(ctx)
+	gap, err := records.Of(x.Source, x.conn).ReadGap(ctx)
 	if err != nil {
 		return err
 	}
 	return outboxsql.Reading(ctx, x.sql, func(tx pgx.Tx) (err error) {
 		if gap != nil {
-			if records.Doubtful, records.InGap, err = gap.Rows(ctx, tx, t, x.outbox.StreamName); err != nil {
+			if recorded.Doubtful, recorded.InGap, err = gap.Rows(ctx, tx, t, x.outbox.StreamName); err != nil {
 				return err
 			}
 		}
 		if x.out.State == StateWaiting { // the slot may yet send it
-			records.Boundary.Unknown = outboxsql.RowSet{}
+			recorded.Boundary.Unknown = outboxsql.RowSet{}
 		}
-		rules := rowstate.Of(t, records).Only(rowstate.NotSent, rowstate.Unknown)
+		rules := rowstate.Of(t, recorded).Only(rowstate.NotSent, rowstate.Unknown)
 		query := "SELECT min(" + rules.First("NULL") + ")" + t.From() + " WHERE " + outboxsql.And(t.ID()+" = "+outboxsql.Literal(string(x.event.ID)), t.Ours())
 		var index *int
 		if err := tx.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&index); err != nil || index == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // findDoneBefore finds out whether a row without a message was dealt with before tidegate took the outbox over.
@@ -12,13 +13,13 @@ func (x *explaining) findDoneBefore(ctx context.Context) (known bool, err error)
 		return false, nil
 	}
 	if x.Source.Polls() && x.state.Last == 0 {
-		never, err := x.Source.Records(x.conn).NeverPolled(ctx)
+		never, err := records.Of(x.Source, x.conn).NeverPolled(ctx)
 		if err != nil || never {
 			x.out.State, x.out.Detail = StateExcluded, "it is marked as published (outboxes[].published), so the first start leaves it out; NATS has no record that a bridge has polled this source"
 			return never, err
 		}
 	}
-	takeover, err := x.Source.Records(x.conn).Takeover(ctx, x.outbox)
+	takeover, err := records.Of(x.Source, x.conn).Takeover(ctx, x.outbox)
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}

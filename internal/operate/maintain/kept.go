@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -63,14 +64,14 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 	if t.attached, err = t.sql.Attachments(ctx, m.read); err != nil {
 		return err
 	}
-	records := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
-	records.Boundary.Parts = nil // see requireSent
-	newest, err := m.readUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, records).Only(rowstate.NotSent, rowstate.Unknown).Any())
+	recorded := rowstate.Records{Boundary: t.boundary, Parked: isParked(t.sql)}
+	recorded.Boundary.Parts = nil // see requireSent
+	newest, err := m.readUncompared(ctx, conn, cp, t, rowstate.Of(t.sql, recorded).Only(rowstate.NotSent, rowstate.Unknown).Any())
 	if err != nil {
 		return err
 	}
-	records.Boundary.Missing.IDs = slices.Concat(records.Boundary.Missing.IDs, newest.missing)
-	rules := rowstate.Of(t.sql, records)
+	recorded.Boundary.Missing.IDs = slices.Concat(recorded.Boundary.Missing.IDs, newest.missing)
+	rules := rowstate.Of(t.sql, recorded)
 	bypassed := rules.Only(rowstate.NotSent, rowstate.Unknown)
 	notStored, err := m.notStored(ctx, conn, t, bypassed.Any())
 	if err != nil {
@@ -85,7 +86,7 @@ func (m *Maintainer) findReasons(ctx context.Context, conn *publish.Conn, cp *pu
 
 // readBoundary returns the boundary that applies to an outbox. The bridge that runs may be of a release that stores none.
 func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox) (outboxsql.Boundary, error) {
-	stored, err := m.Source.Records(conn).ReadBoundary(ctx, t.source)
+	stored, err := records.Of(m.Source, conn).ReadBoundary(ctx, t.source)
 	if err != nil {
 		return stored, err
 	}

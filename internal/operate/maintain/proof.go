@@ -18,8 +18,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -161,10 +161,10 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 	case cp.Confirmable < upto:
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
-	if gap, err := m.Source.Records(conn).ReadGap(ctx); err != nil {
+	if gap, err := records.Of(m.Source, conn).ReadGap(ctx); err != nil {
 		return nil, err
 	} else if gap != nil {
-		return nil, m.unproven("a gap is open: "+gap.String(), source.GapHint)
+		return nil, m.unproven("a gap is open: "+gap.String(), records.GapHint)
 	}
 	var verified slot.Catalog // the tables whose rows the bridge has received
 	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {

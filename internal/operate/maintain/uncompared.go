@@ -13,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -28,7 +28,7 @@ type uncompared struct {
 
 // readUncompared looks for these rows in the stream. judged is the condition for the rows that stay for other reasons.
 func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, judged string) (uncompared, error) {
-	record, err := m.Source.Records(conn).ReadVerified(ctx, t.Table)
+	record, err := records.Of(m.Source, conn).ReadVerified(ctx, t.Table)
 	if err != nil {
 		return uncompared{}, err
 	}
@@ -65,13 +65,13 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 }
 
 // provenFrom reads what selfcheck.ProvenFrom needs, and returns its result for the record's cuts.
-func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, record source.Verified) (uint64, error) {
+func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint, t *outbox, record records.Verified) (uint64, error) {
 	verifies := m.Source.Config.Slot.VerifyInterval > 0 && record.Obstacle == ""
 	fits := record.Scope.Stream == t.source.StreamName && t.sql.TypeOf(record.Scope.Column) == record.Scope.Type
 	if !verifies || !fits {
 		return selfcheck.NoProof, nil
 	}
-	dismissed, err := m.Source.Records(conn).DismissedAt(ctx)
+	dismissed, err := records.Of(m.Source, conn).DismissedAt(ctx)
 	if err != nil {
 		return selfcheck.NoProof, err
 	}

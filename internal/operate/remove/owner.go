@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // readOwner reads whose the source is. Only the start time of the running server tells a database from its copies.
@@ -18,7 +19,7 @@ func (r *Removal) readOwner(ctx context.Context) (err error) {
 	if r.here, err = owner.Read(ctx, r.sql); err != nil {
 		return err
 	}
-	if err := r.source.Records(r.conn).CheckPolledFormat(ctx); err != nil {
+	if err := records.Of(r.source, r.conn).CheckPolledFormat(ctx); err != nil {
 		return err
 	}
 	if r.checkpoint, err = r.conn.ReadCheckpoint(ctx, r.Source); err != nil {
@@ -79,7 +80,7 @@ func (r *Removal) refuseRunning(ctx context.Context) error {
 }
 
 func (r *Removal) refusePollers(ctx context.Context) error {
-	me, err := r.source.Records(r.conn).AsPoller(ctx)
+	me, err := records.Of(r.source, r.conn).AsPoller(ctx)
 	if err != nil {
 		return err
 	}

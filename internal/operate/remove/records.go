@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -49,9 +50,9 @@ func (r *Removal) judgeRecords(ctx context.Context) error {
 	if len(rows) > 0 {
 		r.risk("parked rows are not published, and may exist nowhere else. tidegate parked list shows all %d", len(rows))
 	}
-	gap, err := r.source.Records(r.conn).ReadGap(ctx)
+	gap, err := records.Of(r.source, r.conn).ReadGap(ctx)
 	if gap != nil {
-		r.risk("a gap is open, and would be forgotten: %s; %s", gap, source.GapHint)
+		r.risk("a gap is open, and would be forgotten: %s; %s", gap, records.GapHint)
 	}
 	return err
 }

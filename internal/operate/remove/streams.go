@@ -129,7 +129,7 @@ func (r *Removal) keepStream(ctx context.Context, s config.Stream, info *jetstre
 		how = "; --stream " + shquote.Word(s.Name) + " deletes it too"
 	}
 	r.keep("stream %s with its messages (%d)%s", s.Name, info.State.Msgs, how)
-	hasEvents, err := r.source.Records(r.conn).HasEvents(ctx, s.Name)
+	hasEvents, err := earlier.In(r.source, r.conn).HasEvents(ctx, s.Name)
 	if err != nil {
 		return err
 	}

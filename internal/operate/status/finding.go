@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -131,7 +132,7 @@ type Summary struct {
 	// LeftOut lists the outboxes whose filter leaves rows out. It does not affect Level.
 	LeftOut []LeftOut `json:"left_out,omitempty"`
 	// Verified is the evidence of continuous verification. Its absence is no finding.
-	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	Verified []records.Verification `json:"verified,omitempty"`
 	// Consumers is what an active bridge last saw of them. It does not affect Level.
 	Consumers *consumers.Digest `json:"consumers,omitempty"`
 	// ParkedUnknown says why the bridge's numbers of parked rows mean nothing.

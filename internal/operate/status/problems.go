@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // titles say in the user's words what the names of package health mean.
@@ -94,7 +94,7 @@ func restriction(p health.Problem) Finding {
 		found.Command = "tidegate parked"
 	case health.ProblemGap:
 		found.Kind, found.Title, found.Command = GapOpen, gapTitle, incident.Command
-		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+source.GapHint), time.Time{}
+		found.Why, found.Since = strings.TrimSuffix(p.Why, "; "+records.GapHint), time.Time{}
 	case health.ProblemActive:
 		found.Kind = RowsWait
 		found.Level, found.Since, found.Hint, found.Command = slotmonitor.Critical, time.Time{}, askActive, ""

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -38,13 +39,13 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 
 // addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds nothing.
 func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
-	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*source.OpenGap, error) {
+	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
 			s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
 			s.copying = cp != nil && cp.Phase != ""
 		}
-		return src.Records(conn).ReadGap(ctx)
+		return records.Of(src, conn).ReadGap(ctx)
 	})
 	if gap != nil {
 		s.Facts.Gap = gap.String()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -16,7 +17,7 @@ func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
 	if len(st.Tables) == 0 && len(cfg.Tables) > 0 {
 		var err error
 		ledger, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (changes.Ledger, error) {
-			return src.Records(conn).ReadLedger(ctx)
+			return records.Of(src, conn).ReadLedger(ctx)
 		})
 		if err != nil {
 			st.TablesUnknown = err.Error()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -21,6 +22,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -29,13 +31,13 @@ import (
 type Verifier struct {
 	Source *source.Source
 	conn   *publish.Conn // nil until needed
-	gap    *source.OpenGap
+	gap    *records.OpenGap
 	// settlements holds, for each of the Kept outboxes, what the last comparison of a repair has examined.
 	settlements []outboxsql.Settlement
 }
 
 // Gap returns the open gap that the last comparison has found, or nil. A repair that closes it resets it.
-func (v *Verifier) Gap() *source.OpenGap { return v.gap }
+func (v *Verifier) Gap() *records.OpenGap { return v.gap }
 
 // New returns a Verifier for a configuration. Nothing is connected yet.
 func New(cfg *config.Config, log *slog.Logger) (*Verifier, error) {
@@ -53,7 +55,7 @@ func (v *Verifier) Close() {
 func (v *Verifier) dialNATS(ctx context.Context) (err error) {
 	if v.conn == nil {
 		if v.conn, err = v.Source.DialNATS(ctx, publish.Hooks{}); err == nil && v.Source.Polls() {
-			return v.Source.Records(v.conn).CheckPolledFormat(ctx)
+			return records.Of(v.Source, v.conn).CheckPolledFormat(ctx)
 		}
 	}
 	return errorpolicy.FromNATS(err)
@@ -108,7 +110,7 @@ func (v *Verifier) Verify(ctx context.Context, o Options) (found *missing.Found,
 	if err := v.dialNATS(ctx); err != nil {
 		return nil, err
 	}
-	if err := v.Source.Records(v.conn).CheckIDs(ctx, c.now); err != nil {
+	if err := earlier.In(v.Source, v.conn).CheckIDs(ctx, c.now); err != nil {
 		return nil, err
 	}
 	tx, upto, err := c.beginRead(ctx)
@@ -206,12 +208,12 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil {
 		return nil, err
 	}
-	inBucket, err := v.Source.Records(v.conn).ParkedRows(ctx)
+	inBucket, err := records.Of(v.Source, v.conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
 	parked := func(table, key string) bool { return inBucket(table, key) || inTable(table, key) }
-	sides, err := v.Source.Records(v.conn).TablesAndStreams(ctx, cp, v.o.Absent...)
+	sides, err := records.Of(v.Source, v.conn).TablesAndStreams(ctx, cp, v.o.Absent...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
@@ -225,14 +227,14 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		c.StoredSince = v.o.Window.Since
 	}
 	if v.Source.Polls() {
-		if c.Discarded, err = v.Source.Records(v.conn).DiscardedRows(ctx); err != nil {
+		if c.Discarded, err = records.Of(v.Source, v.conn).DiscardedRows(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if v.gap, err = v.Source.Records(v.conn).ReadGap(ctx); err != nil {
+	if v.gap, err = records.Of(v.Source, v.conn).ReadGap(ctx); err != nil {
 		return nil, err
 	}
-	if c.Dismissed, err = v.Source.Records(v.conn).DismissedAt(ctx); err != nil {
+	if c.Dismissed, err = records.Of(v.Source, v.conn).DismissedAt(ctx); err != nil {
 		return nil, err
 	}
 	if v.gap != nil {
@@ -243,9 +245,9 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	}
 	if v.o.gap {
 		if cp != nil {
-			c.Gap = source.LostSlotGap(cp, history.HorizonOf(cp)).With(c.Gap)
+			c.Gap = records.LostSlotGap(cp, history.HorizonOf(cp)).With(c.Gap)
 		}
-		c.NotBefore = source.GapStart(cp)
+		c.NotBefore = records.GapStart(cp)
 		for i := range sides {
 			sides[i].Replay = true
 			if err := missing.Check(ctx, tx, sides[i], v.o.Window); err != nil {
@@ -257,7 +259,7 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 	if err != nil || v.o.attend == nil || v.Source.Polls() {
 		return found, err
 	}
-	if v.settlements, err = found.Settlements(ctx, tx, source.MostIDs(v.conn)); err != nil {
+	if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 		return nil, errors.Join(err, found.Close())
 	}
 	return found, nil

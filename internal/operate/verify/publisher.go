@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -69,7 +70,7 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 	if err := v.dialNATS(ctx); err != nil {
 		return p, err
 	}
-	if err := v.Source.Records(v.conn).CheckOwner(ctx, p.conn); err != nil {
+	if err := records.Of(v.Source, v.conn).CheckOwner(ctx, p.conn); err != nil {
 		return p, err
 	}
 	if err := check(p.conn); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -79,9 +80,9 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 	if err := v.dialNATS(ctx); err != nil {
 		return err
 	}
-	readParked := v.Source.Records(v.conn).ParkedRows
+	readParked := records.Of(v.Source, v.conn).ParkedRows
 	if v.Source.Polls() { // only marked rows are selected, although a restored bucket may list them as parked
-		readParked = v.Source.Records(v.conn).DiscardedRows
+		readParked = records.Of(v.Source, v.conn).DiscardedRows
 	}
 	isParked, err := readParked(ctx)
 	if err != nil {
@@ -93,7 +94,7 @@ func (v *Verifier) eachChosen(ctx context.Context, r Redelivery, parked *int64, 
 	}
 	defer func(tx pgx.Tx) { _ = tx.Rollback(context.WithoutCancel(ctx)) }(tx)
 	for _, o := range v.Source.Kept() {
-		side, err := v.Source.Records(v.conn).TableAndStream(ctx, o, nil, nil)
+		side, err := records.Of(v.Source, v.conn).TableAndStream(ctx, o, nil, nil)
 		if err != nil {
 			return err
 		}

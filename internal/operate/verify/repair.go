@@ -10,8 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // RepairOptions select what to repair, and how.
@@ -33,7 +33,7 @@ type Repaired struct {
 	// ClosedGap is set if the repair has closed a gap: its rows are stored, except those before the start that the window names.
 	ClosedGap bool
 
-	firstGap    *source.OpenGap        // the gap that Before has examined; the second comparison reads it again
+	firstGap    *records.OpenGap       // the gap that Before has examined; the second comparison reads it again
 	settlements []outboxsql.Settlement // likewise, the boundaries
 }
 
@@ -103,7 +103,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 		after := &r.After.Tables[i]
 		s.Unsent, s.Unknown = unsent || after.Unsent == 0, unproven || after.Unproven == 0
 		s.Skipped = unproven
-		if err := v.Source.Records(v.conn).Settle(ctx, v.Source.Kept()[i], s); err != nil {
+		if err := records.Of(v.Source, v.conn).Settle(ctx, v.Source.Kept()[i], s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
@@ -111,11 +111,11 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, unsent, unproven boo
 }
 
 // closeRepaired closes a gap, which may be nil if rows are dismissed, and records that in r. After an error, r is closed.
-func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *source.OpenGap, dismiss bool) (_ *Repaired, err error) {
-	if records := v.Source.Records(v.conn); dismiss {
-		err = records.RecordDismissal(ctx, r.Before.At, gap)
+func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *records.OpenGap, dismiss bool) (_ *Repaired, err error) {
+	if store := records.Of(v.Source, v.conn); dismiss {
+		err = store.RecordDismissal(ctx, r.Before.At, gap)
 	} else {
-		err = records.CloseGap(ctx, gap)
+		err = store.CloseGap(ctx, gap)
 	}
 	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())

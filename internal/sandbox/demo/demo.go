@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
@@ -80,7 +80,7 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 	l := newLedger()
 	o.say("to connect:\nexport DATABASE_URL='%s' NATS_URL='%s'", e.appURL, e.natsURL)
 	layer, err := o.follow(ctx, e, bridge, l)
-	var verified []slotmonitor.Verification
+	var verified []records.Verification
 	if err == nil {
 		committed, _, _ := l.counts()
 		verified = bridge.awaitVerified(context.WithoutCancel(ctx), committed)

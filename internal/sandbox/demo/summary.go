@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -27,7 +27,7 @@ type Summary struct {
 	Layer *Layer `json:"layer,omitempty"` // nil with polling
 
 	// Verified is what the bridge has found when it checked its own work. It is nil with polling.
-	Verified []slotmonitor.Verification `json:"verified,omitempty"`
+	Verified []records.Verification `json:"verified,omitempty"`
 	polled   bool
 
 	P50    Milliseconds `json:"commit_to_stream_p50_ms"`

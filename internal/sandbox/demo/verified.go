@@ -6,11 +6,11 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
 // awaitVerified returns the bridge's own evidence once it covers a number of rows, or the evidence so far after a while. It is nil with polling.
-func (r *running) awaitVerified(ctx context.Context, rows int) []slotmonitor.Verification {
+func (r *running) awaitVerified(ctx context.Context, rows int) []records.Verification {
 	if r.cfg.Polls() {
 		return nil
 	}

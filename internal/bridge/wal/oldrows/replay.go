@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -52,7 +53,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 	}
 	defer source.CloseSQL(ctx, now)
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		gap, open, err := s.Resources.Source.Records(s.Resources.Conn).WithOpenGap(ctx, source.LostSlotGap(&left, s.Horizon()))
+		gap, open, err := records.Of(s.Resources.Source, s.Resources.Conn).WithOpenGap(ctx, records.LostSlotGap(&left, s.Horizon()))
 		if err != nil {
 			return err
 		}
@@ -104,7 +105,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	if err := gap.End(ctx, now); err != nil {
 		return err
 	}
-	if err := s.Resources.Source.Records(s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+	if err := records.Of(s.Resources.Source, s.Resources.Conn).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)
@@ -116,7 +117,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 	if err := b.Source.RequireKeptRows("replay"); err != nil && len(b.Source.Tables) == 0 && !r.Window.Recovery {
 		return nil, err
 	}
-	parked, err := b.Source.Records(b.Conn).ParkedRows(ctx)
+	parked, err := records.Of(b.Source, b.Conn).ParkedRows(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 				"since", left.CommittedAt, "hint", "let the application write them again")
 			continue
 		}
-		side, err := b.Source.Records(b.Conn).TableAndStream(ctx, out, out.Stream, left)
+		side, err := records.Of(b.Source, b.Conn).TableAndStream(ctx, out, out.Stream, left)
 		if err != nil {
 			return nil, err
 		}
@@ -137,7 +138,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		}
 		sides = append(sides, side)
 	}
-	dismissed, err := b.Source.Records(b.Conn).DismissedAt(ctx)
+	dismissed, err := records.Of(b.Source, b.Conn).DismissedAt(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +156,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, tx pgx
 		Begun:       !r.Window.Recovery || b.Config.Slot.Snapshot == "skip",
 		Parked:      parked,
 		Progress:    r.report(s),
-		NotBefore:   source.GapStart(left),
+		NotBefore:   records.GapStart(left),
 		Gap:         gap,
 	})
 	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the replay begins again

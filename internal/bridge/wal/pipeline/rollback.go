@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -48,7 +49,7 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
-	if err := s.source().Records(s.nats()).RecordGap(ctx, gap); err != nil {
+	if err := records.Of(s.source(), s.nats()).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	rows := unsent.Recorder{Source: s.source(), NATS: s.nats(), SQL: sql}

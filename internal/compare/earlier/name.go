@@ -1,4 +1,4 @@
-package source
+package earlier
 
 import (
 	"context"
@@ -27,11 +27,11 @@ func (e *SourceNameError) Hint() string {
 }
 
 // CheckName returns an *exitcode.Error with a *SourceNameError if the slot was published under another source name.
-func (r Records) CheckName(ctx context.Context, here publish.Identity) error {
-	cp, err := r.conn.CheckpointOf(ctx, here)
-	if err != nil || cp == nil || cp.Source == r.sourceName() {
+func (s Search) CheckName(ctx context.Context, here publish.Identity) error {
+	cp, err := s.conn.CheckpointOf(ctx, here)
+	if err != nil || cp == nil || cp.Source == s.sourceName() {
 		return errorpolicy.FromNATS(err)
 	}
-	renamed := &SourceNameError{Name: r.sourceName(), Former: cp.Source, Slot: cp.Identity}
+	renamed := &SourceNameError{Name: s.sourceName(), Former: cp.Source, Slot: cp.Identity}
 	return &exitcode.Error{Code: exitcode.Usage, Err: renamed, Hint: renamed.Hint()}
 }

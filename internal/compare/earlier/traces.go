@@ -1,4 +1,4 @@
-package source
+package earlier
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // tracedMessages is how many messages at the end of a stream are searched for an earlier life.
@@ -41,11 +42,11 @@ type streamTraces struct {
 
 // tracer reads each stream at most once.
 type tracer struct {
-	records Records
+	search  Search
 	streams map[string]streamTraces
 }
 
-func (r Records) newTracer() tracer { return tracer{r, map[string]streamTraces{}} }
+func (s Search) newTracer() tracer { return tracer{s, map[string]streamTraces{}} }
 
 // read returns the traces in a stream, which need not exist.
 func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
@@ -53,12 +54,12 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 		return found, nil
 	}
 	found := streamTraces{byName: map[publishedName][]trace{}}
-	info, err := t.records.streamInfo(ctx, stream)
+	info, err := t.search.streamInfo(ctx, stream)
 	if info == nil || info.State.LastSeq == 0 {
 		return found, err
 	}
 	found.trimmed = info.State.FirstSeq > 1
-	st, err := t.records.conn.OpenStream(ctx, stream, nil)
+	st, err := t.search.conn.OpenStream(ctx, stream, nil)
 	if err != nil {
 		return found, errorpolicy.FromNATS(err)
 	}
@@ -81,8 +82,8 @@ func (t tracer) read(ctx context.Context, stream string) (streamTraces, error) {
 }
 
 // streamInfo returns nil if the stream does not exist.
-func (r Records) streamInfo(ctx context.Context, name string) (*jetstream.StreamInfo, error) {
-	st, err := r.conn.JetStream().Stream(ctx, name)
+func (s Search) streamInfo(ctx context.Context, name string) (*jetstream.StreamInfo, error) {
+	st, err := s.conn.JetStream().Stream(ctx, name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, nil
 	}
@@ -93,9 +94,9 @@ func (r Records) streamInfo(ctx context.Context, name string) (*jetstream.Stream
 }
 
 // span returns the oldest and the newest event of a source. They are zero if it has none.
-func (s streamTraces) span(source string) (first, last trace) {
+func (s streamTraces) span(sourceName string) (first, last trace) {
 	for name, events := range s.byName {
-		if name.source != source {
+		if name.source != sourceName {
 			continue
 		}
 		if first.stored.IsZero() || events[0].stored.Before(first.stored) {
@@ -116,25 +117,25 @@ func newest(events []trace) trace {
 }
 
 // LastSent returns when the row of an outbox's newest event was committed. It is zero unless a slot has sent that event.
-func (r Records) LastSent(ctx context.Context, o *Outbox) (time.Time, error) {
-	found, err := r.newTracer().read(ctx, o.StreamName)
-	return newest(found.byName[r.nameOf(o)]).committed, err
+func (s Search) LastSent(ctx context.Context, o *source.Outbox) (time.Time, error) {
+	found, err := s.newTracer().read(ctx, o.StreamName)
+	return newest(found.byName[s.nameOf(o)]).committed, err
 }
 
 // HasEvents reports whether a start would find an event of the source in a stream.
-func (r Records) HasEvents(ctx context.Context, stream string) (bool, error) {
-	name := r.sourceName()
-	if !r.source.Polls() {
-		last, err := r.conn.LastEvent(ctx, stream, r.source.Subjects(stream), name)
+func (s Search) HasEvents(ctx context.Context, stream string) (bool, error) {
+	name := s.sourceName()
+	if !s.source.Polls() {
+		last, err := s.conn.LastEvent(ctx, stream, s.source.Subjects(stream), name)
 		return last != nil, errorpolicy.FromNATS(err)
 	}
-	found, err := r.newTracer().read(ctx, stream)
+	found, err := s.newTracer().read(ctx, stream)
 	_, last := found.span(name)
 	return !last.stored.IsZero(), err
 }
 
-func (r Records) nameOf(o *Outbox) publishedName {
-	return publishedName{r.sourceName(), o.Table.Name}
+func (s Search) nameOf(o *source.Outbox) publishedName {
+	return publishedName{s.sourceName(), o.Table.Name}
 }
 
 // hasRowOf reports whether events were made from rows of a table. It tries a few, because a backup lacks the newest rows. It leaves out
@@ -183,4 +184,21 @@ func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string
 	}
 	err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+where+")").Scan(&exists)
 	return exists, err
+}
+
+// LastPublished returns when the newest event in the streams was committed, or zero if they hold none.
+func (s Search) LastPublished(ctx context.Context) (at time.Time, err error) {
+	for _, sc := range s.source.Config.Streams {
+		if len(s.source.Subjects(sc.Name)) == 0 { // the source may have no permission for a stream that it does not use
+			continue
+		}
+		last, err := s.conn.LastEvent(ctx, sc.Name, s.source.Subjects(sc.Name), s.sourceName())
+		if err != nil {
+			return at, err
+		}
+		if last != nil && last.CommittedAt().After(at) {
+			at = last.CommittedAt()
+		}
+	}
+	return at, nil
 }

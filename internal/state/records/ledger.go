@@ -1,4 +1,4 @@
-package source
+package records
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 )
 
 // ReadLedger returns what the checkpoint records about tables. It is empty before the first start.
-func (r Records) ReadLedger(ctx context.Context) (changes.Ledger, error) {
+func (r Store) ReadLedger(ctx context.Context) (changes.Ledger, error) {
 	cp, err := r.conn.ReadCheckpoint(ctx, r.sourceName())
 	if err != nil || cp == nil {
 		return changes.Ledger{}, err

@@ -1,10 +1,11 @@
-package source
+package records
 
 import (
 	"context"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
@@ -28,7 +29,7 @@ type Verified struct {
 	Since time.Time `json:"since,omitzero"`
 	// UpTo is the time of the last cut that had new rows, all of which were found.
 	UpTo time.Time `json:"up_to,omitzero"`
-	// Lapse is the reason why the newest rows were not verified, and Obstacle why none can be. See slotmonitor.Verification.
+	// Lapse is the reason why the newest rows were not verified, and Obstacle why none can be. See Verification.
 	Lapse    string `json:"lapse,omitempty"`
 	Obstacle string `json:"obstacle,omitempty"`
 
@@ -55,18 +56,18 @@ type Cut struct {
 }
 
 // ReadVerified returns the record of a table. It is zero if there is none.
-func (r Records) ReadVerified(ctx context.Context, table string) (Verified, error) {
+func (r Store) ReadVerified(ctx context.Context, table string) (Verified, error) {
 	v, _, err := readRecord[Verified](ctx, r.conn, parking.VerifiedKey(r.sourceName(), table))
 	return v, err
 }
 
 // ChangeVerified is ChangeBoundary for that record.
-func (r Records) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
+func (r Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
 	return changeRecord(ctx, r.conn, parking.VerifiedKey(r.sourceName(), table), change)
 }
 
 // DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
-func (r Records) DropMissing(ctx context.Context, o *Outbox, rows outboxsql.MissingRows) error {
+func (r Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
 	if rows.IsZero() {
 		return nil
 	}
@@ -77,7 +78,7 @@ func (r Records) DropMissing(ctx context.Context, o *Outbox, rows outboxsql.Miss
 }
 
 // RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
-func (r Records) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
+func (r Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
 	return r.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
 		if mayBeAhead && committed.After(v.Forgotten) {

@@ -1,4 +1,5 @@
-package source
+// Package records reads and writes what NATS records about a source and its outboxes.
+package records
 
 import (
 	"bytes"
@@ -9,20 +10,21 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Records reads and writes what NATS records about a source: its kind, name and owner, its gap, takeovers and boundaries, and its parked rows.
-type Records struct {
-	source *Source
+// Store holds the records of one source: its kind and owner, its gap, takeovers and boundaries, and its parked rows.
+type Store struct {
+	source *source.Source
 	conn   *publish.Conn
 }
 
-// Records returns the source's records on a connection. It reads nothing.
-func (s *Source) Records(conn *publish.Conn) Records { return Records{s, conn} }
+// Of returns a source's records on a connection. It reads nothing.
+func Of(src *source.Source, conn *publish.Conn) Store { return Store{src, conn} }
 
-func (r Records) sourceName() string { return r.source.Config.Source.Name }
+func (r Store) sourceName() string { return r.source.Config.Source.Name }
 
 // readRecord returns the JSON value of a key in the bucket of parked rows. It is zero if the key is missing, deleted or unreadable.
 func readRecord[T any](ctx context.Context, conn *publish.Conn, key string) (record T, revision uint64, err error) {
@@ -63,7 +65,7 @@ func changeRecord[T any](ctx context.Context, conn *publish.Conn, key string, ch
 }
 
 // getJSON reads a key of the bucket of parked rows into v. A key that is missing, or cannot be decoded, leaves v as it is.
-func (r Records) getJSON(ctx context.Context, key string, v any) error {
+func (r Store) getJSON(ctx context.Context, key string, v any) error {
 	m, err := r.conn.Get(ctx, key)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil

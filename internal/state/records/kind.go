@@ -1,4 +1,4 @@
-package source
+package records
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const switchPage = "docs/polling.md#switch"
 // CheckKind returns an *exitcode.Error if the source was published with the other source.kind before. A slot and polling do not share their
 // progress, so rows would be stored twice. A slot leaves a checkpoint in NATS, and polling leaves a record. An operator who switches
 // deletes them.
-func (r Records) CheckKind(ctx context.Context) error {
+func (r Store) CheckKind(ctx context.Context) error {
 	name := r.sourceName()
 	refuse := func(was string, at time.Time, former string) error {
 		return &exitcode.Error{
@@ -35,9 +35,9 @@ func (r Records) CheckKind(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return errorpolicy.FromNATS(err)
-	case isPolled(record) && !r.source.Polls():
+	case IsPolled(record) && !r.source.Polls():
 		return refuse("it is polled since", record.At, "poll")
-	case isPolled(record) || !r.source.Polls():
+	case IsPolled(record) || !r.source.Polls():
 		return nil // the checkpoint was looked for before the record was written. A server takes 0.7 s to answer that there is none.
 	}
 	cp, err := r.conn.ReadCheckpoint(ctx, name)
@@ -48,9 +48,9 @@ func (r Records) CheckKind(ctx context.Context) error {
 }
 
 // MarkPolled records in NATS that the source is polled.
-func (r Records) MarkPolled(ctx context.Context) error {
+func (r Store) MarkPolled(ctx context.Context) error {
 	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
-	if err != nil || isPolled(record) {
+	if err != nil || IsPolled(record) {
 		return errorpolicy.FromNATS(err)
 	}
 	revision := uint64(0)
@@ -65,7 +65,7 @@ func (r Records) MarkPolled(ctx context.Context) error {
 }
 
 // CheckPolledFormat returns an error if a newer tidegate has changed the format of a polling source's state.
-func (r Records) CheckPolledFormat(ctx context.Context) error {
+func (r Store) CheckPolledFormat(ctx context.Context) error {
 	_, err := readPolledRecord(ctx, r.conn, r.sourceName())
 	return errorpolicy.FromNATS(err)
 }
@@ -86,7 +86,13 @@ func readPolledRecord(ctx context.Context, conn *publish.Conn, source string) (*
 	return record, err
 }
 
-// isPolled reports whether the record exists, and was not deleted.
-func isPolled(record *publish.Message) bool {
+// IsPolled reports whether the record exists, and was not deleted.
+func IsPolled(record *publish.Message) bool {
 	return record != nil && record.Header.Get("KV-Operation") == ""
+}
+
+// NeverPolled reports whether no instance has begun to poll the source.
+func (r Store) NeverPolled(ctx context.Context) (bool, error) {
+	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
+	return !IsPolled(record), errorpolicy.FromNATS(err)
 }

@@ -1,4 +1,4 @@
-package source
+package records
 
 import (
 	"context"
@@ -10,17 +10,15 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// TakesOver reports whether a comparison may meet rows that another relay has marked.
-func (o *Outbox) TakesOver() bool { return o.spec.Published.Column != "" && o.Replayable() == nil }
-
 // RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
-func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
+func (r Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
 	if stored, err := r.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
 		return errorpolicy.FromNATS(err)
 	}
@@ -36,7 +34,7 @@ func (r Records) RecordNoTakeover(ctx context.Context, o *Outbox) error {
 
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
-func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
+func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
 	key := parking.TakeoverKey(r.sourceName(), o.Table.Name)
 	var revision uint64
 	stored, err := r.conn.Get(ctx, key)
@@ -49,7 +47,7 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.
 		}
 		revision = stored.Seq
 	}
-	data, err := r.source.readTakeover(ctx, o, began)
+	data, err := readTakeover(ctx, r.source, o, began)
 	if data == nil {
 		return err
 	}
@@ -67,12 +65,12 @@ func (r Records) RecordTakeover(ctx context.Context, o *Outbox, began outboxsql.
 }
 
 // readTakeover returns an outboxsql.Takeover as JSON, or nil if the table cannot be read as configured.
-func (s *Source) readTakeover(ctx context.Context, o *Outbox, began outboxsql.Beginning) ([]byte, error) {
+func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) ([]byte, error) {
 	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
 	if err != nil {
 		return nil, err
 	}
-	defer CloseSQL(ctx, sql)
+	defer source.CloseSQL(ctx, sql)
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {
 		return nil, err
@@ -96,14 +94,8 @@ func (s *Source) readTakeover(ctx context.Context, o *Outbox, began outboxsql.Be
 	return exactjson.Marshal(k)
 }
 
-// NeverPolled reports whether no instance has begun to poll the source.
-func (r Records) NeverPolled(ctx context.Context) (bool, error) {
-	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
-	return !isPolled(record), errorpolicy.FromNATS(err)
-}
-
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
-func (r Records) Takeover(ctx context.Context, o *Outbox) (k outboxsql.Takeover, err error) {
+func (r Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Takeover, err error) {
 	if !o.TakesOver() && !r.source.Polls() {
 		return k, nil
 	}

@@ -1,4 +1,4 @@
-package source
+package earlier
 
 import (
 	"context"
@@ -15,16 +15,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// PolledWith returns the mark with which a table was last polled. It has no Column if there was none, or if nothing is recorded.
-func (r Records) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {
-	var polled struct{ Mapping string }
-	err := r.getJSON(ctx, parking.MappingKey(r.sourceName(), table), &polled)
-	return outboxsql.MarkOf(polled.Mapping), err
-}
-
 // checkPolledMark refuses a configuration under which rows are pending that were done when the table was last polled.
-func (r Records) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) error {
-	was, err := r.PolledWith(ctx, t.Name)
+func (s Search) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) error {
+	was, err := s.records.PolledWith(ctx, t.Name)
 	if err != nil {
 		return err
 	}
@@ -43,7 +36,7 @@ func (r Records) checkPolledMark(ctx context.Context, sql *pgx.Conn, t *outboxsq
 		Code: exitcode.Usage,
 		Err:  fmt.Errorf("check outbox %s: rows that column %s marks as done would be published again", t.Name, was.Column),
 		Hint: fmt.Sprintf("%s; or stop all instances, and delete these rows or give them the new mark. To publish them again, stop all instances and run: nats kv del %s %s",
-			fix, publish.ParkedBucket, parking.MappingKey(r.sourceName(), t.Name)),
+			fix, publish.ParkedBucket, parking.MappingKey(s.sourceName(), t.Name)),
 	}
 }
 

@@ -1,4 +1,4 @@
-package source
+package earlier
 
 import (
 	"context"
@@ -10,24 +10,25 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // nameCheck looks for another name under which the rows of an outbox were published.
 type nameCheck struct {
-	records Records
-	sql     *pgx.Conn
-	tracer  tracer
-	ids     idRecords
-	outbox  *Outbox
-	table   *outboxsql.Table
+	search Search
+	sql    *pgx.Conn
+	tracer tracer
+	ids    records.IDs
+	outbox *source.Outbox
+	table  *outboxsql.Table
 }
 
 // otherSource is what NATS has of an outbox of another source.
@@ -43,21 +44,21 @@ type otherSource struct {
 }
 
 // hasProgress reports whether NATS has recorded that the source has started.
-func (r Records) hasProgress(ctx context.Context, ids idRecords) (bool, error) {
-	if r.source.Polls() {
-		never, err := r.NeverPolled(ctx)
+func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) {
+	if s.source.Polls() {
+		never, err := s.records.NeverPolled(ctx)
 		return !never, err
 	}
-	if len(ids.revisions) > 0 {
+	if len(ids.Revisions) > 0 {
 		return true, nil
 	}
-	cp, err := owner.ReadCheckpoint(ctx, r.conn, r.sourceName())
+	cp, err := owner.ReadCheckpoint(ctx, s.conn, s.sourceName())
 	return cp != nil, errorpolicy.FromNATS(err)
 }
 
 // checkFormerSource refuses the first start of a source if another one has published the rows of the outbox.
 func (c nameCheck) checkFormerSource(ctx context.Context) error {
-	own := c.records.nameOf(c.outbox)
+	own := c.search.nameOf(c.outbox)
 	candidates, err := c.candidates(ctx)
 	if err != nil {
 		return err
@@ -76,7 +77,7 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if earlier.Judge(earlier.Facts{OtherName: same, Released: other.released}) == earlier.Renamed {
+		if Judge(Facts{OtherName: same, Released: other.released}) == Renamed {
 			return other.refuse(own)
 		}
 	}
@@ -87,7 +88,7 @@ func (c nameCheck) checkFormerSource(ctx context.Context) error {
 func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, error) {
 	names := map[publishedName][]trace{}
 	for _, pattern := range []string{parking.PolledKey("*"), parking.IDsKey("*", c.table.Name)} {
-		entries, err := c.records.entries(ctx, pattern)
+		entries, err := c.search.records.Entries(ctx, pattern)
 		if err != nil {
 			return nil, err
 		}
@@ -102,40 +103,40 @@ func (c nameCheck) candidates(ctx context.Context) (map[publishedName][]trace, e
 
 // readOther adds the records of another source. They also name its last event, which the stream may have removed.
 func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
-	r := c.records
+	s := c.search
 	name := other.name.source
-	bucket, err := r.streamInfo(ctx, publish.ParkedStream)
+	bucket, err := s.streamInfo(ctx, publish.ParkedStream)
 	if err != nil {
 		return err
 	}
 	var polledRecord, ids *publish.Message
 	if bucket != nil {
 		other.releaseKey = parking.IDsKey(name, other.name.table)
-		if ids, err = r.conn.Get(ctx, other.releaseKey); err != nil {
+		if ids, err = s.conn.Get(ctx, other.releaseKey); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
-		if polledRecord, err = r.conn.Get(ctx, parking.PolledKey(name)); err != nil {
+		if polledRecord, err = s.conn.Get(ctx, parking.PolledKey(name)); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}
-	var last struct{ Mark publish.Mark }
-	other.polled = isPolled(polledRecord)
+	var last publish.Mark
+	other.polled = records.IsPolled(polledRecord)
 	if other.polled {
 		other.releaseKey = polledRecord.Key()
-		err = r.getJSON(ctx, parking.StreamRecordKey(name, c.outbox.StreamName), &last)
+		last, err = s.records.MarkOf(ctx, name, c.outbox.StreamName)
 	} else {
-		other.checkpoint, _ = owner.ReadCheckpoint(ctx, r.conn, name) // an unreadable checkpoint of another source must not stop this one
+		other.checkpoint, _ = owner.ReadCheckpoint(ctx, s.conn, name) // an unreadable checkpoint of another source must not stop this one
 	}
 	idsDeleted := ids != nil && len(ids.Data) == 0
 	switch {
 	case other.checkpoint != nil:
-		last.Mark = other.checkpoint.Streams[c.outbox.StreamName]
+		last = other.checkpoint.Streams[c.outbox.StreamName]
 		other.released = idsDeleted
 	case !other.polled:
 		removed := bucket != nil && ids == nil // tidegate remove leaves the bucket
 		other.released = removed || idsDeleted || polledRecord != nil
 	}
-	if id, ok := event.ParseMsgID(last.Mark.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
+	if id, ok := event.ParseMsgID(last.MsgID); ok && len(other.events) == 0 && id.Table == other.name.table {
 		other.events = []trace{{key: id.Key}}
 	}
 	return err
@@ -158,13 +159,13 @@ func (c nameCheck) wasPublishedBy(ctx context.Context, other *otherSource) (bool
 		return false, err
 	}
 	guard := owner.Guard{Source: other.name.source}
-	runsElsewhere, err := guard.Check(ctx, c.records.conn, &here, func(*owner.Server) {})
+	runsElsewhere, err := guard.Check(ctx, c.search.conn, &here, func(*owner.Server) {})
 	return runsElsewhere == nil, errorpolicy.FromNATS(err)
 }
 
 // hasSlotHere reports whether the slot of a checkpoint exists in this database. If it is this source's slot too, CheckName refuses.
 func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here *owner.Server) (exists bool, err error) {
-	src := c.records.source
+	src := c.search.source
 	mayBeNamesake := !src.Polls() && cp.Identity.Slot == src.Slot.Slot && here.Differs(cp)
 	if cp.Identity.DatabaseOID != here.OID || mayBeNamesake {
 		return false, nil
@@ -176,19 +177,19 @@ func (c nameCheck) hasSlotHere(ctx context.Context, cp *publish.Checkpoint, here
 
 // wasPolledBy is wasPublishedBy for a poller. One that has read this very table in the same way needs no event as proof.
 func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *owner.Server) (bool, error) {
-	r := c.records
-	there, running, err := owner.PolledFrom(ctx, r.conn, other.name.source)
+	s := c.search
+	there, running, err := owner.PolledFrom(ctx, s.conn, other.name.source)
 	if err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
-	var polled struct{ Mapping string }
-	if err := r.getJSON(ctx, parking.MappingKey(other.name.source, c.table.Name), &polled); err != nil {
+	mapping, err := s.records.MappingOf(ctx, other.name.source, c.table.Name)
+	if err != nil {
 		return false, err
 	}
 	_, unordered := c.table.Order()
-	bothPoll := r.source.Polls() && unordered == nil && polled.Mapping != ""
+	bothPoll := s.source.Polls() && unordered == nil && mapping != ""
 	switch {
-	case bothPoll && polled.Mapping != c.table.Polling(false).Mapping(): // it takes other rows, or marks them differently
+	case bothPoll && mapping != c.table.Polling(false).Mapping(): // it takes other rows, or marks them differently
 		return false, nil
 	case bothPoll && there.Is(here): // it has polled this very table in the same way
 		return c.isUsed(ctx)
@@ -200,7 +201,7 @@ func (c nameCheck) wasPolledBy(ctx context.Context, other *otherSource, here *ow
 
 // isUsed reports whether the stream has had a message, or a row is marked. Neither is so after a developer's reset.
 func (c nameCheck) isUsed(ctx context.Context) (bool, error) {
-	info, err := c.records.streamInfo(ctx, c.outbox.StreamName)
+	info, err := c.search.streamInfo(ctx, c.outbox.StreamName)
 	if err != nil {
 		return false, err
 	}

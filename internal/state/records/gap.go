@@ -1,4 +1,4 @@
-package source
+package records
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ type OpenGap struct {
 }
 
 // ReadGap returns the source's open gap, or nil.
-func (r Records) ReadGap(ctx context.Context) (*OpenGap, error) {
+func (r Store) ReadGap(ctx context.Context) (*OpenGap, error) {
 	gap, err := r.readGap(ctx)
 	if err != nil || gap.Why == "" {
 		return nil, err
@@ -39,7 +39,7 @@ func (r Records) ReadGap(ctx context.Context) (*OpenGap, error) {
 }
 
 // readGap returns the record. That of a closed gap has no Why.
-func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
+func (r Store) readGap(ctx context.Context) (*OpenGap, error) {
 	gap := &OpenGap{}
 	stored, err := r.conn.Get(ctx, parking.GapKey(r.sourceName()))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -61,16 +61,16 @@ func (r Records) readGap(ctx context.Context) (*OpenGap, error) {
 }
 
 // WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
-func (r Records) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
-	earlier, err := r.ReadGap(ctx)
-	if earlier == nil {
+func (r Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open bool, err error) {
+	stored, err := r.ReadGap(ctx)
+	if stored == nil {
 		return &gap, false, err
 	}
-	return gap.With(&earlier.Gap), true, nil
+	return gap.With(&stored.Gap), true, nil
 }
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
-func (r Records) RecordGap(ctx context.Context, gap *missing.Gap) error {
+func (r Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	stored, err := r.readGap(ctx)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (r Records) RecordGap(ctx context.Context, gap *missing.Gap) error {
 }
 
 // putGap replaces the record at its revision. That of a closed gap is empty unless rows were dismissed.
-func (r Records) putGap(ctx context.Context, gap *OpenGap) (err error) {
+func (r Store) putGap(ctx context.Context, gap *OpenGap) (err error) {
 	var data []byte
 	if gap.Why != "" || !gap.Dismissed.IsZero() {
 		if data, err = json.Marshal(gap); err != nil {
@@ -96,12 +96,12 @@ func (r Records) putGap(ctx context.Context, gap *OpenGap) (err error) {
 }
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
-func (r Records) CloseGap(ctx context.Context, gap *OpenGap) error {
+func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 	return r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, revision: gap.revision})
 }
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
-func (r Records) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
+func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
 		return r.putGap(ctx, &OpenGap{Dismissed: at, revision: examined.revision})
 	}
@@ -114,7 +114,7 @@ func (r Records) RecordDismissal(ctx context.Context, at time.Time, examined *Op
 }
 
 // DismissedAt returns the time of the last RecordDismissal, or zero.
-func (r Records) DismissedAt(ctx context.Context) (time.Time, error) {
+func (r Store) DismissedAt(ctx context.Context) (time.Time, error) {
 	stored, err := r.readGap(ctx)
 	if err != nil {
 		return time.Time{}, err
@@ -133,22 +133,13 @@ func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) missing.Gap
 	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
 }
 
-// HistoryLost is why a gap begins at LastPublished.
+// HistoryLost is why a gap begins at the newest event in the streams.
 const HistoryLost = "the slot and the checkpoint were lost"
 
-// LastPublished returns when the newest event in the streams was committed, or zero if they hold none.
-func (r Records) LastPublished(ctx context.Context) (at time.Time, err error) {
-	for _, sc := range r.source.Config.Streams {
-		if len(r.source.Subjects(sc.Name)) == 0 { // the source may have no permission for a stream that it does not use
-			continue
-		}
-		last, err := r.conn.LastEvent(ctx, sc.Name, r.source.Subjects(sc.Name), r.sourceName())
-		if err != nil {
-			return at, err
-		}
-		if last != nil && last.CommittedAt().After(at) {
-			at = last.CommittedAt()
-		}
+// GapStart returns the earliest created_at of rows that a lost slot may not have delivered, or zero if that is not known.
+func GapStart(cp *publish.Checkpoint) time.Time {
+	if cp == nil || cp.CommittedAt.IsZero() {
+		return time.Time{}
 	}
-	return at, nil
+	return cp.CommittedAt.Add(-missing.LookBack)
 }

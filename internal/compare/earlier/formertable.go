@@ -1,15 +1,16 @@
-package source
+package earlier
 
 import (
 	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -21,7 +22,7 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	was, known := c.ids.byTable[name]
+	was, known := c.ids.ByTable[name]
 	switch {
 	case now.MovesID(was.Keys):
 		return c.refuse("it was published with the id column "+was.Keys.ID.Name, "set outboxes[].columns.id: "+config.InlineYAML(was.Keys.ID.Name), name)
@@ -39,8 +40,8 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if earlier.Judge(earlier.Facts{Progress: known, OtherName: same}) == earlier.Renamed {
-			return c.refuse("it was published as "+former+", and renamed since", c.records.source.renameBack(former), name, former)
+		if Judge(Facts{Progress: known, OtherName: same}) == Renamed {
+			return c.refuse("it was published as "+former+", and renamed since", renameBack(c.search.source, former), name, former)
 		}
 	}
 	return nil
@@ -49,9 +50,9 @@ func (c nameCheck) checkFormerTable(ctx context.Context) error {
 // formerTables returns the other tables that the source has published, and that no operator has released. If the bucket is lost, only
 // the stream names them.
 func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
-	own := c.records.nameOf(c.outbox)
-	tables := slices.Collect(maps.Keys(c.ids.byTable))
-	bucket, err := c.records.streamInfo(ctx, publish.ParkedStream)
+	own := c.search.nameOf(c.outbox)
+	tables := slices.Collect(maps.Keys(c.ids.ByTable))
+	bucket, err := c.search.streamInfo(ctx, publish.ParkedStream)
 	if bucket == nil && err == nil {
 		var found streamTraces
 		found, err = c.tracer.read(ctx, c.outbox.StreamName)
@@ -68,10 +69,10 @@ func (c nameCheck) formerTables(ctx context.Context) ([]string, error) {
 // wasTable reports whether the outbox had a former name. A restore from a dump gives it another OID, which may be the former one of
 // another outbox, so the events count too.
 func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.KeyForm) (bool, error) {
-	own := c.records.nameOf(c.outbox)
-	_, known := c.ids.byTable[own.table]
-	sameOID := now.SameTable(c.ids.byTable[former].Keys)
-	listed := slices.ContainsFunc(c.records.source.Outboxes, func(o *Outbox) bool { return o.Table.Name == former })
+	own := c.search.nameOf(c.outbox)
+	_, known := c.ids.ByTable[own.table]
+	sameOID := now.SameTable(c.ids.ByTable[former].Keys)
+	listed := slices.ContainsFunc(c.search.source.Outboxes, func(o *source.Outbox) bool { return o.Table.Name == former })
 	switch {
 	case sameOID && !known:
 		return true, nil
@@ -100,10 +101,22 @@ func (c nameCheck) wasTable(ctx context.Context, former string, now outboxsql.Ke
 func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	joint := ". To go on with other ids, follow " + idsPage + ", with: "
 	for _, table := range tables {
-		if _, ok := c.ids.byTable[table]; ok {
-			fix += joint + deleteCommand(parking.IDsKey(c.records.sourceName(), table))
+		if _, ok := c.ids.ByTable[table]; ok {
+			fix += joint + deleteCommand(parking.IDsKey(c.search.sourceName(), table))
 			joint = " && "
 		}
 	}
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("check outbox %s: %s, so its rows would get other message ids", c.table.Name, why), Hint: fix}
+}
+
+// idsPage explains how to give an outbox other message ids on purpose.
+const idsPage = "docs/running.md#rename-an-outbox-or-replace-its-id"
+
+// renameBack returns the advice for an outbox that had another name.
+func renameBack(s *source.Source, former string) string {
+	steps := []string{"give it its former name and schema", "set outboxes[].table: " + config.InlineYAML(former)}
+	if !s.Polls() {
+		steps = append(steps, "start the bridge", "run tidegate parked retry --all if rows are parked")
+	}
+	return strings.Join(steps, "; ")
 }

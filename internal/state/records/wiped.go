@@ -1,10 +1,11 @@
-package source
+package records
 
 import (
 	"context"
 	"errors"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -12,8 +13,8 @@ import (
 // MarksWithoutMessages is why a polling source takes an empty NATS for one that has lost its data.
 const MarksWithoutMessages = "rows are marked as published, but NATS has no record or message of this source"
 
-// OpenPolledGap opens a gap of PolledLives, unless a recovery has done so already. It could not close one that is written again.
-func (r Records) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
+// OpenPolledGap opens a gap of earlier.Search.PolledLives, unless a recovery has done so already. It could not close one that is written again.
+func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := r.readGap(ctx)
 	if err != nil {
 		return err
@@ -33,7 +34,7 @@ func (r Records) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if err != nil {
 		return err
 	}
-	defer CloseSQL(ctx, sql)
+	defer source.CloseSQL(ctx, sql)
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
@@ -41,4 +42,12 @@ func (r Records) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 		return err
 	}
 	return nil
+}
+
+// EventsWithoutRecords is why a polling source doubts a stream that has outlived the bucket of parked rows.
+const EventsWithoutRecords = "NATS has events of this source, but has lost the record of how many"
+
+// IsFromMarks reports whether earlier.Search.PolledLives has found the gap.
+func (g *OpenGap) IsFromMarks() bool {
+	return g.Why == MarksWithoutMessages || g.Why == EventsWithoutRecords
 }

@@ -1,4 +1,4 @@
-package slotmonitor
+package records
 
 import (
 	"fmt"

@@ -1,0 +1,64 @@
+package earlier
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// Search looks in NATS and in the outboxes for the traces of a source.
+type Search struct {
+	source  *source.Source
+	conn    *publish.Conn
+	records records.Store
+}
+
+// In returns the search for a source on a connection. It reads nothing.
+func In(src *source.Source, conn *publish.Conn) Search {
+	return Search{src, conn, records.Of(src, conn)}
+}
+
+func (s Search) sourceName() string { return s.source.Config.Source.Name }
+
+// CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
+// renamed, its id was replaced, or the source has another name. So it does if polling would take marked rows for pending ones, or
+// read a row under two names. It changes nothing.
+func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
+	if err := s.source.CheckNested(ctx, sql); err != nil {
+		return err
+	}
+	all, err := s.records.ReadIDs(ctx)
+	if err != nil {
+		return err
+	}
+	started, err := s.hasProgress(ctx, all)
+	if err != nil {
+		return err
+	}
+	streams := s.newTracer()
+	for _, o := range s.source.Outboxes {
+		t, err := o.Fitting(ctx, sql)
+		if err != nil {
+			return err
+		}
+		if t == nil {
+			continue
+		}
+		names := nameCheck{search: s, sql: sql, tracer: streams, ids: all, outbox: o, table: t}
+		err = names.checkFormerTable(ctx)
+		if err == nil && !started {
+			err = names.checkFormerSource(ctx)
+		}
+		if err == nil && s.source.Polls() {
+			err = s.checkPolledMark(ctx, sql, t)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

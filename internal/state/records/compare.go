@@ -1,0 +1,83 @@
+package records
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// TablesAndStreams opens the streams of the Kept outboxes for a comparison. cp may be nil. The streams named by absent count as empty.
+func (r Store) TablesAndStreams(ctx context.Context, cp *publish.Checkpoint, absent ...string) (sides []missing.TableAndStream, err error) {
+	streams := map[string]*publish.Stream{}
+	for _, o := range r.source.Kept() {
+		st := streams[o.StreamName]
+		gone := slices.Contains(absent, o.StreamName)
+		if gone {
+			st = &publish.Stream{Name: o.StreamName}
+		} else if st == nil {
+			if st, err = r.conn.OpenStream(ctx, o.StreamName, r.source.Subjects(o.StreamName)); err != nil {
+				return nil, err
+			}
+			streams[st.Name] = st
+		}
+		side, err := r.TableAndStream(ctx, o, st, cp)
+		if err != nil {
+			return nil, err
+		}
+		side.Absent = gone
+		sides = append(sides, side)
+	}
+	return sides, nil
+}
+
+// TableAndStream returns an outbox with its stream, for a comparison. cp may be nil, and then st too.
+func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish.Stream, cp *publish.Checkpoint) (side missing.TableAndStream, err error) {
+	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
+	if cp != nil {
+		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
+	}
+	if side.Boundary, err = r.ReadBoundary(ctx, o); err != nil {
+		return side, err
+	}
+	if side.As, err = r.StoredIDs(ctx, o); err != nil {
+		return side, err
+	}
+	side.Takeover, err = r.Takeover(ctx, o)
+	return side, errorpolicy.FromNATS(err)
+}
+
+// ParkedRows returns a function that reports whether a row is in the bucket of parked rows, by table and key. Discarded rows
+// count too: they are not missing. Deliberate redeliveries do not count.
+func (r Store) ParkedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return r.rowsIn(ctx, parking.Parked, parking.Waiting, parking.Discarded)
+}
+
+// DiscardedRows is ParkedRows for discarded rows alone.
+func (r Store) DiscardedRows(ctx context.Context) (func(table, key string) bool, error) {
+	return r.rowsIn(ctx, parking.Discarded)
+}
+
+func (r Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
+	rows, err := parking.List(ctx, r.conn, r.sourceName())
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	keys := map[[2]string][]string{} // by table and id
+	for _, row := range rows {
+		if row.Run == "" && slices.Contains(states, row.State) {
+			id, _, _ := strings.Cut(row.Key, "@")
+			keys[[2]string{row.Table, id}] = append(keys[[2]string{row.Table, id}], row.Key)
+		}
+	}
+	ids, err := r.ReadIDs(ctx)
+	return func(table, key string) bool {
+		id, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
+		return slices.ContainsFunc(keys[[2]string{table, id}], func(parked string) bool { return parked == id || ids.of(table).MayHaveHad(key, parked) })
+	}, err
+}

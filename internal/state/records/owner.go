@@ -1,0 +1,59 @@
+package records
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/owner"
+)
+
+// FindRival is Guard.Check, with a line in the log if it has to wait.
+func (r Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
+	rival, err := g.Check(ctx, r.conn, here, func(former *owner.Server) {
+		r.source.Log.Info("the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
+	})
+	return rival, errorpolicy.FromNATS(err)
+}
+
+// CheckOwner is for commands that write. It returns an *exitcode.Error if the source is being published from another server.
+func (r Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
+	here, err := r.source.ReadServer(ctx, sql)
+	if err != nil {
+		return err
+	}
+	rival, err := r.FindRival(ctx, r.source.NewGuard(), &here)
+	if rival != nil {
+		return rival.Exit()
+	}
+	return err
+}
+
+// AsPoller describes a polling source to others that poll its tables.
+func (r Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
+	p := &owner.Poller{Source: r.sourceName()}
+	record, err := readPolledRecord(ctx, r.conn, p.Source)
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	if IsPolled(record) {
+		p.Token = strconv.FormatInt(record.At.UnixMicro(), 36)
+		p.Since = record.At
+	}
+	for _, o := range r.source.Outboxes {
+		only := map[string][]string{}
+		for column, values := range o.Table.Only {
+			only[column] = slices.Sorted(slices.Values(values))
+		}
+		t := owner.Polled{Table: o.Table.Name, Only: fmt.Sprintf("%q", only)}
+		if !o.Spec().Deletes {
+			t.Mark = o.Spec().MarkColumn()
+		}
+		p.Tables = append(p.Tables, t)
+	}
+	return p, nil
+}
