@@ -48,10 +48,14 @@ func applyDespiteFaults(t *testing.T, partitions int) {
 	dice := rand.New(rand.NewPCG(seed, 2))
 	instances := []*testkit.Process{startInstance(t, e), startInstance(t, e), startInstance(t, e)}
 	faults := map[string]int{}
-	deadline := time.Now().Add(4 * time.Minute)
-	for done := false; !done || e.effects(t) < aggregates*versions; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d of %d events took effect", e.effects(t), aggregates*versions)
+	deadline := testkit.NewDeadline(2 * time.Minute)
+	for done := false; ; {
+		left := aggregates*versions - e.effects(t)
+		if done && left <= 0 {
+			break
+		}
+		if deadline.Passed(left) {
+			t.Fatalf("%d of %d events have not taken effect, and no more do", left, aggregates*versions)
 		}
 		i := dice.IntN(len(instances))
 		faults[injectFault(t, e, dice, &instances[i])]++

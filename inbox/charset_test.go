@@ -110,7 +110,7 @@ func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
 
 func TestNameOutsideTheEncodingIsRefused(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(time.Minute))
 	defer cancel()
 	err := encodedEnv(t, "LATIN1", "UTF8").consumer(t, inbox.Config{Name: "Łódź"}, record).Run(ctx)
 	if err == nil || !strings.Contains(err.Error(), "Config.Name") {

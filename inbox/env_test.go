@@ -43,7 +43,7 @@ func newEnvIn(t testing.TB, url string, server *natstest.Server, config jetstrea
 	e := &env{url: url, server: server}
 	testkit.Exec(t, e.url, inbox.Schema)
 	testkit.Exec(t, e.url, `CREATE TABLE effect (n bigserial PRIMARY KEY, aggregate text, event text, version bigint, late text)`)
-	conn, err := nats.Connect(server.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
+	conn, err := nats.Connect(server.URL(), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.Timeout(testkit.Patience(5*time.Second)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func (e *env) publish(t testing.TB, messages ...*nats.Msg) {
 	t.Helper()
 	for _, m := range messages {
 		testkit.Eventually(t, time.Minute, func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // a slow answer must not cause a second copy
+			ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(10*time.Second)) // a slow answer must not cause a second copy
 			defer cancel()
 			_, err := e.js.PublishMsg(ctx, m)
 			return err == nil

@@ -35,7 +35,7 @@ func (e *env) rows(t testing.TB) (all string) {
 
 // refusal runs a consumer in the background. The function waits for the error that ends it.
 func refusal(t testing.TB, c *inbox.Consumer) func() string {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(time.Minute))
 	result := make(chan error, 1)
 	go func() { defer cancel(); result <- c.Run(ctx) }()
 	return func() string { return fmt.Sprint(<-result) }

@@ -169,8 +169,8 @@ func TestSlowAggregateDoesNotBlockOthers(t *testing.T) {
 	start(t, c)
 	e.waitApplied(t, "quick", 1)
 	close(release)
-	testkit.Eventually(t, 30*time.Second, func() bool { return len(e.applied(t, "slow")) == 200 }, "the slow aggregate catches up")
-	if got := e.applied(t, "slow"); !slices.IsSorted(got) {
-		t.Errorf("out of order: %v", got)
+	testkit.Drain(t, 30*time.Second, func() int { return 200 - len(e.applied(t, "slow")) }, "the slow aggregate catches up")
+	if got := e.applied(t, "slow"); len(got) != 200 || !slices.IsSorted(got) {
+		t.Errorf("repeated or out of order: %v", got)
 	}
 }

@@ -54,7 +54,7 @@ func (e *env) publishVersion(t *testing.T, version int) {
 // wantVersions waits until each aggregate's events up to last are applied, once and in order.
 func (e *env) wantVersions(t *testing.T, last int) {
 	t.Helper()
-	testkit.Eventually(t, time.Minute, func() bool { return e.effects(t) >= last*sharedAggregates }, "version %d is applied", last)
+	testkit.Drain(t, time.Minute, func() int { return last*sharedAggregates - e.effects(t) }, "version %d is applied", last)
 	wrong := testkit.Column[string](t, e.url,
 		"SELECT event FROM (SELECT *, row_number() OVER (PARTITION BY aggregate ORDER BY n) AS place FROM effect) AS e WHERE place <> version")
 	if len(wrong) > 0 {

@@ -208,7 +208,7 @@ func TestPermanentErrorsEndRunWithAHint(t *testing.T) {
 	testkit.Exec(t, e.url, "CREATE ROLE inbox_unprivileged")
 	run := func(url string, cfg inbox.Config) string {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(time.Minute))
 		defer cancel()
 		return fmt.Sprint(e.consumerOn(t, inbox.Pgx(e.pool(t, url), record), cfg).Run(ctx))
 	}

@@ -34,14 +34,8 @@ func TestFencedMessagesAreNeverSent(t *testing.T) {
 	}
 	conn.Drop()
 	closed.Store(false)
-	deadline := time.Now().Add(20 * time.Second)
-	for err := errors.New("not yet"); err != nil; err = conn.PublishMsg(nats.NewMsg("x.after")) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not reconnected: %v", err)
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-	m, err := received.NextMsg(20 * time.Second)
+	testkit.Eventually(t, 20*time.Second, func() bool { return conn.PublishMsg(nats.NewMsg("x.after")) == nil }, "the connection is back")
+	m, err := received.NextMsg(testkit.Patience(20 * time.Second))
 	if err != nil || m.Subject != "x.after" {
 		t.Fatalf("received %+v, %v", m, err)
 	}
@@ -67,7 +61,7 @@ func TestDropUnblocksAWrite(t *testing.T) {
 	go conn.Drop()
 	select {
 	case <-failed:
-	case <-time.After(10 * time.Second):
+	case <-time.After(min(testkit.Patience(10*time.Second), 45*time.Second)): // before WriteTimeout ends it
 		t.Fatal("the write still blocks")
 	}
 }

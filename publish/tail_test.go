@@ -1,7 +1,6 @@
 package publish
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -15,9 +14,7 @@ import (
 
 func readTail(t *testing.T, s *Stream, after uint64) *Tail {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(testContext(t), 10*time.Second)
-	defer cancel()
-	tail, err := s.ReadTail(ctx, after, "src")
+	tail, err := s.ReadTail(testContext(t), after, "src")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // verifiedStream creates a stream with ten rows, two of each of five aggregates, and a Verifier that has seen them.
@@ -118,15 +120,13 @@ func TestExpiredOrConsumedMessagesAreNotLost(t *testing.T) {
 		}
 	}
 	awaitEmpty := func(t *testing.T, s jetstream.Stream) {
-		for deadline := time.Now().Add(10 * time.Second); ; {
+		testkit.Eventually(t, 10*time.Second, func() bool {
 			info, err := s.Info(testContext(t))
-			if err != nil || time.Now().After(deadline) {
-				t.Fatalf("the stream did not become empty: %v", err)
+			if err != nil {
+				t.Fatal(err)
 			}
-			if info.State.Msgs == 0 {
-				return
-			}
-		}
+			return info.State.Msgs == 0
+		}, "the stream is empty")
 	}
 	for _, tc := range []struct {
 		name string

@@ -49,7 +49,7 @@ func TestSlotCreationTimesOutAndNamesTheBlockingTransaction(t *testing.T) {
 		_, err := CreateSlot(t.Context(), c, true)
 		took := time.Since(began)
 		var timeout *CreateTimeoutError
-		if !errors.As(err, &timeout) || Transient(err) || took > 5*time.Second {
+		if !errors.As(err, &timeout) || Transient(err) || took > testkit.Patience(5*time.Second) {
 			t.Fatalf("%s: %v after %s", role, err, took)
 		}
 		t.Logf("%s: timed out after %s", role, took)

@@ -197,7 +197,7 @@ func (r *runningStream) wait(t testing.TB) error {
 	select {
 	case err := <-r.done:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testkit.Patience(patience)):
 		t.Fatal("Run does not return")
 		return nil
 	}
@@ -217,7 +217,7 @@ func (r *runningStream) stop(t testing.TB) {
 
 func awaitRows(t testing.TB, rec *recorder, n int) []string {
 	t.Helper()
-	testkit.Eventually(t, patience, func() bool { return len(rec.got()) >= n }, "%d rows arrive", n)
+	testkit.Drain(t, patience, func() int { return n - len(rec.got()) }, "%d rows arrive", n)
 	return rec.got()
 }
 

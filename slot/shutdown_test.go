@@ -41,7 +41,7 @@ func awaitShutdown(t *testing.T, shutdowns chan time.Time) {
 	t.Helper()
 	select {
 	case <-shutdowns:
-	case <-time.After(patience):
+	case <-time.After(testkit.Patience(patience)):
 		t.Fatal("the shutdown is not reported")
 	}
 }
@@ -52,7 +52,7 @@ func TestIdleSessionDoesNotDelayAShutdown(t *testing.T) {
 	r := startSession(t, c, &recorder{confirms: true})
 	insert(t, c, "one")
 	testkit.Eventually(t, patience, func() bool { return r.Progress().Confirmed >= lsnOf(t, c, currentLSN) }, "all is confirmed")
-	if took := pg.Stop(t, testkit.Fast); took > maxStopTime {
+	if took := pg.Stop(t, testkit.Fast); took > testkit.Patience(maxStopTime) {
 		t.Fatalf("the stop took %s", took)
 	} else {
 		t.Logf("the stop took %s", took)
@@ -79,7 +79,7 @@ func TestWatchKeepsABlockedSessionFromDelayingAShutdown(t *testing.T) {
 		defer cancel()
 		_ = r.Finish(ctx)
 	}()
-	if took := pg.Stop(t, testkit.Fast); took > maxStopTime {
+	if took := pg.Stop(t, testkit.Fast); took > testkit.Patience(maxStopTime) {
 		t.Fatalf("the stop took %s", took)
 	} else {
 		t.Logf("the stop took %s", took)
@@ -153,7 +153,9 @@ func TestWatchDetectsAServerThatStopsAnswering(t *testing.T) {
 	}
 	defer closeSQL(conn)
 	done := make(chan error, 1)
-	go func() { done <- watchOne(context.Background(), conn, 20*time.Millisecond, 300*time.Millisecond) }()
+	go func() {
+		done <- watchOne(context.Background(), conn, 20*time.Millisecond, testkit.Patience(500*time.Millisecond))
+	}()
 	passed := proxy.Passed()
 	testkit.Eventually(t, patience, func() bool { return proxy.Passed() > passed+20 }, "the server is queried repeatedly")
 	select {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -15,14 +16,28 @@ func TestHalfOpenConnectionIsDetected(t *testing.T) {
 	c.ReplicationURL = through
 	rec := &recorder{confirms: true}
 	rec.stream = startStream(t, c)
-	rec.stream.clock.limit = 400 * time.Millisecond
-	r := launch(t, rec.stream, rec)
+	r := launch(t, rec.stream, afterCommit{rec, func() {
+		proxy.Swallow()
+		rec.stream.clock.limit = 400 * time.Millisecond // only now, because a slow server may take longer for the row
+	}})
 	insert(t, c, "one")
 	awaitRows(t, rec, 1)
-	proxy.Swallow()
 	if err := r.wait(t); !errors.Is(err, ErrSilent) || !Transient(err) {
 		t.Fatalf("Run: %v", err)
 	}
+}
+
+// afterCommit is a recorder that calls a function, in the goroutine of Run, when a transaction with rows has arrived.
+type afterCommit struct {
+	*recorder
+	do func()
+}
+
+func (a afterCommit) Handle(m *decoder.Message, lsn decoder.LSN) error {
+	if m.Kind == decoder.KindCommit && len(a.got()) > 0 {
+		a.do()
+	}
+	return a.recorder.Handle(m, lsn)
 }
 
 func TestIdleServerThatAnswersIsNotSilent(t *testing.T) {

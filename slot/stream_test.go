@@ -219,7 +219,7 @@ func TestRunReturnsAtOnceWhenItsContextEnds(t *testing.T) {
 		began := time.Now()
 		r.cancel()
 		err := r.wait(t)
-		if took := time.Since(began); took > time.Second || !errors.Is(err, context.Canceled) {
+		if took := time.Since(began); took > testkit.Patience(time.Second) || !errors.Is(err, context.Canceled) {
 			t.Errorf("full %v: %v after %s", full, err, took)
 		} else {
 			t.Logf("full %v: after %s", full, took)

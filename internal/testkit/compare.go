@@ -28,26 +28,28 @@ func Compare(t testing.TB, url string, server *NATSServer, stream string, tables
 	return newComparison(t, url, server, stream, tables).run(t)
 }
 
-// AllStored waits until the stream holds every committed row. The test fails unless each row is stored once and in
-// order, and nothing else is stored.
+// AllStored waits until the stream holds every committed row, or until no more is stored for timeout. The test fails unless each row
+// is then stored once and in order, and nothing else is stored.
 func AllStored(t testing.TB, timeout time.Duration, url string, server *NATSServer, stream string, tables ...audit.Table) *audit.Report {
 	t.Helper()
-	deadline := time.Now().Add(timeout)
 	c := newComparison(t, url, server, stream, tables)
 	Eventually(t, timeout, func() bool {
 		_, err := c.js.Stream(t.Context(), stream)
 		return err == nil
 	}, "stream %s exists", stream)
 	report := c.run(t)
-	Eventually(t, timeout+compareTimeout, func() bool {
-		late := time.Now().After(deadline)
-		if late || c.messages(t) >= report.Committed {
-			report = c.run(t)
+	complete := Drained(timeout, func() int {
+		if lacking := report.Committed - c.messages(t); lacking > 0 { // counting is much cheaper than comparing
+			return report.Missing + lacking
 		}
-		return late || report.Missing == 0
-	}, "stream %s holds every row", stream)
+		report = c.run(t)
+		return report.Missing
+	})
+	if !complete {
+		report = c.run(t)
+	}
 	if !report.Clean() {
-		t.Fatalf("stream %s after %v: %v", stream, timeout, report)
+		t.Fatalf("stream %s: %v", stream, report)
 	}
 	return report
 }

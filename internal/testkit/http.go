@@ -45,7 +45,7 @@ func (p *Process) Get(t testing.TB, path string) (status int, text string) {
 }
 
 func (p *Process) get(path string) (status int, text string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience(5*time.Second))
+	ctx, cancel := context.WithTimeout(context.Background(), Patience(answerTimeout))
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.URL(path), nil)
 	if err != nil {

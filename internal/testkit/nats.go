@@ -110,7 +110,7 @@ func (n *NATSServer) start() error {
 		return err
 	}
 	n.process = process
-	deadline := time.NewTimer(startTimeout)
+	deadline := time.NewTimer(Patience(startTimeout))
 	defer deadline.Stop()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -267,7 +267,7 @@ func (n *NATSServer) Reload(t testing.TB, options ...NATSOption) {
 // Connect returns a connection that always reconnects, until the test ends.
 func (n *NATSServer) Connect(t testing.TB, options ...nats.Option) *nats.Conn {
 	t.Helper()
-	defaults := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond)}
+	defaults := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond), nats.Timeout(Patience(answerTimeout))}
 	if certs := n.options.tls; certs != nil {
 		defaults = append(defaults, nats.RootCAs(certs.CAFile), nats.ClientCert(certs.ClientCertFile, certs.ClientKeyFile))
 	}
@@ -282,7 +282,7 @@ func (n *NATSServer) Connect(t testing.TB, options ...nats.Option) *nats.Conn {
 // JetStream does the same as Connect, and returns a JetStream context.
 func (n *NATSServer) JetStream(t testing.TB, options ...nats.Option) jetstream.JetStream {
 	t.Helper()
-	js, err := jetstream.New(n.Connect(t, options...))
+	js, err := jetstream.New(n.Connect(t, options...), jetstream.WithDefaultTimeout(Patience(answerTimeout)))
 	if err != nil {
 		t.Fatal(err)
 	}

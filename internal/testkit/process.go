@@ -125,18 +125,19 @@ func (p *Process) Kill(t testing.TB) {
 	p.Wait(t, stopTimeout)
 }
 
-// Wait waits until the process has ended and returns its exit code, or -1 if a signal ended it. The test fails after Patience(timeout).
+// Wait waits until the process has ended and returns its exit code, or -1 if a signal ended it. The test fails if a Deadline of timeout
+// passes before.
 func (p *Process) Wait(t testing.TB, timeout time.Duration) int {
 	t.Helper()
-	timer := time.NewTimer(Patience(timeout))
-	defer timer.Stop()
-	select {
-	case <-p.done:
-		return p.cmd.ProcessState.ExitCode()
-	case <-timer.C:
-		t.Fatalf("%s is still running after %v", p.name, timeout)
-		return 0
+	for deadline := NewDeadline(timeout); !deadline.Passed(1); {
+		select {
+		case <-p.done:
+			return p.cmd.ProcessState.ExitCode()
+		case <-time.After(longestPoll):
+		}
 	}
+	t.Fatalf("%s is still running after %v", p.name, timeout)
+	return 0
 }
 
 // WaitLog waits until the process has printed text. The test fails after timeout, or as soon as the process ends

@@ -20,6 +20,8 @@ const (
 	longestPoll  = 100 * time.Millisecond
 	startTimeout = 60 * time.Second
 	stopTimeout  = 30 * time.Second
+	// answerTimeout is for one request to a server that runs.
+	answerTimeout = 5 * time.Second
 	// shownLines is how many lines of a log a failed test prints.
 	shownLines = 60
 )
@@ -29,20 +31,6 @@ func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("part of make test-long")
-	}
-}
-
-// Eventually waits until condition returns true. The test fails with the message if that takes longer than Patience(timeout).
-func Eventually(t testing.TB, timeout time.Duration, condition func() bool, format string, args ...any) {
-	t.Helper()
-	deadline := time.NewTimer(Patience(timeout))
-	defer deadline.Stop()
-	for wait := pollInterval; !condition(); wait = min(wait*5/4, longestPoll) {
-		select {
-		case <-time.After(wait):
-		case <-deadline.C:
-			t.Fatalf("not within %v: %s", timeout, fmt.Sprintf(format, args...))
-		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/natstest"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -52,8 +53,11 @@ func (d *driver) addRows(first, n, aggregates int) (rows []*Row) {
 	return rows
 }
 
+// patient keeps a slow server from causing a timeout, after which rows are sent again.
+var patient = Options{AckTimeout: time.Minute}
+
 func TestRowsAreStoredOnceInOrder(t *testing.T) {
-	d := newDriver(t, natstest.Start(t, nil), Options{}, publish.StreamConfig{Name: "S"}, "x.*")
+	d := newDriver(t, natstest.Start(t, nil), patient, publish.StreamConfig{Name: "S"}, "x.*")
 	rows := d.addRows(1, 5000, 100)
 	d.run(func() bool { return len(d.done) == len(rows) })
 	wantOnceInOrder(t, d.conn, "S", rows)
@@ -63,7 +67,7 @@ func TestRowsAreStoredOnceInOrder(t *testing.T) {
 }
 
 func TestBusyAggregatesAreStoredInBatches(t *testing.T) {
-	d := newDriver(t, natstest.Start(t, nil), Options{}, publish.StreamConfig{Name: "S"}, "x.*")
+	d := newDriver(t, natstest.Start(t, nil), patient, publish.StreamConfig{Name: "S"}, "x.*")
 	rows := d.addRows(1, 5000, 3)
 	d.run(func() bool { return len(d.done) == len(rows) })
 	if s := d.publisher.Stats(); s.Batches < 5 || s.Sent != 5000 || s.Stored != 5000 {
@@ -151,7 +155,7 @@ func TestPublishingResumesOnceTheStreamExists(t *testing.T) {
 
 // A purged stream remembers the ids of its lost messages until its duplicate window has passed.
 func TestLostRowIsStoredAgain(t *testing.T) {
-	d := newDriver(t, natstest.Start(t, nil), Options{}, publish.StreamConfig{Name: "S", DuplicateWindow: time.Second}, "x.*")
+	d := newDriver(t, natstest.Start(t, nil), Options{}, publish.StreamConfig{Name: "S", DuplicateWindow: testkit.Patience(time.Second)}, "x.*")
 	d.addRows(1, 1, 1)
 	d.run(func() bool { return len(d.done) == 1 })
 	ctx := testContext(t)

@@ -154,17 +154,17 @@ func (s *system) settle() {
 	if s.due {
 		rows = dueLeft
 	}
-	query := `SELECT (SELECT count(*) FROM ` + rows + `) || ' rows in the outbox, ' ||
-		(SELECT count(*) FROM ledger) - (SELECT count(DISTINCT id) FROM applied) || ' not applied'`
-	for end := time.Now().Add(patience); ; s.pass(500 * time.Millisecond) {
+	query := "SELECT ARRAY[(SELECT count(*) FROM " + rows + "), (SELECT count(*) FROM ledger) - (SELECT count(DISTINCT id) FROM applied)]"
+	for deadline := testkit.NewDeadline(patience); ; s.pass(500 * time.Millisecond) {
 		if len(s.instances) > 0 { // each new process refuses an event once more, and the pause after five attempts exceeds the patience
 			testkit.Exec(s.t, s.URL, "UPDATE tidegate_inbox.parked SET retry_at = now() WHERE attempts >= 4 AND retry_at > now()")
 		}
-		switch left := testkit.Value[string](s.t, s.URL, query); {
-		case left == "0 rows in the outbox, 0 not applied":
+		left := testkit.Value[[]int](s.t, s.URL, query)
+		switch inOutbox, unapplied := left[0], left[1]; {
+		case inOutbox == 0 && unapplied == 0:
 			return
-		case time.Now().After(end):
-			s.t.Errorf("%s after the last fault: %s", patience, left)
+		case deadline.Passed(inOutbox + unapplied):
+			s.t.Errorf("no progress for %s after the last fault: %d rows in the outbox, %d not applied", patience, inOutbox, unapplied)
 			return
 		}
 	}

@@ -17,8 +17,8 @@ func (s *migrations) of(r *relation) []*mirror.Message { return s.stream.Of(s.t,
 // flows waits for something that needs no fix.
 func (s *migrations) flows(what string, done func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(fixPatience); !s.exited() && !done(); s.pass(50 * time.Millisecond) {
-		if time.Now().After(end) {
+	for deadline := testkit.NewDeadline(fixPatience); !s.exited() && !done(); s.pass(50 * time.Millisecond) {
+		if deadline.Passed(1) {
 			status, _ := s.tidegate("status")
 			s.t.Fatalf("not within %v: %s\n%s", fixPatience, what, status)
 		}

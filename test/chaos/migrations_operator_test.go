@@ -22,7 +22,7 @@ var printedSQL = regexp.MustCompile(`(?m)(?:^|to fix it:|what to do:) *((?:SET|G
 // repair follows the printed fixes until every table streams. Then it pauses the application, and goes on until the consumers are right.
 func (s *migrations) repair() {
 	s.t.Helper()
-	tried, end := map[string]time.Time{}, time.Now().Add(fixPatience)
+	tried, deadline := map[string]time.Time{}, testkit.NewDeadline(fixPatience)
 	until := func(wrong func() string) {
 		for ; ; s.pass(200 * time.Millisecond) {
 			left := s.followFixes(tried)
@@ -33,7 +33,7 @@ func (s *migrations) repair() {
 				s.t.FailNow()
 			} else if left == "" {
 				return
-			} else if time.Now().After(end) {
+			} else if deadline.Passed(1) {
 				s.t.Fatalf("after following the printed fixes for %v: %s", fixPatience, left)
 			}
 		}
@@ -141,7 +141,7 @@ func (s *migrations) tidegate(args ...string) (string, error) {
 
 // command runs a program and returns its standard output. The error has the rest.
 func (s *migrations) command(input, program string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), fixPatience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testkit.Patience(fixPatience))
 	defer cancel()
 	var complaints strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)

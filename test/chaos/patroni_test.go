@@ -105,7 +105,7 @@ func (c *cluster) suffer() {
 	}
 	c.writer.End()
 	var report *audit.Report
-	c.await("every row is stored", func() bool { report = c.Compare(t); return report.Missing == 0 })
+	testkit.Drained(patience, func() int { report = c.Compare(t); return report.Missing })
 	if t.Log(report); !report.Clean() {
 		t.Errorf("rows and events differ; repeat it with make chaos ONLY=patroni SEED=%d SEEDS=1", c.seed)
 	}

@@ -211,8 +211,8 @@ func (s *tables) killAll() {
 // await waits for a condition, while no bridge may exit.
 func (s *system) await(what string, done func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); !done(); s.pass(2 * time.Millisecond) {
-		if time.Now().After(end) {
+	for deadline := testkit.NewDeadline(patience); !done(); s.pass(2 * time.Millisecond) {
+		if deadline.Passed(1) {
 			s.t.Fatalf("not within %v: %s", patience, what)
 		}
 	}

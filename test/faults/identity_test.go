@@ -212,7 +212,7 @@ func (i *intruder) check(tr *testRun) {
 
 // withoutForged compares only the messages of the bridge. A row whose id was taken is stored under an id that includes its position.
 func withoutForged(tr *testRun) *audit.Report {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience(time.Minute))
 	defer cancel()
 	stream, err := tr.JS.Stream(ctx, env.Stream)
 	if err != nil {

@@ -228,7 +228,7 @@ func (l *loss) compare(tr *testRun) *audit.Report {
 // messages returns all messages of the stream.
 func (tr *testRun) messages() []audit.Message {
 	tr.Helper()
-	ctx, cancel := context.WithTimeout(tr.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(tr.Context(), testkit.Patience(time.Minute))
 	defer cancel()
 	messages, err := audit.Messages(ctx, tr.JS, env.Stream)
 	if err != nil {

@@ -113,13 +113,10 @@ func (tr *testRun) awaitRecovery() {
 // awaitTotal waits until n messages are stored in all. It may take any time while messages keep coming.
 func (tr *testRun) awaitTotal(n uint64) {
 	tr.Helper()
-	for stored := uint64(0); stored < n; tr.wait(10 * time.Millisecond) {
-		before := stored
-		testkit.Eventually(tr, patience, func() bool {
-			stored, _ = tr.Stored()
-			return stored > before
-		}, "more than %d of %d messages are stored", before, n)
-	}
+	testkit.Drain(tr, patience, func() int {
+		stored, _ := tr.Stored()
+		return int(n) - int(stored)
+	}, "%d messages are stored", n)
 }
 
 // finish ends the writer, waits until all rows are stored, and shuts the bridge down.
@@ -127,12 +124,8 @@ func (tr *testRun) finish(x fault) {
 	tr.Helper()
 	tr.writer.End()
 	tr.awaitTotal(uint64(tr.Rows(tr)))
-	deadline := time.Now().Add(30 * time.Second)
-	testkit.Eventually(tr, patience, func() bool {
-		report := tr.compare(x)
-		return report.Missing == 0 || time.Now().After(deadline)
-	}, "every row is stored")
-	if tr.Mode.Polls() { // a row that is stored, and still unpublished in its table, could be stored again
+	testkit.Drained(30*time.Second, func() int { return tr.compare(x).Missing }) // evaluate reports what is missing
+	if tr.Mode.Polls() {                                                         // a row that is stored, and still unpublished in its table, could be stored again
 		tr.AwaitConfirmed(tr, patience)
 	}
 	tr.awaitAllClear()

@@ -121,7 +121,7 @@ func (s *system) runLine(line string) (out string, code int) {
 	}()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(2 * time.Minute)
+	deadline := time.After(testkit.Patience(2 * time.Minute))
 	for {
 		select {
 		case <-done:
@@ -191,9 +191,9 @@ func (s *system) checkResolved() {
 		s.AwaitConfirmed(s.T, timeout)
 	}
 	var report *audit.Report
-	testkit.Eventually(s.T, timeout, func() bool {
+	testkit.Drain(s.T, timeout, func() int {
 		report = s.Compare(s.T)
-		return report.Missing == 0
+		return report.Missing
 	}, "every row is stored")
 	if (report.Extra > 0) != s.losesEvents || report.Duplicate+report.OutOfOrder != 0 {
 		s.Fatal(report)

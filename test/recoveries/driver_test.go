@@ -249,8 +249,8 @@ func (s *system) killRecovery(r *recovery) bool {
 	}
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(2 * timeout); p.Running() && lines() < s.killAt; <-tick.C {
-		if time.Now().After(end) {
+	for deadline := testkit.NewDeadline(2 * timeout); p.Running() && lines() < s.killAt; <-tick.C {
+		if deadline.Passed(1) {
 			s.Fatal("recover --yes does not end")
 		}
 	}

@@ -42,11 +42,10 @@ func (s *system) check(r *recovery) {
 
 // settle waits until nothing is absent. If that does not happen, the comparison shows what is.
 func (s *system) settle(r *recovery) {
-	end := time.Now().Add(settleTimeout)
-	testkit.Eventually(s, 2*timeout, func() bool {
+	testkit.Drained(settleTimeout, func() int {
 		s.observe()
-		return len(s.absences(r)) == 0 || time.Now().After(end)
-	}, "the stream can be read")
+		return len(s.absences(r))
+	})
 }
 
 func (s *system) wantNothingToDo() {

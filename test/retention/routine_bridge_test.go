@@ -174,7 +174,7 @@ func (r *routine) deploy(edits settings) (undo settings) {
 func (r *routine) startOrRefuse(fix string) (publishes bool) {
 	r.launchBridge()
 	last := r.writeEvents(1)
-	testkit.Eventually(r, timeout, func() bool { return !r.bridge.Running() || r.isStored(last) }, "the bridge publishes or ends")
+	testkit.Eventually(r, timeout, func() bool { return !r.bridge.Running() || r.unstored(last) <= 0 }, "the bridge publishes or ends")
 	if r.bridge.Running() {
 		return true
 	}

@@ -92,24 +92,27 @@ func (r *routine) isHeld(e storedEvent, state jetstream.StreamState) bool {
 	return e.stream == r.streamName() && e.sequence >= state.FirstSeq
 }
 
-// isStored reports whether all events up to one have been stored.
-func (r *routine) isStored(last int) (stored bool) {
+// unstored returns how many events lie between the first that has not been stored and the last one. While the stream cannot be read, all do.
+func (r *routine) unstored(last int) (events int) {
 	complete := r.readStream()
 	r.asApplication(func() {
 		for r.events[r.app.read+1].id != "" {
 			r.app.read++
 		}
-		stored = r.app.read >= last
+		events = last - r.app.read
 	})
-	return complete && stored
+	if !complete {
+		return last
+	}
+	return events
 }
 
 // awaitStored writes an event, and waits until it and all earlier ones have been stored. It returns the event's number.
 func (r *routine) awaitStored() int {
 	last := r.writeEvents(1)
-	testkit.Eventually(r, timeout, func() bool {
+	testkit.Drain(r, timeout, func() int {
 		r.wantRunning()
-		return r.isStored(last)
+		return r.unstored(last)
 	}, "the events up to %d are stored", last)
 	return last
 }
@@ -121,7 +124,7 @@ func (r *routine) awaitSettled() int {
 		r.AwaitConfirmed(r, timeout)
 		return last
 	}
-	testkit.Eventually(r, timeout, func() bool { return len(r.rowsBetween(1, last, r.isPending())) == 0 }, "the rows up to %d are marked", last)
+	testkit.Drain(r, timeout, func() int { return len(r.rowsBetween(1, last, r.isPending())) }, "the rows up to %d are marked", last)
 	return last
 }
 

@@ -3,7 +3,6 @@ package upgrade_test
 import (
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -36,8 +35,7 @@ func (s *system) awaitAll(what string, read func() []audit.Message) {
 		tables = append(tables, table)
 	}
 	var report audit.Report
-	began := time.Now()
-	testkit.Eventually(s, 2*timeout, func() bool {
+	testkit.Drained(timeout, func() int {
 		var ledger audit.Ledger
 		for _, table := range tables {
 			must(s, ledger.Committed(s.Context(), conn, table))
@@ -49,8 +47,8 @@ func (s *system) awaitAll(what string, read func() []audit.Message) {
 			ledger.Store(m)
 		}
 		report = ledger.Report()
-		return report.Missing == 0 || time.Since(began) > timeout
-	}, "the %s is compared", what)
+		return report.Missing
+	})
 	if !report.Clean() || report.Committed == 0 {
 		s.Fatalf("%s: %v", what, &report)
 	}

@@ -201,7 +201,7 @@ func (s *installation) lastSequence() uint64 { return s.stream(stream).CachedInf
 func (s *installation) awaitProgress() {
 	s.Helper()
 	from := s.lastSequence()
-	testkit.Eventually(s, timeout, func() bool { return s.lastSequence() > from+300 }, "more messages are stored")
+	testkit.Drain(s, timeout, func() int { return int(from) + 301 - int(s.lastSequence()) }, "more messages are stored")
 }
 
 func (s *installation) awaitTrue(sql string) {

@@ -121,7 +121,7 @@ func (s *installation) killAt(subject string, n int) {
 		case <-sent:
 		case <-bridge.Done():
 			s.Fatalf("today's bridge has ended:\n%s", bridge.Log())
-		case <-time.After(timeout):
+		case <-time.After(testkit.Patience(timeout)):
 			s.Fatalf("today's bridge sends nothing to %s:\n%s", subject, bridge.Log())
 		}
 	}

@@ -33,7 +33,7 @@ type walsenderOutput struct {
 // stream reads a slot without any code of the bridge, until the server ends the stream or has sent everything.
 func stream(t *testing.T, url string, options ...string) (h walsenderOutput) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(20*time.Second))
 	defer cancel()
 	config, err := pgconn.ParseConfig(url)
 	if err != nil {

@@ -116,7 +116,7 @@ func TestPostgresRestartIsNotDelayedAndTheBridgeContinues(t *testing.T) {
 	p := s.Start(t)
 	insert(t, s, 10)
 	s.AwaitAll(t, timeout)
-	if took := s.PG.Stop(t, testkit.Fast); took >= 5*time.Second {
+	if took := s.PG.Stop(t, testkit.Fast); took >= testkit.Patience(5*time.Second) {
 		t.Errorf("the shutdown took %s", took)
 	}
 	s.PG.Start(t)

@@ -110,7 +110,7 @@ func TestAtomicBatchesResumeAfterAnInterruptionAtADistance(t *testing.T) {
 			far := testkit.NewProxy(t, e.NATS.Address())
 			far.Slow(50*time.Millisecond, 0) // 400 single messages take 40 s
 			e.start(strings.Replace(e.fill(config), e.NATS.Address(), far.Address(), 1))
-			testkit.Eventually(t, 3*time.Minute, func() bool { return e.count() == rows }, "the rows are stored")
+			testkit.Drain(t, time.Minute, func() int { return rows - e.count() }, "the rows are stored")
 			e.wantPending(0)
 			e.wantSeries(aggregate, rows)
 			m, err := e.Operator().Message(t.Context(), "OUTBOX", rows-50)

@@ -136,7 +136,7 @@ func (b *bridge) wait() error {
 	case err := <-b.done:
 		b.done <- err
 		return err
-	case <-time.After(30 * time.Second):
+	case <-time.After(testkit.Patience(30 * time.Second)):
 		b.t.Error("the bridge does not end")
 		return nil
 	}

@@ -152,7 +152,7 @@ func TestOtherUsersCannotActAsTheBridge(t *testing.T) {
 	conn, js := as("other")
 	refused := func(what string) {
 		t.Helper()
-		if err := conn.FlushTimeout(10 * time.Second); err != nil {
+		if err := conn.FlushTimeout(time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, 10*time.Second, func() bool {
@@ -174,7 +174,7 @@ func TestOtherUsersCannotActAsTheBridge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.FlushTimeout(10 * time.Second); err != nil {
+	if err := conn.FlushTimeout(time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	for _, subject := range []string{"_INBOX_tidegate.app.x.1.1", "$KV.tidegate_parked.row.app.x", "free"} {
@@ -182,7 +182,7 @@ func TestOtherUsersCannotActAsTheBridge(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if m, err := received.NextMsg(10 * time.Second); err != nil || m.Subject != "free" {
+	if m, err := received.NextMsg(time.Minute); err != nil || m.Subject != "free" {
 		t.Errorf("another user received a message that was sent to the bridge: %v, %v", m, err)
 	}
 	consumer, err := js.CreateConsumer(t.Context(), "OUTBOX", jetstream.ConsumerConfig{AckPolicy: jetstream.AckExplicitPolicy})

@@ -63,7 +63,7 @@ func TestOnlyPublishedOldRowsAreDeleted(t *testing.T) {
 		t.Errorf("without a bridge: %v, %d rows left of 14", err, rowCount(t, s))
 	}
 
-	m.Timeout = 30 * time.Second
+	m.Timeout = testkit.Patience(30 * time.Second)
 	s.Start(t)
 	if r := run(t, m); r.Deleted != 11 {
 		t.Errorf("deleted %d rows of 11, 10 of them of the long transaction", r.Deleted)

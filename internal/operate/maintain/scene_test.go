@@ -73,7 +73,7 @@ func newMaintainer(t *testing.T, text, url string) *maintain.Maintainer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &maintain.Maintainer{Source: src, Timeout: 30 * time.Second}
+	return &maintain.Maintainer{Source: src, Timeout: testkit.Patience(30 * time.Second)}
 }
 
 // roleURL returns the database's URL with the role of tidegate maintain.

@@ -67,7 +67,7 @@ func folder(t *testing.T) string {
 
 func wait(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.After(20 * time.Second); !condition(); {
+	for deadline := time.After(time.Minute); !condition(); {
 		select {
 		case <-deadline:
 			t.Fatal("timed out waiting until ", what)

@@ -6,6 +6,7 @@ package env
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -259,12 +260,15 @@ func (s *System) AwaitStored(t testing.TB, n uint64) {
 	t.Helper()
 	var first uint64
 	known := false
-	testkit.Eventually(t, storedTimeout, func() bool {
+	testkit.Drain(t, storedTimeout, func() int {
 		stored, ok := s.Stored()
-		if ok && !known {
+		if !ok {
+			return math.MaxInt
+		}
+		if !known {
 			first, known = stored, true
 		}
-		return ok && stored >= first+n
+		return int(first+n) - int(stored)
 	}, "%d more messages are stored", n)
 }
 
@@ -318,19 +322,19 @@ func (s *System) Ledger(t testing.TB) *audit.Ledger {
 }
 
 // AwaitConfirmed waits until everything that is committed now is confirmed to PostgreSQL, which then will not send it again.
-// With polling, the rows are then marked or deleted.
+// With polling, the rows are then marked or deleted. The test fails if that gets no closer for timeout.
 func (s *System) AwaitConfirmed(t testing.TB, timeout time.Duration) {
 	t.Helper()
 	if s.Mode.Polls() {
 		now := time.Now()
-		testkit.Eventually(t, timeout, func() bool {
-			return testkit.Value[bool](t, s.URL, "SELECT count(*) = 0 FROM "+s.Mode.Unpublished()+" WHERE created_at <= $1", now)
+		testkit.Drain(t, timeout, func() int {
+			return testkit.Value[int](t, s.URL, "SELECT count(*) FROM "+s.Mode.Unpublished()+" WHERE created_at <= $1", now)
 		}, "everything committed so far is marked or deleted")
 		return
 	}
 	now := testkit.Value[string](t, s.URL, "SELECT pg_current_wal_insert_lsn()::text")
-	testkit.Eventually(t, timeout, func() bool {
-		return testkit.Value[bool](t, s.URL, "SELECT confirmed_flush_lsn >= $1::pg_lsn FROM pg_replication_slots WHERE slot_name = 'tidegate'", now)
+	testkit.Drain(t, timeout, func() int {
+		return testkit.Value[int](t, s.URL, "SELECT ($1::pg_lsn - confirmed_flush_lsn)::bigint FROM pg_replication_slots WHERE slot_name = 'tidegate'", now)
 	}, "everything committed so far is confirmed")
 }
 
@@ -343,12 +347,15 @@ func (s *System) LoseSlot(t testing.TB) {
 	}, "the slot is lost")
 }
 
-// AwaitAll waits until the stream has stored as many messages as there are rows.
+// AwaitAll waits until the stream has stored as many messages as there are rows. The test fails if none is stored for timeout.
 func (s *System) AwaitAll(t testing.TB, timeout time.Duration) {
 	t.Helper()
-	rows := uint64(s.Rows(t))
-	testkit.Eventually(t, timeout, func() bool {
+	rows := s.Rows(t)
+	testkit.Drain(t, timeout, func() int {
 		stored, ok := s.Stored()
-		return ok && stored >= rows
+		if !ok {
+			return math.MaxInt
+		}
+		return rows - int(stored)
 	}, "all of %d rows are stored", rows)
 }

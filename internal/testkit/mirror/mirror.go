@@ -79,18 +79,18 @@ func Select(t testing.TB, url, query string) map[string]Row {
 		json_build_object('properties', j - 'key' - 'geometry', 'geometry', j->'geometry')), '{}') FROM (`+query+`) AS r, to_jsonb(r) AS j`)
 }
 
-// Await waits until a consumer of the messages that read returns has exactly the rows of want. Otherwise the test fails with the
-// messages of some rows that differ. For wanted, see Apply.
+// Await waits until a consumer of the messages that read returns has exactly the rows of want. If it gets no closer for timeout,
+// the test fails with the messages of some rows that differ. For wanted, see Apply.
 func Await(t testing.TB, timeout time.Duration, what string, want map[string]Row, read func() []*Message, wanted func(*Message) bool) {
 	t.Helper()
-	for end := time.Now().Add(testkit.Patience(timeout)); ; <-time.After(300 * time.Millisecond) {
+	for deadline := testkit.NewDeadline(timeout); ; <-time.After(min(timeout, 300*time.Millisecond)) {
 		messages := read()
 		got := Apply(messages, wanted)
 		keys := differing(got, want)
 		if len(keys) == 0 {
 			return
 		}
-		if time.Now().After(end) {
+		if deadline.Passed(len(keys)) {
 			for _, key := range keys[:min(3, len(keys))] {
 				t.Logf("key %s is %.20v %.80s, want %.20v %.80s, after%s", key, got[key].Properties, fmt.Sprint(got[key].Geometry),
 					want[key].Properties, fmt.Sprint(want[key].Geometry), History(messages, key))

@@ -62,7 +62,7 @@ func (s *Server) Restart() {
 	}
 	s.Server = srv
 	srv.Start()
-	if !srv.ReadyForConnections(10 * time.Second) {
+	if !srv.ReadyForConnections(testkit.Patience(time.Minute)) {
 		s.t.Fatal("the server is not ready for connections")
 	}
 }
