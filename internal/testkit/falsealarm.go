@@ -5,21 +5,20 @@ import (
 	"testing"
 )
 
-// missingRowsAlarm is what the bridge logs when its verification calls rows missing.
-const missingRowsAlarm = "new rows were not found in the stream"
+// forbiddenAlarm is the message that no bridge may log, or "".
+var forbiddenAlarm string
 
-var forbidsAlarms bool
+// ForbidFalseAlarms makes each bridge verify its work every second, and fails its test if it logs alarm. Pass selfcheck.MissingRowsWarning,
+// which this package cannot import. It is for the TestMain of a suite in which no row is lost silently. The programs of ProgramAt keep
+// their interval, because releases up to 0.5.0 refuse the setting.
+func ForbidFalseAlarms(alarm string) { forbiddenAlarm = alarm }
 
-// ForbidFalseAlarms makes each bridge verify its work every second, and fails its test if it calls a row missing. It is for the TestMain
-// of a suite in which no row is lost silently. It leaves out the programs of ProgramAt, because releases up to 0.5.0 refuse the setting.
-func ForbidFalseAlarms() { forbidsAlarms = true }
-
-// VerifiesOften reports whether ForbidFalseAlarms applies to the bridges of the program.
-func (p *Program) VerifiesOften() bool { return forbidsAlarms && !p.foreign }
+// VerifiesOften reports whether ForbidFalseAlarms makes the bridges of the program verify every second.
+func (p *Program) VerifiesOften() bool { return forbiddenAlarm != "" && !p.foreign }
 
 func wantNoAlarm(t testing.TB, log string) {
 	for line := range strings.Lines(log) {
-		if strings.Contains(line, missingRowsAlarm) {
+		if strings.Contains(line, forbiddenAlarm) {
 			t.Errorf("the bridge has raised a false alarm, or has lost rows: %s", line)
 		}
 	}

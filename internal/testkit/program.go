@@ -140,7 +140,7 @@ func (p *Process) finish(t testing.TB) {
 	if strings.Contains(log, "WARNING: DATA RACE") {
 		t.Errorf("%s has a data race", p.name)
 	}
-	if forbidsAlarms {
+	if forbiddenAlarm != "" {
 		wantNoAlarm(t, log)
 	}
 	if t.Failed() {

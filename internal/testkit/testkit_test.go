@@ -158,6 +158,8 @@ type recorder struct {
 
 func (r *recorder) Fatal(args ...any) { r.failure = fmt.Sprint(args...) }
 
+func (r *recorder) Errorf(format string, args ...any) { r.failure = fmt.Sprintf(format, args...) }
+
 func TestConfigTextNeedsEveryValue(t *testing.T) {
 	r := &recorder{TB: t}
 	testkit.ConfigText(r, "slot: {name: {{.Slot}}}", map[string]string{"Source": "s"})

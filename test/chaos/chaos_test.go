@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -19,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testkit.ForbidFalseAlarms()
+	testkit.ForbidFalseAlarms(selfcheck.MissingRowsWarning)
 	if len(os.Args) != 4 || os.Args[1] != instanceArg {
 		testkit.Main(m)
 	} else if err := runInstance(os.Args[2], os.Args[3]); err != nil {
@@ -130,13 +131,9 @@ func run(t *testing.T, v variant) {
 		s.allowTies()
 	}
 
-	stream, consumer := s.Compare(t), s.compareConsumer()
-	t.Logf("%s, %d servers, %d faults, %d retries, %d discards; stream: %s; consumer: %s",
-		v.name(), len(s.servers), faults, operator.retries.Load(), operator.discards.Load(), stream, consumer)
-	if !stream.Clean() || !consumer.Clean() {
-		t.Errorf("rows and events differ; repeat it with make chaos SEED=%d SEEDS=1", v.seed)
-	}
-	if stream.Committed == 0 || operator.retries.Load() == 0 || operator.discards.Load() == 0 {
+	t.Logf("%s, %d servers, %d faults, %d retries, %d discards", v.name(), len(s.servers), faults, operator.retries.Load(), operator.discards.Load())
+	committed := s.checkEvents()
+	if committed == 0 || operator.retries.Load() == 0 || operator.discards.Load() == 0 {
 		t.Error("no row was committed, retried or discarded: the run proves too little")
 	}
 	for _, b := range s.bridges {
@@ -168,6 +165,18 @@ func (s *system) settle() {
 			return
 		}
 	}
+}
+
+// checkEvents compares the ledger with the stream and with the consumer's table. It returns the number of rows.
+func (s *system) checkEvents() (committed int) {
+	stream, consumer := s.Compare(s.t), s.compareConsumer()
+	counts := fmt.Sprintf("stream: %s; consumer: %s", stream, consumer)
+	if stream.Clean() && consumer.Clean() {
+		s.t.Log(counts)
+	} else {
+		s.t.Errorf("rows and events differ; repeat it with make chaos SEED=%d SEEDS=1; %s", s.seed, counts)
+	}
+	return stream.Committed
 }
 
 // compareConsumer compares the ledger with the effects of the inbox's handler, in their order.

@@ -82,7 +82,6 @@ func (s *tables) compare() {
 
 // checkVersions checks that each committed insert and update has one message, even if a later one has replaced it.
 func (s *tables) checkVersions() {
-	s.AwaitConfirmed(s.t, patience)
 	for _, table := range tableNames {
 		count := map[any]int{}
 		for _, m := range s.of(table) {

@@ -2,7 +2,6 @@ package chaos_test
 
 import (
 	"fmt"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -141,12 +140,10 @@ func unmatched(filters []string) func(*mirror.Message) bool {
 // differs describes one row in which a consumer of the messages differs from want, or returns "".
 func differs(messages []*mirror.Message, wanted func(*mirror.Message) bool, want map[string]mirror.Row) string {
 	got := mirror.Apply(messages, wanted)
-	for _, rows := range []map[string]mirror.Row{want, got} {
-		for key := range rows {
-			if !reflect.DeepEqual(got[key], want[key]) {
-				return fmt.Sprintf("has %d rows, the table %d; key %s is %v, want %v, after%s", len(got), len(want), key, got[key], want[key], mirror.History(messages, key))
-			}
-		}
+	keys := mirror.Differing(got, want)
+	if len(keys) == 0 {
+		return ""
 	}
-	return ""
+	key := keys[0]
+	return fmt.Sprintf("has %d rows, the table %d; key %s is %v, want %v, after%s", len(got), len(want), key, got[key], want[key], mirror.History(messages, key))
 }

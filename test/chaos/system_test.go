@@ -42,7 +42,7 @@ const appliedTable = "CREATE TABLE applied (n bigserial, id text, aggregate_type
 type system struct {
 	*env.System
 	variant
-	t            *testing.T
+	t            testing.TB
 	servers      []*testkit.NATSServer
 	entries      []*testkit.NATSServer // those that clients connect to
 	bridges      [2]*bridge

@@ -86,6 +86,7 @@ func (s *tables) run() {
 	s.round(0, s.launchAll)
 	testkit.Exec(t, s.URL, "TRUNCATE versions") // some are older than the slot
 	s.round(1, s.requestCopies)
+	s.AwaitConfirmed(t, patience)
 	s.checkVersions()
 	s.round(2, s.loseSlot)
 	if s.spatial {

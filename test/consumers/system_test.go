@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 const timeout = time.Minute
 
 type system struct {
-	*testing.T
+	testing.TB
 	*env.System
 	bridge *testkit.Process
 }
@@ -46,7 +46,7 @@ func start(t *testing.T, o env.Options) *system {
 	t.Helper()
 	t.Parallel()
 	o.Setup += inbox.Schema + effects
-	s := &system{T: t, System: env.New(t, o)}
+	s := &system{TB: t, System: env.New(t, o)}
 	s.bridge = s.Start(t)
 	return s
 }
@@ -55,7 +55,7 @@ func start(t *testing.T, o env.Options) *system {
 func (s *system) write(aggregateType string, aggregate int, eventType string) string {
 	s.Helper()
 	id := testkit.Value[string](s, s.URL, "SELECT tidegate.emit($1, $2, $3, '{}')::text", aggregateType, fmt.Sprint(aggregate), eventType)
-	s.AwaitAll(s.T, timeout)
+	s.AwaitAll(s.TB, timeout)
 	return id
 }
 

@@ -12,13 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 func TestMain(m *testing.M) {
-	testkit.ForbidFalseAlarms()
+	testkit.ForbidFalseAlarms(selfcheck.MissingRowsWarning)
 	flag.Parse()
 	if !isSet("test.parallel") { // the faults mostly wait, so more of them than there are cores can run at once
 		_ = flag.Set("test.parallel", "4")

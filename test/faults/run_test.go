@@ -13,7 +13,7 @@ import (
 
 // testRun is the run of one fault.
 type testRun struct {
-	*testing.T
+	testing.TB
 	*env.System
 	settings
 
@@ -47,7 +47,7 @@ const defaultRate = 150
 // run runs the rounds of one fault, and compares rows with messages.
 func run(t *testing.T, f settings, x fault, mode env.Mode, rounds int) result {
 	t.Helper()
-	tr := &testRun{T: t, settings: f, random: f.random(x.name), rounds: rounds}
+	tr := &testRun{TB: t, settings: f, random: f.random(x.name), rounds: rounds}
 	options := env.Options{Mode: mode}
 	after := func(*testRun) {}
 	if x.setUp != nil {
@@ -96,7 +96,7 @@ func (tr *testRun) wait(d time.Duration) {
 func (tr *testRun) waitOutage() {
 	tr.Helper()
 	tr.wait(tr.outage + time.Duration(tr.random.Int64N(int64(time.Second))))
-	tr.awaitAlarm()
+	tr.awaitAlarm(patience)
 }
 
 // awaitRecovery waits for the first new message after the fault's end, which is now unless tr.faultEnd is set.

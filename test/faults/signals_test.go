@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -39,14 +40,14 @@ func (tr *testRun) signals(p *testkit.Process) (ready bool, level string) {
 }
 
 // awaitAlarm waits until a message is stored, or until no instance has looked healthy several times in a row.
-func (tr *testRun) awaitAlarm() {
+func (tr *testRun) awaitAlarm(timeout time.Duration) {
 	tr.Helper()
 	const inARow = 3
 	var (
 		alarms int
 		before *uint64
 	)
-	testkit.Eventually(tr, patience, func() bool {
+	testkit.Eventually(tr, timeout, func() bool {
 		alarms++
 		for _, p := range tr.instances() {
 			if ready, level := tr.signals(p); ready && level == "OK" {

@@ -182,6 +182,13 @@ func (s *system) awaitExit(code int) {
 	}
 }
 
+// isResolved reports whether the only faults are events that the database has lost, and whether there are some if it has.
+func (s *system) isResolved(report audit.Report) bool {
+	hasExtra := report.Extra > 0
+	report.Extra = 0
+	return hasExtra == s.losesEvents && report.Clean()
+}
+
 // checkResolved checks that nothing is missing or stored twice, and that verify finds the same.
 func (s *system) checkResolved() {
 	s.Helper()
@@ -195,7 +202,7 @@ func (s *system) checkResolved() {
 		report = s.Compare(s.T)
 		return report.Missing
 	}, "every row is stored")
-	if (report.Extra > 0) != s.losesEvents || report.Duplicate+report.OutOfOrder != 0 {
+	if !s.isResolved(*report) {
 		s.Fatal(report)
 	}
 	s.Log(report)

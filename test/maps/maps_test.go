@@ -33,7 +33,7 @@ const (
 )
 
 type world struct {
-	*testing.T
+	testing.TB
 	random  *rand.Rand
 	url     string
 	conn    *pgx.Conn
@@ -52,7 +52,7 @@ func TestConsumersEndWithTheirAreas(t *testing.T) {
 	for i, kind := range []string{"wal", "poll"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			w := &world{T: t, random: rand.New(rand.NewPCG(seed, uint64(i))), program: testkit.Binary(t), polls: kind == "poll", areas: map[string]map[string]*consumer{}}
+			w := &world{TB: t, random: rand.New(rand.NewPCG(seed, uint64(i))), program: testkit.Binary(t), polls: kind == "poll", areas: map[string]map[string]*consumer{}}
 			if path := os.Getenv("PROGRAM"); path != "" {
 				w.program = testkit.ProgramAt(t, path)
 			}

@@ -139,7 +139,7 @@ func (s *system) rename(from, to string) {
 func (s *system) startAsPrinted() *testkit.Process {
 	active := regexp.MustCompile(`"msg":"(streaming|polling)"`)
 	for range rounds {
-		p := s.Program.Start(unlogged{s.T}, testkit.Call{Args: []string{"run"}, Config: s.Config, Env: s.Env})
+		p := s.Program.Start(unlogged{s.TB}, testkit.Call{Args: []string{"run"}, Config: s.Config, Env: s.Env})
 		testkit.Eventually(s, timeout, func() bool { return !p.Running() || active.MatchString(p.Log()) }, "the bridge starts or ends")
 		log := strings.TrimSpace(p.Log())
 		s.tell("tidegate run\n%s", log)

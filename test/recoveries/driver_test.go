@@ -52,13 +52,17 @@ type recovery struct {
 	hadCheckpoint     bool
 }
 
+func newRecovery(witnessed, hadCheckpoint bool) *recovery {
+	return &recovery{
+		uncounted: map[string]bool{}, twice: map[string]int{}, unexamined: map[string]int{}, doneBefore: map[string]int{},
+		witnessed: witnessed, hadCheckpoint: hadCheckpoint,
+	}
+}
+
 // recover does what an operator does who knows no other command.
 func (s *system) recover() *recovery {
 	s.markKept()
-	r := &recovery{
-		uncounted: map[string]bool{}, twice: map[string]int{}, unexamined: map[string]int{}, doneBefore: map[string]int{},
-		witnessed: s.witnessed, hadCheckpoint: s.hasKey(checkpoints, env.Source),
-	}
+	r := newRecovery(s.witnessed, s.hasKey(checkpoints, env.Source))
 	kill, round := s.killAt > 0, 0
 	testkit.Eventually(s, 2*timeout, func() bool {
 		s.announce(r)
@@ -224,7 +228,7 @@ func (s *system) runJSON(result any, command ...string) (code int) {
 	line := strings.Join(command, " ")
 	s.tell("tidegate %s --json", line)
 	args := []string{"-c", `exec "$@" > "$OUTPUT"`, "sh", s.Program.Path()} // keeps the result apart from errors
-	process := testkit.Command(unlogged{s.T}, environ, "sh", slices.Concat(args, command, []string{"--json", "--config", config})...)
+	process := testkit.Command(unlogged{s.TB}, environ, "sh", slices.Concat(args, command, []string{"--json", "--config", config})...)
 	code = process.Wait(s, 2*timeout)
 	text, err := os.ReadFile(output)
 	s.must(err)

@@ -34,10 +34,15 @@ func (s *system) check(r *recovery) {
 	s.wantNothingToDo()
 	s.wantNoGap()
 	s.observeAll()
-	for _, fault := range slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r), s.overtakings()) {
+	for _, fault := range s.faults(r) {
 		s.tell("FAULT: %s", fault)
 		s.Error(fault)
 	}
+}
+
+// faults returns everything in the record that the announcements do not excuse.
+func (s *system) faults(r *recovery) []string {
+	return slices.Concat(s.absences(r), s.doubles(r), s.repetitions(r), s.silentEvents(r), s.overtakings())
 }
 
 // settle waits until nothing is absent. If that does not happen, the comparison shows what is.

@@ -92,7 +92,7 @@ func (s *system) launch(call testkit.Call, quit <-chan struct{}) *testkit.Proces
 		return nil
 	default:
 	}
-	p := s.Program.Start(unlogged{s.T}, call)
+	p := s.Program.Start(unlogged{s.TB}, call)
 	s.bridges.launched = append(s.bridges.launched, p)
 	s.tell("bridge %d starts", p.PID())
 	return p

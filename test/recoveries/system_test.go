@@ -30,7 +30,7 @@ const (
 
 // system is the installation of one run.
 type system struct {
-	*testing.T
+	testing.TB
 	*env.System
 	variant
 	record
@@ -54,7 +54,7 @@ type system struct {
 
 // newSystem starts the servers. The caller closes the system.
 func newSystem(t *testing.T, h history, seed uint64) *system {
-	s := &system{T: t, history: h, random: h.random(seed), main: plainOutbox}
+	s := &system{TB: t, history: h, random: h.random(seed), main: plainOutbox}
 	s.variant, s.order = h.variant(s.random), h.order(s.random)
 	s.pushesOut = h.has(streamExpired) && !s.workQueue && s.order[0].name != streamExpired
 	if dir := os.Getenv("LOGS"); dir != "" {

@@ -17,7 +17,7 @@ import (
 // changing is a source whose subjects or message ids are changed. The body of each event is its number.
 type changing struct {
 	*env.System
-	t       *testing.T
+	t       testing.TB
 	bridge  *testkit.Process
 	server  *testkit.NATSServer
 	table   string

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 const commandTimeout = 2 * time.Minute
 
 // run runs a command with the system's configuration, requires an exit code, and returns the output.
-func run(t *testing.T, s *env.System, want int, args ...string) string {
+func run(t testing.TB, s *env.System, want int, args ...string) string {
 	t.Helper()
 	code, out := s.Program.Run(t, commandTimeout, testkit.Call{Args: args, Config: s.Config, Env: s.Env})
 	if code != want {
@@ -54,7 +54,7 @@ func deleteEveryNth(t *testing.T, s *env.System, n uint64) (lost int) {
 }
 
 // wantEachRowOnce requires that every row is stored once, and in order unless its message is marked as late.
-func wantEachRowOnce(t *testing.T, s *env.System) {
+func wantEachRowOnce(t testing.TB, s *env.System) {
 	t.Helper()
 	s.AwaitAll(t, time.Minute)
 	report := s.Compare(t)

@@ -12,12 +12,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 func TestMain(m *testing.M) {
-	testkit.ForbidFalseAlarms()
+	testkit.ForbidFalseAlarms(selfcheck.MissingRowsWarning)
 	testkit.Main(m)
 }
 
@@ -63,7 +64,7 @@ var shapes = []outbox{
 
 // history is one run.
 type history struct {
-	*testing.T
+	testing.TB
 	*env.System
 	random  *rand.Rand
 	skip    bool // slot.snapshot
@@ -87,7 +88,7 @@ nats: {url: "{{.NATS}}"}
 `
 
 func newHistory(t *testing.T, mode env.Mode, seed uint64) *history {
-	h := &history{T: t, random: rand.New(rand.NewPCG(seed, 47)), ledger: map[int]*entry{}}
+	h := &history{TB: t, random: rand.New(rand.NewPCG(seed, 47)), ledger: map[int]*entry{}}
 	o := env.Options{Config: baseConfig, Mode: mode}
 	if h.chance(2) { // a boundary then lists only a few ids, and describes more rows by a bound
 		o.NATS = append(o.NATS, testkit.NATSMaxPayload(4096))

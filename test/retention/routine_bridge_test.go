@@ -84,7 +84,7 @@ func (r *routine) configure() {
 // launchBridge starts a process with the present settings.
 func (r *routine) launchBridge() {
 	r.configure()
-	p := r.Launch(quietly{r.T})
+	p := r.Launch(quietly{r.TB})
 	r.bridge = p
 	r.tell("bridge %d starts", p.PID())
 	r.Cleanup(func() { r.tell("the log of bridge %d:\n%s", p.PID(), p.Log()) })

@@ -42,11 +42,7 @@ func (r *routine) sufferIncident() {
 	pick(r.history, incidents)()
 	r.writeEvents(5)
 
-	var p recoveryPlan
-	if code, output := r.command(&p, "recover"); code == 0 || !p.reportsLoss() {
-		r.Fatalf("the incident is not noticed: %s", output)
-	}
-	for _, announced := range p.Twice {
+	for _, announced := range r.wantIncidentNoticed().Twice {
 		r.repeats += announced.Rows
 		r.newIDs = r.newIDs || strings.Contains(announced.What, "new message id")
 	}
@@ -56,8 +52,21 @@ func (r *routine) sufferIncident() {
 	}
 	r.awaitStored()
 	r.repeats = 0
+	r.wantRestored(held)
+}
+
+// wantIncidentNoticed returns the plan of a dry run, which must report a loss.
+func (r *routine) wantIncidentNoticed() (p recoveryPlan) {
+	if code, output := r.command(&p, "recover"); code == 0 || !p.reportsLoss() {
+		r.Fatalf("the incident is not noticed: %s", output)
+	}
+	return p
+}
+
+// wantRestored checks that the stream holds some events.
+func (r *routine) wantRestored(events []int) {
 	state := r.stream().State
-	if lost := slices.DeleteFunc(held, func(n int) bool { return r.isHeld(r.events[n], state) }); len(lost) > 0 {
+	if lost := slices.DeleteFunc(events, func(n int) bool { return r.isHeld(r.events[n], state) }); len(lost) > 0 {
 		r.Fatalf("the events %v are not restored", lost)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -72,7 +73,7 @@ func (r *routine) note(m *jetstream.RawStreamMsg) {
 		}
 	})
 	earlier, repeated := r.events[n]
-	newest := &r.newest[n%eventAggregates]
+	newest, late := &r.newest[n%eventAggregates], m.Header.Get(event.HeaderLate)
 	switch {
 	case repeated && earlier.id != id && (r.repeats == 0 || !r.newIDs):
 		r.Fatalf("event %d is stored as %s and as %s", n, earlier.id, id)
@@ -82,7 +83,7 @@ func (r *routine) note(m *jetstream.RawStreamMsg) {
 		r.Fatalf("the stream holds event %d twice, at %d and at %d", n, earlier.sequence, m.Sequence)
 	case repeated:
 		r.repeats--
-	case n < *newest && r.layout != spatialLayout && m.Header.Get("Tidegate-Late") == "":
+	case n < *newest && r.layout != spatialLayout && late != event.LateRepair && late != event.LateReplay:
 		r.Fatalf("event %d is stored after event %d of its aggregate", n, *newest)
 	}
 	r.events[n], *newest = storedEvent{id, r.streamName(), m.Sequence}, max(n, *newest)
@@ -156,7 +157,7 @@ func (r *routine) command(result any, args ...string) (code int, output string) 
 	if args[0] == "maintain" {
 		call.Env["TIDEGATE_POSTGRES_URL"] = r.URL
 	}
-	code, output = r.Program.Run(quietly{r.T}, 2*timeout, call)
+	code, output = r.Program.Run(quietly{r.TB}, 2*timeout, call)
 	_, printed, _ := strings.Cut("\n"+output, "\n{")
 	output = "tidegate " + strings.Join(args, " ") + " ends with " + strconv.Itoa(code) + ": " + strings.Join(strings.Fields(output), " ")
 	r.tell("%s", output)
@@ -172,15 +173,19 @@ func (r *routine) wantNoCost() {
 	last := r.awaitStored()
 	r.wantHealthy()
 	r.wantVerified()
+	r.wantNothingRecovered()
+	if r.isDated() {
+		r.wantDeletable(last)
+	}
+	r.awaitStored()
+}
+
+func (r *routine) wantNothingRecovered() {
 	var p recoveryPlan
 	code, output := r.command(&p, "recover", "--yes")
 	if code != 0 || p.Published > 0 || p.reportsLoss() {
 		r.Fatal(output)
 	}
-	if r.isDated() {
-		r.wantDeletable(last)
-	}
-	r.awaitStored()
 }
 
 // wantVerified also checks that verify has not become blind: it may attribute none of the bridge's rows to an earlier relay.
@@ -222,13 +227,18 @@ func (r *routine) wantDeletable(last int) {
 		r.awaitSettled()
 	}
 	r.awaitOlderTransactions()
+	r.wantDryRunToCount(func() int { return len(r.rowsBetween(r.oldestHeld(), last, "$created_at IS NOT NULL")) })
+}
+
+// wantDryRunToCount calls held after the dry run, because messages may expire during it.
+func (r *routine) wantDryRunToCount(held func() int) {
 	var result struct {
 		Outboxes []struct {
 			Deleted int `json:"deleted_rows"`
 		}
 	}
 	code, output := r.command(&result, "maintain", "--dry-run")
-	proven := len(r.rowsBetween(r.oldestHeld(), last, "$created_at IS NOT NULL"))
+	proven := held()
 	if code != 0 || result.Outboxes[0].Deleted < proven {
 		r.Fatalf("%d rows have their message, but %s", proven, output)
 	}
@@ -246,6 +256,10 @@ func (r *routine) awaitOlderTransactions() {
 func (r *routine) deleteRows(first int) {
 	last := r.awaitSettled()
 	r.awaitOlderTransactions()
+	r.wantMaintainToDelete(first, last)
+}
+
+func (r *routine) wantMaintainToDelete(first, last int) {
 	code, output := r.command(new(any), "maintain")
 	if left := r.rowsBetween(first, last, "$created_at IS NOT NULL"); code != 0 || len(left) > 0 {
 		r.Fatalf("the published rows %v stay: %s", left, output)

@@ -168,7 +168,7 @@ type routine struct {
 }
 
 func newRoutine(t *testing.T, s *scenario) *routine {
-	r := &routine{history: &history{T: t, random: rand.New(rand.NewPCG(s.seed, uint64(s.mode)<<8|uint64(s.layout.name[1])))}, scenario: s}
+	r := &routine{history: &history{TB: t, random: rand.New(rand.NewPCG(s.seed, uint64(s.mode)<<8|uint64(s.layout.name[1])))}, scenario: s}
 	t.Cleanup(r.keepLogs)
 	t.Logf("messages expire %s; cluster: %v; STEPS=%s", s.expiry, s.clustered, changeNames(s.changes))
 	o := env.Options{Mode: s.mode, Migrations: s.layout.migrations}

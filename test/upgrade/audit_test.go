@@ -3,6 +3,7 @@ package upgrade_test
 import (
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -23,6 +24,11 @@ func (s *system) messages() []audit.Message {
 // awaitAll waits until read returns a message for every committed row. The test fails unless there is exactly one, in order.
 func (s *system) awaitAll(what string, read func() []audit.Message) {
 	s.Helper()
+	s.awaitAllUnlessStalled(timeout, what, read)
+}
+
+func (s *system) awaitAllUnlessStalled(standstill time.Duration, what string, read func() []audit.Message) {
+	s.Helper()
 	conn := testkit.Connect(s, s.url)
 	var tables []audit.Table
 	for _, table := range s.tables {
@@ -35,7 +41,7 @@ func (s *system) awaitAll(what string, read func() []audit.Message) {
 		tables = append(tables, table)
 	}
 	var report audit.Report
-	testkit.Drained(timeout, func() int {
+	testkit.Drained(standstill, func() int {
 		var ledger audit.Ledger
 		for _, table := range tables {
 			must(s, ledger.Committed(s.Context(), conn, table))

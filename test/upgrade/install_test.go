@@ -135,7 +135,7 @@ func install(t *testing.T, from release, kind string) *installation {
 	pg, server := testkit.Postgres(t), testkit.NATS(t, testkit.NATSBridgeUser("permissions: {}"))
 	s := &installation{
 		system: &system{
-			T: t, url: pg.Database(t), nats: server, js: server.JetStream(t),
+			TB: t, url: pg.Database(t), nats: server, js: server.JetStream(t),
 			tables: []audit.Table{audit.Outbox(source), serialOutbox, from.features},
 		},
 		from: from, kind: kind, events: []string{"public.outbox", serialOutbox.Name},

@@ -84,7 +84,7 @@ type twin struct {
 
 func newTwin(t *testing.T, p *testkit.Program, slot, kind, url string) twin {
 	server := testkit.NATS(t, testkit.NATSBridgeUser("permissions: {}"))
-	s := &system{T: t, url: url, nats: server, js: server.JetStream(t)}
+	s := &system{TB: t, url: url, nats: server, js: server.JetStream(t)}
 	s.configure(kind, url, existingOutboxes)
 	if kind == "wal" {
 		s.config += "slot: {snapshot: publish, name: " + slot + "}\n"

@@ -50,7 +50,7 @@ func TestRecordRelease030(t *testing.T) {
 			bridge := s.run(released)
 			s.insertSerialRow("first", "0")
 			s.awaitEventTypes("1", "first")
-			rival := &system{T: t, url: testkit.Postgres(t).PlainDatabase(t), nats: s.nats}
+			rival := &system{TB: t, url: testkit.Postgres(t).PlainDatabase(t), nats: s.nats}
 			rival.configure(kind, rival.url, fixtureConfig)
 			rival.exec(serialTable)
 			rival.checkEnd(rival.start(released, "run"), 7, "is being published from")

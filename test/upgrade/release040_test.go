@@ -197,7 +197,7 @@ func newPlacesSystem(t *testing.T) *system {
 	schema, err := os.ReadFile("../../migrations/testdata/release040.sql")
 	must(t, err)
 	server := testkit.NATS(t)
-	s := &system{T: t, url: testkit.SharedPostgres(t).Database(t), nats: server, js: server.JetStream(t)}
+	s := &system{TB: t, url: testkit.SharedPostgres(t).Database(t), nats: server, js: server.JetStream(t)}
 	s.configure("poll", s.url, placesConfig)
 	s.exec(string(schema))
 	return s

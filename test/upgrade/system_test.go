@@ -37,7 +37,7 @@ const (
 
 // system is an installation: a database, a nats-server and a configuration.
 type system struct {
-	*testing.T
+	testing.TB
 	url    string // of the database's owner
 	nats   *testkit.NATSServer
 	js     jetstream.JetStream
@@ -62,7 +62,7 @@ var serialOutbox = audit.Table{
 func newSystem(t *testing.T, kind, config string) *system {
 	t.Helper()
 	server := testkit.NATS(t)
-	s := &system{T: t, url: testkit.Postgres(t).PlainDatabase(t), nats: server, js: server.JetStream(t)}
+	s := &system{TB: t, url: testkit.Postgres(t).PlainDatabase(t), nats: server, js: server.JetStream(t)}
 	s.configure(kind, s.url, config)
 	return s
 }

@@ -55,6 +55,9 @@ func judge(r *rows, cuts ...records.Cut) (v verdict) {
 	return v
 }
 
+// MissingRowsWarning is the message of the log when a round calls rows missing. The long suites fail if they find it.
+const MissingRowsWarning = "new rows were not found in the stream"
+
 // mostLogged is how many ids the log names.
 const mostLogged = 20
 
@@ -78,7 +81,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	case outdated: // the next round compares these rows again
 		o.done = true
 	case len(v.missing) > 0:
-		r.Source.Log.Warn("new rows were not found in the stream", "table", o.name, "rows", len(v.missing), "ids", v.missing[:min(len(v.missing), mostLogged)],
+		r.Source.Log.Warn(MissingRowsWarning, "table", o.name, "rows", len(v.missing), "ids", v.missing[:min(len(v.missing), mostLogged)],
 			"hint", "tidegate status shows what to do")
 	case v.lapse != "" && v.lapse != began.Lapse:
 		r.Source.Log.Info("some new rows could not be verified", "table", o.name, "reason", v.lapse)

@@ -86,7 +86,7 @@ func Await(t testing.TB, timeout time.Duration, what string, want map[string]Row
 	for deadline := testkit.NewDeadline(timeout); ; <-time.After(min(timeout, 300*time.Millisecond)) {
 		messages := read()
 		got := Apply(messages, wanted)
-		keys := differing(got, want)
+		keys := Differing(got, want)
 		if len(keys) == 0 {
 			return
 		}
@@ -100,10 +100,15 @@ func Await(t testing.TB, timeout time.Duration, what string, want map[string]Row
 	}
 }
 
-func differing(got, want map[string]Row) []string {
+// Differing returns the keys of the rows that only one side has, or that are not equal, in order.
+func Differing(got, want map[string]Row) []string {
 	all := maps.Clone(got)
 	maps.Copy(all, want)
-	maps.DeleteFunc(all, func(key string, _ Row) bool { return reflect.DeepEqual(got[key], want[key]) })
+	maps.DeleteFunc(all, func(key string, _ Row) bool {
+		_, isGot := got[key]
+		_, isWanted := want[key]
+		return isGot == isWanted && reflect.DeepEqual(got[key], want[key])
+	})
 	return slices.Sorted(maps.Keys(all))
 }
 

@@ -24,6 +24,11 @@ func TestEveryKindOfChangeIsSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	consume := func() {
+		if _, err := js.CreateConsumer(t.Context(), "KV_b", jetstream.ConsumerConfig{Durable: "c"}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, c := range []struct {
 		change func()
 		want   string
@@ -35,8 +40,15 @@ func TestEveryKindOfChangeIsSeen(t *testing.T) {
 		{sql("CREATE PUBLICATION p"), "+ publication"},
 		{sql("ALTER PUBLICATION p ADD TABLE s.t"), "+ published"},
 		{sql("SELECT pg_create_logical_replication_slot('seen', 'pgoutput')"), "+ slot seen"},
+		{sql("GRANT SELECT ON s.t TO PUBLIC"), "+ relation s.t"},
+		{sql("SELECT pg_replication_slot_advance('seen', pg_current_wal_insert_lsn())"), "- slot seen"},
+		{sql("ALTER TABLE s.t REPLICA IDENTITY FULL"), "identity f"},
+		{sql("CREATE TRIGGER g BEFORE UPDATE ON s.t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()"), "+ trigger g on s.t"},
+		{sql("DELETE FROM s.t"), "+ rows of s.t: 0 "},
 		{put, "+ stream KV_b"},
 		{put, "- key $KV.b.k revision 1"},
+		{put, "+ stream KV_b has 1 messages, sequences 3 to 3"},
+		{consume, "+ consumer c of KV_b"},
 	} {
 		before := state.Of(t, url, js)
 		if diff := state.Diff(before, state.Of(t, url, js)); diff != "" {

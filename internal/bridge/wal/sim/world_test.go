@@ -63,7 +63,7 @@ tables: [{table: public.piers, columns: [body], geometry: none}, {table: public.
 
 // world holds the WAL, NATS, an operator, and at most one bridge. Its methods belong to the test's goroutine.
 type world struct {
-	t        *testing.T
+	t        testing.TB
 	config   *config.Config
 	wal      *wal
 	server   *server.Server
