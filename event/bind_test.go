@@ -63,6 +63,28 @@ func TestUnsuitableTableIsRefused(t *testing.T) {
 	}
 }
 
+func TestMissingColumnNamesItsKey(t *testing.T) {
+	for name, c := range map[string]struct {
+		fields map[string]event.Field
+		change map[string]uint32
+		want   string
+	}{
+		"a column":             {change: map[string]uint32{"event_type": 0}, want: "event_type"},
+		"the column of a path": {fields: map[string]event.Field{"aggregate_id": {Column: "absent", Path: "id"}}, want: "aggregate_id"},
+		"a wrong type":         {change: map[string]uint32{"id": bytea}},
+	} {
+		_, err := (&event.Table{Name: "public.t", Kind: event.KindEvent, Fields: c.fields}).BindColumns(columns(event.KindEvent, c.change))
+		var missing interface{ MissingPart() string }
+		got := ""
+		if errors.As(err, &missing) {
+			got = missing.MissingPart()
+		}
+		if got != c.want || !errors.As(err, new(*event.SchemaError)) {
+			t.Errorf("%s: %v names %q, want %q", name, err, got, c.want)
+		}
+	}
+}
+
 func TestUsableTypesAreAccepted(t *testing.T) {
 	cols := event.DefaultColumns(event.KindEvent)
 	cols.Headers, cols.Traceparent, cols.Version = "payload", "event_type", "id"

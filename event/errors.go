@@ -18,6 +18,17 @@ func (e *SchemaError) Error() string {
 	return "bind table " + e.Table + ": column " + e.Column + ": " + e.Reason
 }
 
+// missingColumnError is a *SchemaError that another name in the configuration can fix.
+type missingColumnError struct {
+	*SchemaError
+	part string
+}
+
+func (e *missingColumnError) Unwrap() error { return e.SchemaError }
+
+// MissingPart returns the key below columns that names the column, such as "payload".
+func (e *missingColumnError) MissingPart() string { return e.part }
+
 // PoisonError reports that a row can never be published as it is. It does not affect the other rows.
 type PoisonError struct {
 	Table string
@@ -29,6 +40,7 @@ type PoisonError struct {
 }
 
 func (e *PoisonError) Error() string {
+	// The words up to the table are a format: parked rows store them, and commands cut them off.
 	s := "publish row "
 	if e.ID != "" {
 		id := strconv.Quote(e.ID) // it may contain line breaks

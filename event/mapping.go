@@ -187,7 +187,11 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 func (b *Binding) addInput(name, key string) (int, error) {
 	at := index(b.columns, name)
 	if at < 0 {
-		return 0, &SchemaError{Table: b.table.Name, Column: name, Reason: "missing: add it, or set another name in " + key}
+		err := &SchemaError{Table: b.table.Name, Column: name, Reason: "missing: add it, or set another name in " + key}
+		if part, isPart := strings.CutPrefix(key, "columns."); isPart {
+			return 0, &missingColumnError{err, part}
+		}
+		return 0, err
 	}
 	if n := slices.IndexFunc(b.inputs, func(in input) bool { return in.at == at }); n >= 0 {
 		return n, nil

@@ -76,12 +76,11 @@ func IsOptional(k Kind, key string) bool {
 
 // find returns the index of the wanted column in cols, or -1 if none is needed.
 func (w want) find(t *Table, cols []Column) (int, error) {
-	table := t.Name
 	if w.column == "" {
 		if w.must <= detected {
 			return -1, nil
 		}
-		return -1, &SchemaError{Table: table, Reason: "no column for " + w.key + ": set columns." + w.key}
+		return -1, w.missing(t, "no column for "+w.key+": set columns."+w.key)
 	}
 	i := index(cols, w.column)
 	why := ""
@@ -95,17 +94,15 @@ func (w want) find(t *Table, cols []Column) (int, error) {
 		// A text column that happens to be called headers may hold anything.
 		return -1, nil
 	case i < 0 && slices.Contains(t.Optional, w.key):
-		return -1, &SchemaError{
-			Table: table, Column: w.column,
-			Reason: `missing: add it, or set another name, or "" if the table never had it, in columns.` + w.key,
-		}
+		return -1, w.missing(t, `missing: add it, or set another name, or "" if the table never had it, in columns.`+w.key)
 	case i < 0:
-		return -1, &SchemaError{
-			Table: table, Column: w.column,
-			Reason: "missing: add it, or set another name in columns." + w.key,
-		}
+		return -1, w.missing(t, "missing: add it, or set another name in columns."+w.key)
 	case why != "":
-		return -1, &SchemaError{Table: table, Column: w.column, Reason: why + " as " + w.key}
+		return -1, &SchemaError{Table: t.Name, Column: w.column, Reason: why + " as " + w.key}
 	}
 	return i, nil
+}
+
+func (w want) missing(t *Table, reason string) error {
+	return &missingColumnError{&SchemaError{Table: t.Name, Column: w.column, Reason: reason}, w.key}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -197,7 +198,7 @@ func prepare(ctx context.Context, conn *pgx.Conn, o Options) (gis string, err er
 	}
 	if o.CreatePostGIS {
 		if _, err := conn.Exec(ctx, "CREATE EXTENSION IF NOT EXISTS postgis"); err != nil {
-			return "", fmt.Errorf("create extension postgis: %w", err)
+			return "", errkind.NoPostGIS.Mark(fmt.Errorf("create extension postgis: %w", err))
 		}
 	}
 	if gis, err = postGIS(ctx, conn); err != nil {

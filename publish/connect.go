@@ -18,6 +18,7 @@ import (
 	"github.com/synadia-io/orbit.go/natscontext"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // Config holds how to connect to NATS. Set at most one way to authenticate, and none with a context, which brings its own.
@@ -313,7 +314,7 @@ func (c *Conn) explainSilence(err error) error {
 	if !errors.Is(err, nats.ErrNoResponders) || enabled || elsewhere {
 		return err
 	}
-	return &RefusedError{Doing: "use JetStream at " + c.nc.ConnectedAddr(), Err: fmt.Errorf("the server runs without it: %w", err), Fix: enableJetStream}
+	return &RefusedError{Doing: pinned.UseJetStream + c.nc.ConnectedAddr(), Err: fmt.Errorf(pinned.WithoutJetStream+": %w", err), Fix: enableJetStream}
 }
 
 // Connected reports whether the client is connected now.

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -163,10 +164,10 @@ func widened(s StreamConfig, has, subjects []string) (wider []string, err error)
 			continue
 		}
 		if !s.Create {
-			return nil, &StreamError{
+			return nil, errkind.SubjectMissing.Mark(&StreamError{
 				Stream: s.Name, Reason: fmt.Sprintf("none of its subjects covers %q", subject),
 				Fix: fmt.Sprintf("set create: true for it under streams, or add the subject with `nats stream edit %s`", shquote.Word(s.Name)),
-			}
+			})
 		}
 		wider = widen(wider, subject)
 	}

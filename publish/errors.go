@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
 
@@ -44,11 +45,11 @@ type LimitError struct {
 func (e *LimitError) Error() string {
 	switch {
 	case e.Limit == 0:
-		return "check message: " + e.What
+		return pinned.CheckMessage + e.What
 	case e.Of == "":
-		return fmt.Sprintf("check message: %s has %d bytes, the limit is %d", e.What, e.Size, e.Limit)
+		return fmt.Sprintf(pinned.CheckMessage+"%s"+pinned.HasSize+"%d bytes, the limit is %d", e.What, e.Size, e.Limit)
 	}
-	return fmt.Sprintf("check message: %s has %d bytes, the limit is %d (%s)", e.What, e.Size, e.Limit, e.Of)
+	return fmt.Sprintf(pinned.CheckMessage+"%s"+pinned.HasSize+"%d bytes, the limit is %d (%s)", e.What, e.Size, e.Limit, e.Of)
 }
 
 // NotCoveredError means that the stream does not accept the message's subject: subjects were removed from it, or were never there.

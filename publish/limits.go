@@ -1,6 +1,9 @@
 package publish
 
-import "github.com/tidegate-cdc/tidegate/event"
+import (
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
+)
 
 const (
 	maxHeaderBlock = 65535
@@ -25,11 +28,11 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	case head > maxHeaderBlock:
 		return &LimitError{What: "the header block", Size: head, Limit: maxHeaderBlock}
 	case maxPayload > 0 && size > maxPayload:
-		return &LimitError{What: "headers and body", Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}
+		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}
 	case maxPayload > 0 && s.behindLeaf && size > readable:
-		return &LimitError{What: "headers and body", Size: size, Limit: readable, Of: "max_payload of the leaf node, less what reading it back adds"}
+		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: readable, Of: "max_payload of the leaf node, less what reading it back adds"}
 	case s.MaxMsgSize > 0 && size > s.MaxMsgSize:
-		return &LimitError{What: "headers and body", Size: size, Limit: s.MaxMsgSize, Of: "max_msg_size of stream " + s.Name}
+		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: s.MaxMsgSize, Of: "max_msg_size of stream " + s.Name}
 	case len(m.Subject) > longest:
 		return &LimitError{What: "the subject", Size: len(m.Subject), Limit: longest, Of: "the control line of the NATS protocol"}
 	case !literal(m.Subject):

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 func TestStreamIsCreatedAsConfigured(t *testing.T) {
@@ -106,6 +108,9 @@ func TestUnusableStreamIsRefusedWithAHint(t *testing.T) {
 		}
 		if class, _ := Classify(err); class != Fatal {
 			t.Errorf("%s: class %d", tc.name, class)
+		}
+		if errkind.SubjectMissing.Is(err) != (tc.name == "NARROW") {
+			t.Errorf("%s: marked as a missing subject: %t", tc.name, errkind.SubjectMissing.Is(err))
 		}
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -100,6 +102,9 @@ func TestLossIsReportedWithItsRange(t *testing.T) {
 				var lost *LostError
 				if !errors.As(err, &lost) || lost.From != tc.from || lost.To != tc.to || lost.Hint() == "" || lost.After.IsZero() {
 					t.Fatalf("got %v, want %d to %d", err, tc.from, tc.to)
+				}
+				if errkind.Purged.Is(err) != strings.HasPrefix(tc.name, "purged") {
+					t.Errorf("marked as a purge: %t", errkind.Purged.Is(err))
 				}
 				t.Log(err)
 			})

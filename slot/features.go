@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // EnsureFeatures is EnsurePublication for c.Features, a publication that must yield updates and deletes
@@ -76,8 +77,9 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	default:
 		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
 		e.Fix = "ALTER PUBLICATION " + pgquote.Ident(c.Features) + " SET (" + sendStored + ")"
+		return stored, errkind.FixIsSQL.Mark(errkind.OnTable(table, e))
 	}
-	return stored, e
+	return stored, errkind.OnTable(table, e)
 }
 
 func quoteTables(tables []string) []string {
@@ -101,12 +103,9 @@ func checkSent(ctx context.Context, conn *pgx.Conn, name string, stored bool, ta
 	case err != nil:
 		return err
 	}
-	return &RefusedError{
-		Check: "table " + table,
-		Seen:  "its column " + column + " is generated: PostgreSQL does not send it with the row's changes",
-		Fix: "set geometry: lookup for its outbox; PostgreSQL 18 and later send a stored generated column if publication " + name +
-			" has publish_generated_columns = stored",
-	}
+	return refuseTable(table, "its column "+column+" is generated: PostgreSQL does not send it with the row's changes",
+		"set geometry: lookup for its outbox; PostgreSQL 18 and later send a stored generated column if publication "+name+
+			" has publish_generated_columns = stored")
 }
 
 // CreateFeaturesSQL returns the statement that creates the publication that EnsureFeatures checks. On PostgreSQL 18 and later, a table
@@ -142,16 +141,14 @@ func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []
 	case err != nil:
 		return err
 	case listed:
-		return &DriftError{
+		return errkind.FixIsSQL.Mark(&DriftError{
 			Object: "publication " + name, Seen: "it has a column list for " + table + ", which can make the application's UPDATE and DELETE fail",
 			Overwrites: true,
 			Fix:        fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
-		}
+		})
 	}
-	return &RefusedError{
-		Check: "table " + table,
-		Seen:  "it has no replica identity: in publication " + name + ", the application's UPDATE and DELETE fail",
-		Fix: fmt.Sprintf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL, which writes the old row to the WAL with every change; "+
-			"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", pgquote.Table(table), pgquote.Ident(name)),
-	}
+	seen := "it has no replica identity: in publication " + name + ", the application's UPDATE and DELETE fail"
+	fix := fmt.Sprintf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL, which writes the old row to the WAL with every change; "+
+		"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", pgquote.Table(table), pgquote.Ident(name))
+	return errkind.NoReplicaIdentity.Mark(refuseTable(table, seen, fix))
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -44,6 +45,9 @@ func TestFeaturesPublicationNeverBreaksUpdates(t *testing.T) {
 			err := ensureFeatures(t, c, true)
 			if !tc.fit {
 				wantRefused(t, err, "no replica identity", "REPLICA IDENTITY FULL")
+				if !errkind.NoReplicaIdentity.Is(err) || !strings.HasPrefix(errkind.Table(err), "public.features") {
+					t.Errorf("marked with table %q, as without identity: %t", errkind.Table(err), errkind.NoReplicaIdentity.Is(err))
+				}
 			} else if err != nil {
 				t.Error(err)
 			}

@@ -56,8 +56,11 @@ func hintServer(err error, pe *pgconn.PgError) string {
 	}
 	var connect *pgconn.ConnectError
 	hasNoTLS := errors.As(err, &connect) && strings.Contains(connect.Error(), pgsession.DeclinedTLS)
+	if advice := pgsession.LoginAdvice(pe, "the file that holds them"); advice != "" {
+		return fixNoRole + advice + hintToken(connect, pe)
+	}
 	for _, h := range serverHints {
-		if hasNoTLS && h.fix == fixUseTLS {
+		if hasNoTLS && h.text == withoutTLS {
 			continue
 		}
 		if h.code == pe.Code && strings.Contains(pe.Message, h.text) {
@@ -92,6 +95,9 @@ const (
 	fixDirect      = "a pooler or proxy is in between: set postgres.replication_url to the server's direct endpoint"
 )
 
+// withoutTLS is in the message of a server whose pg_hba.conf has no entry for a connection without TLS.
+const withoutTLS = "no encryption"
+
 var serverHints = []serverHint{
 	{"55000", "wal_level", "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL (managed services have a switch of their own, such as rds.logical_replication = 1)"},
 	{"55000", "was not created in this database", "the slot belongs to another database: set slot.name to another name, or use the slot's database in postgres.url"},
@@ -112,11 +118,9 @@ var serverHints = []serverHint{
 	{"53300", "", "raise max_connections, or the role's CONNECTION LIMIT"},
 	{"42602", "", "use only a-z, 0-9 and _ in slot.name"},
 	{"42710", "replication slot", "the name is taken: use another slot.name. All databases of a server share the names of slots"},
-	{"28000", "no encryption", fixUseTLS},
+	{"28000", withoutTLS, fixUseTLS},
 	{"28000", "client certificate", "set sslcert and sslkey in postgres.url to a certificate signed by the server's CA"},
 	{"28000", "pg_hba", "add a pg_hba.conf line for this host, role and database (lines for \"replication\" do not match logical replication), then SELECT pg_reload_conf()"},
-	{"28000", "", fixNoRole + "check the role in postgres.url: CREATE ROLE gives no LOGIN by default"},
-	{"28P01", "", fixNoRole + "check user and password in postgres.url, or in the file that holds them"},
 	{"3D000", "", "check the database name in postgres.url"},
 	{"08P01", "authentication failed", "the pooler refuses the login: check user and password in postgres.url"},
 	{"08P01", "no such database", "the pooler does not know the database: check its name in postgres.url"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // Server is what Inspect has read about a server and the slot on it.
@@ -65,7 +66,7 @@ func dialSQL(ctx context.Context, c Config, purpose string) (*pgx.Conn, error) {
 	pc.DefaultQueryExecMode = pgx.QueryExecModeExec
 	conn, err := pgx.ConnectConfig(ctx, pc)
 	if err != nil {
-		return nil, fmt.Errorf("open SQL connection: %w", classify(pgsession.Decisive(err), c))
+		return nil, fmt.Errorf(pinned.OpenSQL+"%w", classify(pgsession.Decisive(err), c))
 	}
 	return conn, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // EnsurePublication checks that the publication yields every insert into the tables, under the
@@ -103,6 +104,11 @@ func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (c
 	return false, err
 }
 
+// refuseTable returns the *RefusedError for a table.
+func refuseTable(table, seen, fix string) error {
+	return errkind.OnTable(table, &RefusedError{Check: "table " + table, Seen: seen, Fix: fix})
+}
+
 // checkTable returns a *RefusedError if no publication can contain the table.
 func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 	schema, name, _ := strings.Cut(table, ".")
@@ -110,9 +116,7 @@ func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 		JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`
 	var kind, persistence string
 	err := conn.QueryRow(ctx, query, schema, name).Scan(&kind, &persistence)
-	refuse := func(seen, fix string) error {
-		return &RefusedError{Check: "table " + table, Seen: seen, Fix: fix}
-	}
+	refuse := func(seen, fix string) error { return refuseTable(table, seen, fix) }
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return refuse("it does not exist", "create it (tidegate migrate up), or correct its name in outboxes")
@@ -121,7 +125,7 @@ func checkTable(ctx context.Context, conn *pgx.Conn, table string) error {
 	case kind != "r" && kind != "p":
 		return refuse("it is no table", "name the table itself in outboxes")
 	case persistence == "u":
-		return refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+pgquote.Table(table)+" SET LOGGED")
+		return errkind.FixIsSQL.Mark(refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+pgquote.Table(table)+" SET LOGGED"))
 	case persistence != "p":
 		return refuse("it is temporary", "name a permanent table in outboxes")
 	case kind == "p":
@@ -142,10 +146,8 @@ func checkPartitions(ctx context.Context, conn *pgx.Conn, table string) error {
 	if err != nil {
 		return err
 	}
-	return &RefusedError{
-		Check: "table " + table, Seen: "its partition " + partition + " is unlogged: rows in it never reach the WAL",
-		Fix: "ALTER TABLE " + pgquote.Table(partition) + " SET LOGGED",
-	}
+	seen := "its partition " + partition + " is unlogged: rows in it never reach the WAL"
+	return errkind.FixIsSQL.Mark(refuseTable(table, seen, "ALTER TABLE "+pgquote.Table(partition)+" SET LOGGED"))
 }
 
 // checkChildren refuses a table from which others inherit. A query of the table returns the rows of
@@ -164,11 +166,8 @@ func checkChildren(ctx context.Context, conn *pgx.Conn, table string) error {
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	return &RefusedError{
-		Check: "table " + table,
-		Fix:   "read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead; or drop them if they are empty and unused",
-		Seen:  "tables inherit from it, and rows in them are not published: " + strings.Join(children, ", "),
-	}
+	return refuseTable(table, "tables inherit from it, and rows in them are not published: "+strings.Join(children, ", "),
+		"read it with source.kind: poll, which includes those rows; or list the tables that inherit from it instead; or drop them if they are empty and unused")
 }
 
 func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create string) error {
@@ -189,13 +188,13 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		if publish == inserts {
 			fix += "; a slot that is older than the publication cannot use it"
 		}
-		return drift("it does not exist", fix, errNoPublication)
+		return errkind.PublicationMissing.Mark(drift("it does not exist", fix, errNoPublication))
 	case err != nil:
 		return err
 	case !sends && publish == inserts:
-		return drift("it does not publish inserts", widen, nil)
+		return errkind.FixIsSQL.Mark(drift("it does not publish inserts", widen, nil))
 	case !sends:
-		return drift("it does not publish inserts, updates and deletes", widen, nil)
+		return errkind.FixIsSQL.Mark(drift("it does not publish inserts, updates and deletes", widen, nil))
 	}
 	published, err := publishedTables(ctx, conn, name, tables)
 	if err != nil {
@@ -207,10 +206,10 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		case !ok:
 			return notPublished(ctx, conn, name, table, root)
 		case filter != "":
-			return &DriftError{
+			return errkind.FixIsSQL.Mark(&DriftError{
 				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + filter, Overwrites: true,
 				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
-			}
+			})
 		}
 	}
 	return nil
@@ -247,7 +246,7 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 		e.Overwrites = true
 		e.Seen += " under that name"
 	}
-	return e
+	return errkind.FixIsSQL.Mark(e)
 }
 
 // publishedTables returns the published tables by the name that the stream uses, with the row filters of the wanted ones. Only a filter

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -58,7 +59,17 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 		if overwrites := strings.Contains(drift.Fix, "DROP"); overwrites != strings.Contains(Explain(err), "another program reads") {
 			t.Errorf("hint %q", Explain(err))
 		}
-		fix, _, _ := strings.Cut(drift.Fix, "; a slot")
+		dropped := strings.HasPrefix(change, "DROP")
+		if errkind.PublicationMissing.Is(err) != dropped || errkind.FixIsSQL.Is(err) == dropped {
+			t.Errorf("%s: marked as missing: %t, as SQL: %t", name, errkind.PublicationMissing.Is(err), errkind.FixIsSQL.Is(err))
+		}
+		fix := drift.Fix
+		if dropped {
+			fix = CreatePublicationSQL(c.Publication, c.Tables)
+		}
+		if !strings.HasPrefix(drift.Fix, fix) {
+			t.Errorf("%s: the fix is %q", name, drift.Fix)
+		}
 		testkit.Exec(t, c.URL, fix)
 		if _, err := ensure(t, c, false); err != nil {
 			t.Errorf("%s: after %s: %v", name, fix, err)
@@ -101,6 +112,9 @@ func TestTablesThatCannotBePublishedAreRefused(t *testing.T) {
 		c.Tables = []string{"public.outbox", table}
 		_, err := ensure(t, c, true)
 		wantRefused(t, err, text, "")
+		if errkind.Table(err) != table || errkind.FixIsSQL.Is(err) != (table == "public.fast") {
+			t.Errorf("%s: marked with table %q, as SQL: %t", table, errkind.Table(err), errkind.FixIsSQL.Is(err))
+		}
 	}
 }
 

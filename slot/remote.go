@@ -27,7 +27,7 @@ func checkRemote(ctx context.Context, conn *pgx.Conn, table string) error {
 		return err
 	}
 	if sharded {
-		return &RefusedError{Check: "table " + table, Seen: pgcatalog.ShardedSeen, Fix: pgcatalog.ShardedFix}
+		return refuseTable(table, pgcatalog.ShardedSeen, pgcatalog.ShardedFix)
 	}
 	if foreign == "" {
 		return nil
@@ -37,5 +37,5 @@ func checkRemote(ctx context.Context, conn *pgx.Conn, table string) error {
 		// A switch from a slot would mark the omitted rows as published. Polling marks by ctid, which the partitions of a remote table share.
 		fix += " (a source that has never run can use source.kind: poll instead, unless the remote table has partitions itself)"
 	}
-	return &RefusedError{Check: "table " + table, Seen: "its partition " + foreign + " is a foreign table: rows in it never reach this database's slot", Fix: fix}
+	return refuseTable(table, "its partition "+foreign+" is a foreign table: rows in it never reach this database's slot", fix)
 }

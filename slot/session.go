@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
 )
 
@@ -116,7 +117,7 @@ func dialReplication(ctx context.Context, c Config) (*pgconn.PgConn, error) {
 	}
 	pg, err := pgconn.ConnectConfig(ctx, pc)
 	if err != nil {
-		return nil, fmt.Errorf("open replication connection: %w", classify(pgsession.Decisive(err), c))
+		return nil, fmt.Errorf(pinned.OpenReplication+"%w", classify(pgsession.Decisive(err), c))
 	}
 	return pg, nil
 }

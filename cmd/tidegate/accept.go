@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -130,7 +129,7 @@ func afterAcceptance(a *accept.Acceptance) string {
 		return "start the bridge"
 	}
 	for _, f := range a.Findings {
-		if strings.Contains(f.What, "it was purged") {
+		if f.Purged {
 			return "if you want the purged events back, tidegate recover --yes --all publishes the missing rows that are still in their tables, " +
 				"also those whose messages have expired. Without --all, it leaves out purged and expired ones. Then start the bridge"
 		}

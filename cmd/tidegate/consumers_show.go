@@ -91,7 +91,7 @@ func (c *inboxCmd) printPosition(one *consumers.Consumer, first *consumers.Unfin
 		facts.AddValue(strings.ToLower(consumerColumns()[i]), row[i])
 	}
 	next := one.Next
-	if strings.HasPrefix(next, "tidegate consumers show ") {
+	if one.NextIsShow() {
 		next = ""
 	}
 	if first != nil {

@@ -47,6 +47,7 @@ type foundOutbox struct {
 	Message   *render.Message   `json:"message"`             // of the newest row that would be published, or else of the newest row
 	Problem   string            `json:"problem,omitempty"`   // why it has none
 
+	empty   bool     // it has no row, which is its only Problem
 	own     bool     // tidegate migrate has created it, so nothing was guessed
 	summary []string // of a table that a pattern has chosen, which gets this line and no message
 }
@@ -99,7 +100,7 @@ func (r *initReport) preview(ctx context.Context, text, url string) {
 			case err != nil:
 				o.Problem = "the file is not valid yet: " + oneLine(err).Error()
 			case o.summary == nil:
-				o.Message, o.Problem = newestMessage(ctx, src, o.Table)
+				o.readNewest(ctx, src)
 			}
 		}
 	}
@@ -132,19 +133,20 @@ func (r *initReport) plan(ctx context.Context, src *source.Source, url string) {
 	}
 }
 
-const noRow = "none yet"
-
-func newestMessage(ctx context.Context, src *source.Source, table string) (m *render.Message, problem string) {
-	x, err := explain.Newest(ctx, src, table)
+// readNewest sets Message and Problem.
+func (o *foundOutbox) readNewest(ctx context.Context, src *source.Source) {
+	x, err := explain.Newest(ctx, src, o.Table)
 	switch {
 	case err != nil:
-		return nil, "cannot be shown: " + oneLine(err).Error()
+		o.Problem = "cannot be shown: " + oneLine(err).Error()
+		return
 	case x == nil:
-		return nil, noRow
+		o.Problem, o.empty = "none yet", true
+		return
 	case x.Refused != "":
-		problem = "would be parked: " + x.Refused
+		o.Problem = "would be parked: " + x.Refused
 	}
-	return render.Explained(x).Message, problem
+	o.Message = render.Explained(x).Message
 }
 
 // print prints what was written, what each table will send, and what to do next.
@@ -238,7 +240,7 @@ func (o *foundOutbox) addMessage(facts *screen.Facts) {
 	} else if o.Plan != nil && o.Plan.Publish > 0 {
 		label = "a row to publish"
 	}
-	if o.Problem != "" && o.Problem != noRow {
+	if o.Problem != "" && !o.empty {
 		facts.AddAll(label, o.Problem)
 		label = ""
 	}

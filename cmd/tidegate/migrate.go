@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -283,7 +285,7 @@ func explainMigration(err error) error {
 		e.Hint = "run this command with the newer tidegate; nothing was changed"
 	case pg != nil && (pg.Code == "0A000" || pg.Code == "58P01"):
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
-	case pg != nil && pg.Code == "42501" && strings.Contains(err.Error(), "create extension postgis"):
+	case pg != nil && pg.Code == "42501" && errkind.NoPostGIS.Is(err):
 		e.Hint = installPostGIS
 	case namesGrant(pg):
 		e.Hint = pg.Hint
@@ -305,11 +307,11 @@ func namesGrant(pg *pgconn.PgError) bool {
 // connectHint returns a hint for an error of the server or of the connection to it, or "" if there is none. url is the
 // name of the setting or flag that holds the address.
 func connectHint(err error, url string) string {
-	if hint := slot.Explain(pgsession.Decisive(err)); hint != "" {
-		_, rest, advisesInit := strings.Cut(hint, "init --sql; otherwise ")
-		if advisesInit && strings.Contains(url, "--url") { // --url names an administrator, and init creates none
-			hint = strings.Replace(rest, "the file that holds them", "PGPASSWORD", 1)
-		}
+	hint := slot.Explain(pgsession.Decisive(err))
+	if pg, is := errors.AsType[*pgconn.PgError](pgsession.Decisive(err)); is {
+		hint = cmp.Or(pgsession.LoginAdvice(pg, "PGPASSWORD"), hint) // --url names an administrator, and init creates none
+	}
+	if hint != "" {
 		return strings.ReplaceAll(hint, "postgres.url", url)
 	}
 	var connect *pgconn.ConnectError

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -18,11 +19,6 @@ type notices struct {
 	printed  *sync.Map
 }
 
-// inResults lists the messages of what commands report themselves.
-var inResults = []string{
-	"a gap is open", "rows are not published", "rows are left out: the streams lack them, but they may have been published before",
-}
-
 func (n notices) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelInfo }
 
 func (n notices) WithAttrs(attrs []slog.Attr) slog.Handler {
@@ -32,11 +28,12 @@ func (n notices) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (n notices) WithGroup(string) slog.Handler { return n }
 
-func (n notices) Handle(_ context.Context, r slog.Record) error {
-	if r.Level < slog.LevelWarn || slices.Contains(inResults, r.Message) {
-		if strings.Contains(r.Message, "waiting") || strings.HasPrefix(r.Message, "standing by") {
-			n.progress.Set(r.Message, 0, 0)
-		}
+func (n notices) Handle(ctx context.Context, r slog.Record) error {
+	switch kind := notice.Of(ctx); {
+	case kind == notice.Wait:
+		n.progress.Set(r.Message, 0, 0)
+		return nil
+	case kind == notice.InResult, r.Level < slog.LevelWarn:
 		return nil
 	}
 	var facts []string

@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -223,5 +224,5 @@ func aggregateName(r *parking.Row) string {
 
 // reasonText returns a reason without the name of the row, which is printed next to it.
 func reasonText(r *parking.Row, reason string) string {
-	return screen.Printable(strings.Replace(r.Short(reason), "check message: headers and body has", "the message has", 1))
+	return screen.Printable(strings.Replace(r.Short(reason), pinned.CheckMessage+pinned.WholeMessage+pinned.HasSize, "the message has ", 1))
 }

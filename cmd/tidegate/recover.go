@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -99,23 +98,30 @@ func runRecovery(cmd *cobra.Command, s *settings, cfg *config.Config, o recovery
 	return cmp.Or(err, s.conclude(left))
 }
 
+// incompleteError says why a recovery is not complete.
+type incompleteError string
+
+func (e incompleteError) Error() string { return "recover: " + string(e) }
+
 // judgeRecovery returns the error that carries the exit code.
 func judgeRecovery(p *incident.Plan, done *recovery.Result) error {
-	found := func(err error, hint string) error { return &exitcode.Error{Code: exitcode.Found, Err: err, Hint: hint} }
+	found := func(why, hint string) error {
+		return &exitcode.Error{Code: exitcode.Found, Err: incompleteError(why), Hint: hint}
+	}
 	switch {
 	case p.Blocked(), p.Has(incident.FixTable):
-		return found(errors.New("recover: a step needs you"), `do the steps marked "you", and run tidegate recover --yes`)
+		return found("a step needs you", `do the steps marked "you", and run tidegate recover --yes`)
 	case !done.Done && len(p.Happened) > 0:
-		return found(errors.New("recover: nothing was changed"), "tidegate recover --yes carries out these steps")
+		return found("nothing was changed", "tidegate recover --yes carries out these steps")
 	}
 	for i := range done.Verified {
 		if c := &done.Verified[i]; c.Missing > 0 {
-			return found(fmt.Errorf("recover: stream %s still lacks %s of %s", c.Stream, rows(c.Missing), c.Table),
+			return found(fmt.Sprintf("stream %s still lacks %s of %s", c.Stream, rows(c.Missing), c.Table),
 				"fix the cause of each refused row, and run tidegate recover --yes again; if none was refused, the stream's limits have removed the messages already")
 		}
 	}
 	if done.GapOpen {
-		return found(errors.New("recover: the gap stays open, because not all of its rows could be published"), "fix the cause of each refused row, and run tidegate recover --yes again")
+		return found("the gap stays open, because not all of its rows could be published", "fix the cause of each refused row, and run tidegate recover --yes again")
 	}
 	return nil
 }

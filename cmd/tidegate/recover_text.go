@@ -1,9 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
@@ -74,7 +74,7 @@ func printStep(out *screen.Screen, r *recovery.Recovery, step incident.Step, don
 	case incident.Accept:
 		out.Done("Recorded which rows may be missing")
 	case incident.CreateStream:
-		out.Done("Created%s", strings.TrimPrefix(step.What, "create"))
+		out.Done("%s", step.Done)
 	case incident.DropSlot:
 		out.Done("Dropped slot %s", r.State.SlotName)
 	case incident.Replay:
@@ -127,9 +127,9 @@ func printOutcome(out *screen.Screen, r *recovery.Recovery, left error) {
 	if len(open) > 0 {
 		printSteps(out, "Still to do:", open)
 	}
-	switch {
-	case left != nil:
-		out.Verdict(screen.Bad, "", "The recovery is not complete: "+strings.TrimPrefix(left.Error(), "recover: ")+".")
+	switch why, incomplete := errors.AsType[incompleteError](left); {
+	case incomplete:
+		out.Verdict(screen.Bad, "", "The recovery is not complete: "+string(why)+".")
 		return
 	case len(r.Happened) > 0 && len(open) == 0:
 		out.Verdict(screen.Good, "", "The recovery is complete.")

@@ -144,9 +144,15 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 
 // private holds, for a public package, the internal ones that lie below it.
 var private = map[string][]string{
-	"slot":    {"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote"},
-	"publish": {"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote"},
-	"outbox":  {"internal/pg/pgquote"},
+	"slot": {
+		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/incident", "internal/pg/pgquote",
+		"internal/process/errkind", "internal/text/pinned",
+	},
+	"publish": {
+		"internal/text/exactjson", "internal/process/natsdial", "internal/process/prefetch", "internal/incident", "internal/text/shquote",
+		"internal/process/errkind", "internal/text/pinned",
+	},
+	"outbox": {"internal/pg/pgquote"},
 
 	"publish/ordered":       {"internal/process/prefetch"},
 	"internal/pg/pgsession": {"internal/pg/pgquote"},

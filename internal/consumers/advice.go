@@ -130,6 +130,9 @@ func replay(lostSince, idsKeptSince time.Time) (advice, command string) {
 	return keepsIDs, "tidegate replay --since " + text(since)
 }
 
+// NextIsShow reports whether the next step is only to look at the consumer.
+func (c *Consumer) NextIsShow() bool { return c.Next == c.command("show") }
+
 // command returns a subcommand of tidegate consumers for this consumer.
 func (c *Consumer) command(verb string) string {
 	command := "tidegate consumers " + verb + " " + shquote.Word(c.Name)

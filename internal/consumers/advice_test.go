@@ -33,5 +33,8 @@ func TestTheNextStepHarmsNoOtherConsumer(t *testing.T) {
 		if !strings.Contains(advice, c.advice) || command != c.command {
 			t.Errorf("%s: %q, %q; want %q, %q", c.name, advice, command, c.advice, c.command)
 		}
+		if c.consumer.Next = command; c.consumer.NextIsShow() != strings.Contains(c.command, " show ") {
+			t.Errorf("%s: %q counts as show: %t", c.name, command, c.consumer.NextIsShow())
+		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -80,6 +81,18 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 				t.Fatalf("code %d, hint %q; want %d and %q", exitcode.Code(err), exitcode.Hint(err), tc.code, tc.hint)
 			}
 		})
+	}
+}
+
+func TestRunningBridgeWaitsForASubjectButNotForOtherSettings(t *testing.T) {
+	var p Policy
+	p.Running()
+	unfit := &publish.StreamError{Stream: "OUTBOX"}
+	if err := p.Fatal(FromNATS(errkind.SubjectMissing.Mark(unfit))); err != nil {
+		t.Errorf("a missing subject ends the bridge: %v", err)
+	}
+	if p.Fatal(FromNATS(unfit)) == nil {
+		t.Error("the bridge waits for a stream that is unfit")
 	}
 }
 

@@ -3,13 +3,13 @@ package errorpolicy
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -112,7 +112,7 @@ func mayPassInNATS(err error) bool {
 	case is[*publish.RefusedError](err), is[*publish.CheckpointError](err), reason == publish.ReasonLost, reason == publish.ReasonPermission:
 		return false
 	case errors.As(err, &stream): // without a cause, the stream's settings are unfit
-		return stream.Err != nil || strings.HasPrefix(stream.Reason, "none of its subjects covers")
+		return stream.Err != nil || errkind.SubjectMissing.Is(err)
 	}
 	return isAnswerOfNATS(err)
 }

@@ -66,12 +66,21 @@ const AfterReset = ". To start afresh after a reset in development, use tidegate
 type Incident struct {
 	Kind Kind   `json:"kind"`
 	What string `json:"what"`
+	// Stream is set by LossIn.
+	Stream string `json:"-"`
 }
 
 // Incident returns an incident of this kind. details may be empty.
 func (k Kind) Incident(details string) Incident {
 	if details == "" {
-		return Incident{k, k.Headline()}
+		return Incident{Kind: k, What: k.Headline()}
 	}
-	return Incident{k, k.Headline() + ": " + details}
+	return Incident{Kind: k, What: k.Headline() + ": " + details}
+}
+
+// LossIn returns the incident of a stream that has lost messages.
+func LossIn(stream, why string) Incident {
+	i := StreamLost.Incident(stream + ": " + why)
+	i.Stream = stream
+	return i
 }

@@ -43,6 +43,8 @@ type Step struct {
 	SQL    string `json:"sql,omitempty"`
 	// ByHand means that a person has to do it.
 	ByHand bool `json:"by_hand"`
+	// Done is what is printed after a CreateStream.
+	Done string `json:"-"`
 }
 
 // Make returns the plan for a state.
@@ -153,10 +155,11 @@ func (p *Plan) prepare(s *State) {
 	}
 	for _, st := range s.Streams {
 		if st.Missing && st.Create {
-			step := p.add(CreateStream, "create stream %s from the configuration; you have to create its consumers again", st.Name)
+			what := "stream " + st.Name + " from the configuration; you have to create its consumers again"
 			if s.Slot == Polled || s.diverges(CheckpointLost) {
-				step.What += ". First check that NATS has its disk and its encryption key: this destroys a stream that it cannot read"
+				what += ". First check that NATS has its disk and its encryption key: this destroys a stream that it cannot read"
 			}
+			p.add(CreateStream, "create %s", what).Done = "Created " + what
 		}
 	}
 }

@@ -230,7 +230,7 @@ func TestOnlyWhatAnIncidentCanHaveCostIsALoss(t *testing.T) {
 		"a takeover":             {State{Slot: Held, Outboxes: []Outbox{{Table: "a", Kept: true, DoneBefore: 3, Older: 2}}}, 0, 3},
 		"one stream of two":      {State{Slot: Free, Outboxes: outboxes, Streams: oneDeleted, Tables: []Table{{Name: "t", Stream: "B"}}}, 1, 1},
 		"a stream and the slot":  {State{Slot: Lost, Outboxes: outboxes, Streams: oneDeleted}, 2, 1},
-		"a loss without a time":  {State{Slot: Free, Outboxes: outboxes, Streams: oneDeleted, Divergences: []Incident{StreamLost.Incident("B: restored")}}, 2, 1},
+		"a loss without a time":  {State{Slot: Free, Outboxes: outboxes, Streams: oneDeleted, Divergences: []Incident{LossIn("B", "restored")}}, 2, 1},
 		"polling proves nothing": {State{Slot: Polled, Outboxes: outboxes, Streams: oneDeleted}, 2, 1},
 	} {
 		test.state.Counted = true

@@ -2,7 +2,6 @@ package incident
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -181,7 +180,7 @@ func (s *State) isIntact(name string) bool {
 	st := s.stream(name)
 	examined := s.Slot != Polled && s.Counted && st.Name != ""
 	// Emptied is not set for a loss whose time is unknown, but each such divergence names its stream.
-	named := slices.ContainsFunc(s.Divergences, func(i Incident) bool { return strings.Contains(i.What, " "+name+": ") })
+	named := slices.ContainsFunc(s.Divergences, func(i Incident) bool { return i.Stream == name })
 	suspect := named || st.lostMessages() || st.InDoubt
 	lacksRows := slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Stream == name && o.Missing+o.Doubtful > 0 })
 	return examined && !suspect && !lacksRows

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -122,7 +123,7 @@ func natsDown(f Facts) (Cause, bool) {
 // WAL from its start on.
 func commitWaits(f Facts) (Cause, bool) {
 	if f.Bridge != nil {
-		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && strings.HasPrefix(p.Why, "commit of xid") {
+		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && strings.HasPrefix(p.Why, pinned.CommitWaits) {
 			return Cause{CauseCommitWaits, p.Why + f.standbys()}, true
 		}
 	}
@@ -231,7 +232,7 @@ func slow(f Facts) (Cause, bool) {
 		return Cause{CauseSlow, "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
 	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {
-		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, "commit of xid") {
+		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, pinned.CommitWaits) {
 			return Cause{CauseSlow, "bridge stopped at stage " + what + ": " + p.Why}, true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
@@ -19,7 +20,7 @@ func (r *Resources) ShowGap(ctx context.Context) error {
 	}
 	hadGap := r.hasGap.Swap(gap != nil)
 	if gap != nil && !hadGap {
-		r.Log.Warn("a gap is open", "reason", gap.String(), "hint", records.GapHint)
+		r.Log.WarnContext(notice.InResult.Mark(ctx), "a gap is open", "reason", gap.String(), "hint", records.GapHint)
 	}
 	r.Health.Degrade(health.ProblemGap, why)
 	return nil

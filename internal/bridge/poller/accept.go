@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -21,6 +22,8 @@ import (
 // LostRecords holds the batch records and stream records whose stream has lost messages since. They keep their rows from being published.
 type LostRecords struct {
 	Streams []*publish.LostError
+	// Purged names those of the streams that were purged.
+	Purged []string
 	// keys holds all batch records by their keys, as they are to be written if their stream has lost messages.
 	keys          map[string]savedRecord
 	streamRecords []lostStreamRecord
@@ -142,6 +145,9 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 		return err
 	case s == nil:
 		history.SetLostRange(lost, r.Fingerprint, r.Mark.Seq)
+	}
+	if errkind.Purged.Is(err) {
+		l.Purged = append(l.Purged, name)
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)

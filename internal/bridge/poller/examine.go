@@ -27,6 +27,8 @@ type Problem struct {
 	// OrderBy is what outboxes[].order_by must be set to after the SQL, as YAML. It is "" if the setting stays.
 	OrderBy string
 	Mild    bool
+	// AddsColumn is set if SQL adds a column to the table, and Disorder if the order of the rows is in doubt.
+	AddsColumn, Disorder bool
 	// denied is set if a grant fixes the problem.
 	denied bool
 }
@@ -71,13 +73,14 @@ func Examine(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (t *outboxsql
 		}
 		found = append(found, altered)
 	} else if doubt := order.Doubt(); doubt != "" {
-		found = append(found, &Problem{Seen: doubt, Or: outboxsql.OrderHint, Mild: true})
+		found = append(found, &Problem{Seen: doubt, Or: outboxsql.OrderHint, Mild: true, Disorder: true})
 	}
 	if t.Marks && !t.Has(t.MarkColumn()) {
 		altered = &Problem{
 			Seen: "it has no column " + outboxsql.PublishedAt, SQL: []string{"ALTER TABLE " + t.Quoted() + " ADD COLUMN " + outboxsql.PublishedAt + " timestamptz"},
 			Or: "set outboxes[].published to the column that marks published rows; or poll.published: delete, but never for an event store. " +
 				"Every row without a mark will be published: first mark or delete those already published",
+			AddsColumn: true,
 		}
 		found = append(found, altered)
 	}
@@ -122,7 +125,8 @@ func unnumbered(t *outboxsql.Table) (p *Problem, added string) {
 	}
 	p = &Problem{
 		Seen: "no integer column orders its rows", SQL: []string{outboxsql.AddColumn(t.Name, added, t.CreatedName())},
-		Or: "set outboxes[].order_by to a column that increases with every insert, such as its time",
+		Or:         "set outboxes[].order_by to a column that increases with every insert, such as its time",
+		AddsColumn: true,
 	}
 	if added != outboxsql.Seq {
 		p.OrderBy = config.InlineYAML(added)

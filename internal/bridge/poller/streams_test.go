@@ -2,6 +2,7 @@ package poller_test
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
@@ -77,6 +78,9 @@ func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
 			defer a.Close()
 			if len(a.Findings) != 1 {
 				t.Fatalf("accept finds %v, want one loss", a.Findings)
+			}
+			if a.Findings[0].Purged != strings.HasPrefix(name, "purged") {
+				t.Errorf("found a purge: %t", a.Findings[0].Purged)
 			}
 			noError(t, a.Apply(t.Context()))
 			b = e.start(config)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -39,7 +40,8 @@ func (b *Relay) standBy(ctx context.Context, srv *slot.Server) error {
 		}
 		if h.PID != last {
 			last = h.PID
-			b.log.Info("standing by: another instance holds the slot", "slot", b.slotName(), "pid", h.PID, "application", h.Application)
+			b.log.InfoContext(notice.Wait.Mark(ctx), "standing by: another instance holds the slot",
+				"slot", b.slotName(), "pid", h.PID, "application", h.Application)
 		}
 	})
 	stopChecks()

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -89,17 +90,18 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 			b.unsent.staleUntil.Store(uint64(counter.StaleUntil))
 		}
 		b.metrics.Verified.Set(b.selfCheck.complete(counter.Verified))
-		b.showUnsent(before, found)
+		b.showUnsent(ctx, before, found)
 		b.unsent.finish()
 	}
 }
 
-func (b *Relay) showUnsent(before, found []slotmonitor.Unsent) {
+func (b *Relay) showUnsent(ctx context.Context, before, found []slotmonitor.Unsent) {
 	var all []string
 	for _, u := range found {
 		all = append(all, u.String())
 		if !slices.ContainsFunc(before, func(was slotmonitor.Unsent) bool { return was.Table == u.Table && was.Reason == u.Reason }) {
-			b.log.Warn("rows are not published", "table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
+			b.log.WarnContext(notice.InResult.Mark(ctx), "rows are not published",
+				"table", u.Table, "rows", u.Rows, "reason", u.Why, "hint", "tidegate status shows what to do")
 		}
 	}
 	b.metrics.Unsent.Set(found)

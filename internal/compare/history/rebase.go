@@ -17,7 +17,9 @@ import (
 type Stream struct {
 	Name string
 	// Lost is the loss that was found, nil if the stream still has what the checkpoint expects.
-	Lost    *publish.LostError
+	Lost *publish.LostError
+	// Purged means that the loss is a purge.
+	Purged  bool
 	Missing bool
 	Last    uint64
 	// Before is a stream sequence. All events that the slot may send again are stored after it.
@@ -36,6 +38,8 @@ func SetLostRange(lost *publish.LostError, seen publish.Fingerprint, newest uint
 type Finding struct {
 	What string `json:"what"`
 	Lost string `json:"lost"`
+	// Purged means that a stream was purged.
+	Purged bool `json:"-"`
 }
 
 // Plan is a checkpoint rebased onto the present state of database and streams.
@@ -125,7 +129,7 @@ func (p *Plan) backToSlot(s *Server) {
 }
 
 func (p *Plan) addFinding(lost, what string, args ...any) {
-	p.Findings = append(p.Findings, Finding{fmt.Sprintf(what, args...), lost})
+	p.Findings = append(p.Findings, Finding{What: fmt.Sprintf(what, args...), Lost: lost})
 }
 
 // keep copies what remains valid as long as the database is the same.
@@ -229,9 +233,12 @@ func lastBefore(timeline uint32, lsn decoder.LSN) event.Position {
 // stream sets the mark of a stream: the old mark if it is still valid, otherwise one before every event that may be sent again.
 func (p *Plan) stream(st Stream) {
 	if st.Lost != nil {
-		p.addFinding(fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
-			"The bridge publishes again only the newest of them, which the slot still holds",
-			st.Lost.From, st.Lost.To, st.Name), "stream %s: %s", st.Name, st.Lost.Reason)
+		p.Findings = append(p.Findings, Finding{
+			What: fmt.Sprintf("stream %s: %s", st.Name, st.Lost.Reason),
+			Lost: fmt.Sprintf("messages at sequences %d to %d of stream %s. "+
+				"The bridge publishes again only the newest of them, which the slot still holds", st.Lost.From, st.Lost.To, st.Name),
+			Purged: st.Purged,
+		})
 	}
 	if st.Missing { // a stream that is created again starts at sequence 1
 		delete(p.Next.InitialFrom, st.Name)

@@ -106,7 +106,7 @@ func TestRebaseKeepsWhatAnIntactStreamHolds(t *testing.T) {
 		Streams: map[string]publish.Mark{"A": {Seq: 40, MsgID: "app/t/40"}, "B": {Seq: 70, MsgID: "app/t/70"}},
 		Lost:    map[string]uint64{"B": 7},
 	}
-	emptied := Stream{Name: "A", Last: 44, Before: 44, Lost: &publish.LostError{Stream: "A", From: 1, To: 44, Reason: "it was purged"}}
+	emptied := Stream{Name: "A", Last: 44, Before: 44, Lost: &publish.LostError{Stream: "A", From: 1, To: 44}, Purged: true}
 	whole := Stream{Name: "B", Last: 75, Before: 61}
 	n := Rebase("app", cp, s, []Stream{emptied, whole}, nil, nil, accepted).Next
 	if n.Position != before(1, 0x5100) || n.Confirmable != 0x5100 || s.Diverged(n) != nil {
@@ -122,5 +122,7 @@ func TestRebaseKeepsWhatAnIntactStreamHolds(t *testing.T) {
 	p := Rebase("app", cp, s, []Stream{emptied, whole}, nil, nil, accepted)
 	if len(p.Findings) != 2 || !strings.Contains(p.Findings[0].Lost, "stored twice") {
 		t.Errorf("no finding for a stream whose consumed messages cannot be compared: %+v", p.Findings)
+	} else if p.Findings[0].Purged || !p.Findings[1].Purged {
+		t.Errorf("the purge is not that of stream A: %+v", p.Findings)
 	}
 }

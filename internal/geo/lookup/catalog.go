@@ -5,7 +5,9 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // describe reads from the catalog what the statements for q need. The error names what is missing.
@@ -21,7 +23,7 @@ func (s *session) describe(ctx context.Context, q question) (catalog, error) {
 	if c.postgis == "" {
 		return c, &exitcode.Error{
 			Code: exitcode.Postgres,
-			Err:  fmt.Errorf("look up %s: the database has no PostGIS", t.Table),
+			Err:  errkind.NoPostGIS.Mark(fmt.Errorf("look up %s: the database has no PostGIS", t.Table)),
 			Hint: "run in that database: CREATE EXTENSION postgis",
 		}
 	}
@@ -89,17 +91,21 @@ func (s *session) lockHolder(ctx context.Context) string {
 	return fmt.Sprintf(": %s is locked by pid %s", s.asked.Table, holders)
 }
 
+func invisible(xid uint32) string {
+	return fmt.Sprintf(pinned.CommitWaits+" %d is not visible yet", xid)
+}
+
 // whyInvisible returns why other sessions cannot see a commit yet, as far as is known. Without pg_monitor, a role reads null
 // for what the sessions of other roles wait for.
 func (s *session) whyInvisible(ctx context.Context, xid uint32) string {
-	cause := fmt.Sprintf("commit of xid %d is not visible yet", xid)
+	cause := invisible(xid)
 	wait, err := s.one(ctx, `SELECT a.wait_event FROM pg_catalog.pg_stat_activity AS a
 		WHERE a.backend_xid::text = $1 AND a.wait_event IS NOT NULL`, fmt.Sprint(xid))
 	switch {
 	case err != nil:
 		return cause
 	case wait == "SyncRep":
-		return fmt.Sprintf("commit of xid %d waits for a synchronous standby", xid)
+		return fmt.Sprintf(pinned.CommitWaits+" %d waits for a synchronous standby", xid)
 	case wait != "":
 		return cause + ": it waits for " + wait
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -82,6 +83,9 @@ func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
 			}
 			if exitcode.Hint(err) == "" {
 				t.Error("no hint")
+			}
+			if errkind.NoPostGIS.Is(err) != (tt.name == "no PostGIS") {
+				t.Errorf("marked as without PostGIS: %t", errkind.NoPostGIS.Is(err))
 			}
 			if sql := regexp.MustCompile(`(ALTER ROLE|CREATE EXTENSION) [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
 				f.exec(strings.ReplaceAll(sql, "…", tt.role))

@@ -293,7 +293,7 @@ func partition(rows []*Row) int {
 // explainInvisible records why the commit of xid is not visible yet, as far as this role may see.
 func (l *Lookup) explainInvisible(ctx context.Context, xid uint32) {
 	if _, already := l.Waiting(); !already { // usually over within milliseconds: not worth a query
-		l.waitFor(fmt.Sprintf("commit of xid %d is not visible yet", xid))
+		l.waitFor(invisible(xid))
 		return
 	}
 	l.waitFor(l.session.whyInvisible(ctx, xid))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -116,6 +117,13 @@ func TestDataLossInNATSStopsTheBridgeUntilAccepted(t *testing.T) {
 			s.Insert(t, 12, 13)
 			inprocess.WantExit(t, inprocess.Start(t, s.Config), 20*time.Second, exitcode.NATS) // a new process ends in the same way
 			s.Insert(t, 14, 15)
+			a, err := inprocess.CheckAccept(t, s.Config)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if purged := slices.ContainsFunc(a.Findings, func(f history.Finding) bool { return f.Purged }); purged != (tc.name == "stream purged") {
+				t.Errorf("found a purge: %t", purged)
+			}
 			inprocess.AcceptAll(t, s.Config, tc.found)
 			s.RestartAndCheck(t, tc.from, 15)
 		})

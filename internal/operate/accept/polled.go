@@ -34,8 +34,8 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 		cost = "these messages"
 	}
 	for _, lost := range a.lostRecords.Streams {
-		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost})
-		a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(lost.Stream+": "+lost.Reason))
+		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost, Purged: slices.Contains(a.lostRecords.Purged, lost.Stream)})
+		a.State.Divergences = append(a.State.Divergences, incident.LossIn(lost.Stream, lost.Reason))
 	}
 	return a.findPolledGap(ctx)
 }
@@ -70,7 +70,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
 		} else if past != nil && past.Losses[sc.Name] != (missing.Loss{}) {
 			a.addLoss(sc.Name, past.Losses[sc.Name])
-			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+past.Why))
+			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, past.Why))
 		}
 	}
 	if noBucket && used {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
@@ -16,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -81,7 +81,7 @@ func (a *Acceptance) setDivergences(cp *publish.Checkpoint, srv *history.Server,
 		if st.Lost != nil && st.Name == publish.ParkedStream {
 			add(incident.BucketLost, "%s", st.Lost.Reason)
 		} else if st.Lost != nil {
-			add(incident.StreamLost, "%s: %s", st.Name, st.Lost.Reason)
+			s.Divergences = append(s.Divergences, incident.LossIn(st.Name, st.Lost.Reason))
 		}
 	}
 	if drifted != nil {
@@ -107,13 +107,13 @@ func (a *Acceptance) findUnused(ctx context.Context, cp *publish.Checkpoint) err
 func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	found, catalog, err := a.drift.CheckSince(ctx, cp)
 	c, unfit := a.source.Slot, (*slot.DriftError)(nil)
-	if !errors.As(err, &unfit) || unfit.Object != "publication "+c.Publication {
+	if !errors.As(err, &unfit) {
 		return found, catalog, err
 	}
 	fix := incident.Statement{SQL: unfit.Fix, Why: unfit.Error()}
-	if create := slot.CreatePublicationSQL(c.Publication, c.Tables); strings.HasPrefix(fix.SQL, create) {
-		fix.SQL = create
-	} else if !strings.HasPrefix(fix.SQL, "ALTER PUBLICATION") {
+	if errkind.PublicationMissing.Is(err) {
+		fix.SQL = slot.CreatePublicationSQL(c.Publication, c.Tables)
+	} else if !errkind.FixIsSQL.Is(err) {
 		return nil, nil, err
 	}
 	a.refuse(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -65,7 +66,7 @@ func (a *Acceptance) checkHeld(ctx context.Context, cp *publish.Checkpoint) erro
 			err = publish.ConfirmLoss(ctx, nil, func() error { return check(ctx, cp.Streams[st.Name]) })
 		}
 		if lost := (*publish.LostError)(nil); errors.As(err, &lost) {
-			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+": "+lost.Reason))
+			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, lost.Reason))
 		} else if err != nil && !errorpolicy.IsNotCovered(err) {
 			return err
 		}
@@ -97,6 +98,7 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 		err = nil
 	}
 	if errors.As(err, &f.Lost) {
+		f.Purged = errkind.Purged.Is(err)
 		watch, err = st.NewVerifier(publish.Fingerprint{}), nil
 		if checkErr := watch.Check(ctx, publish.Mark{}); !errorpolicy.IsNotCovered(checkErr) {
 			err = checkErr

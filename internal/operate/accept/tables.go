@@ -77,8 +77,8 @@ func (a *Acceptance) readTables(ctx context.Context) error {
 			return err
 		} else if may, err := a.mayPublish(ctx, sql, c.TablesPublication, []string{t.Name}); err != nil {
 			return err
-		} else if creates := strings.HasPrefix(in.Fix, "CREATE "); in.Seen != "" && (!in.Absent || !may) && (!creates || !created) { // only one can create it
-			if t.Problem, t.Fix = in.Seen, in.Fix; creates || strings.HasPrefix(in.Fix, "ALTER ") {
+		} else if creates := in.Remedy == catalog.Create; in.Seen != "" && (!in.Absent || !may) && (!creates || !created) { // only one can create it
+			if t.Problem, t.Fix = in.Seen, in.Fix; in.Remedy != catalog.Advice {
 				t.Fix, t.SQL, created = "", in.Fix, created || creates
 			}
 			if in.Overwrites {

@@ -209,7 +209,7 @@ func bridgePart(f *status.Facts, address string) bridgeJSON {
 	b := f.Bridge
 	if b == nil {
 		text := "no answer at " + address
-		if strings.HasPrefix(f.BridgeUnknown, address+" serves ") { // the bridge of another source has answered
+		if f.OtherBridge {
 			text = f.BridgeUnknown
 		}
 		return bridgeJSON{partJSON: partJSON{Text: text}}

@@ -52,7 +52,7 @@ func TestPartsHaveTheLevelOfTheirWorstFinding(t *testing.T) {
 		"healthy":            {status.Facts{Bridge: active}, "ok", "ok", "ok"},
 		"gap and parked row": {status.Facts{Bridge: gap}, "ok", "warn: 1 row is parked", "bad: Events may be missing"},
 		"lost slot":          {status.Facts{Slot: lost, BridgeUnknown: "dial tcp: refused"}, "bad: The slot is lost", "bad: no answer at " + address, "ok"},
-		"other bridge":       {status.Facts{BridgeUnknown: address + " serves the bridge of source b"}, "ok", "bad: " + address + " serves the bridge of source b", "ok"},
+		"other bridge":       {status.Facts{OtherBridge: true, BridgeUnknown: address + " serves the bridge of source b"}, "ok", "bad: " + address + " serves the bridge of source b", "ok"},
 		"retained WAL":       {status.Facts{Bridge: active, Slot: retains}, "warn: The slot retains 2 GiB", "ok", "ok"},
 		"capture":            {status.Facts{Bridge: active, Captures: []string{"disabled"}}, "warn: A capture trigger needs attention", "ok", "ok"},
 		"capture and drift":  {status.Facts{Bridge: active, Captures: []string{"disabled"}, Slot: drift}, "bad: The publication leaves rows out", "ok", "ok"},

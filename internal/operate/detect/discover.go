@@ -47,6 +47,7 @@ type Find struct {
 	Questions           []config.Question
 	forSlot, forPolling []config.Question
 	dueNote             string // applies only where Due does
+	hasUnknown          bool   // some of Keys are unknownColumn
 }
 
 // Outboxes returns the tables that are outboxes, and those that look like one but were not taken. Both are sorted by name. If
@@ -163,7 +164,7 @@ func (g *guess) asEvent(requested bool) bool {
 	case !requested && !g.isOutbox():
 		g.reject = notOutbox
 	case g.isStore():
-		g.NotPolled = eventStore
+		g.takeAsStore()
 	}
 	if g.payload == nil && requested {
 		g.wholeRow()

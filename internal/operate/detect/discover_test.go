@@ -125,6 +125,20 @@ func TestOutboxesAreRecognizedWithAndWithoutRows(t *testing.T) {
 	}
 }
 
+func TestDraftAsksForColumnsOnlyIfSomeAreUnknown(t *testing.T) {
+	conn, _ := open(t, "others.sql")
+	_, skipped := search(t, conn, "CREATE TABLE outbox (x int)")
+	if len(skipped) != 1 {
+		t.Fatalf("skipped %v", skipped)
+	}
+	skipped = append(skipped, detect.Skipped{Reason: skipped[0].Reason})
+	for i, item := range detect.Draft(nil, skipped, false).Skipped {
+		if asks := strings.Contains(item.Notes[0], "COLUMN"); asks != (i == 0) {
+			t.Errorf("table %d: %q", i, item.Notes)
+		}
+	}
+}
+
 func TestOtherTablesAreTakenOnlyOnRequest(t *testing.T) {
 	conn, sql := open(t, "others.sql")
 	finds, _ := search(t, conn, sql)

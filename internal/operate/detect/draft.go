@@ -72,7 +72,7 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 	}
 	for _, s := range skipped {
 		s.Notes = []string{"Skipped: " + s.Reason + "."}
-		if strings.HasPrefix(s.Reason, unrecognized) {
+		if s.hasUnknown {
 			s.Notes[0] += " To publish it, replace " + unknownColumn + " and remove the # signs."
 		}
 		d.Skipped = append(d.Skipped, s.item())

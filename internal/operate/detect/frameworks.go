@@ -43,7 +43,9 @@ func frameworkOf(t *relation) *framework {
 	return nil
 }
 
-const eventStore = "it is an event store, whose rows must not be marked or deleted"
+func (g *guess) takeAsStore() {
+	g.store, g.NotPolled = true, "it is an event store, whose rows must not be marked or deleted"
+}
 
 // nameOf returns the table's spelling of a folded name.
 func (g *guess) nameOf(folded string) string { return g.t.called(folded).name() }
@@ -57,14 +59,15 @@ func private(payload, what string) func(*guess) {
 }
 
 func axon(g *guess) {
-	g.aggregateType, g.headers, g.NotPolled = g.t.called("type"), nil, eventStore // its metadata is often XML
+	g.aggregateType, g.headers = g.t.called("type"), nil // its metadata is often XML
+	g.takeAsStore()
 }
 
 // axon5 is for the table of Axon 5, in which type is that of the event.
 func axon5(g *guess) {
 	g.id = g.t.called("identifier")
 	g.version = g.t.named("aggregatesequencenumber", (*column).isInteger)
-	g.NotPolled = eventStore
+	g.takeAsStore()
 }
 
 func dotnetCAP(g *guess) {
@@ -102,7 +105,8 @@ func eventuate(g *guess) {
 }
 
 func marten(g *guess) {
-	g.Keys["subject"], g.NotPolled = "outbox.{column:"+g.nameOf("tenantid")+"}.{event_type}", eventStore
+	g.Keys["subject"] = "outbox.{column:" + g.nameOf("tenantid") + "}.{event_type}"
+	g.takeAsStore()
 	if c := g.t.called("bdata"); c != nil {
 		g.note("Events with a binary serializer are published with the body {}, because Marten keeps their data in " + c.Name + ".")
 	}
@@ -119,7 +123,8 @@ func massTransit(g *guess) {
 func messageDB(g *guess) {
 	g.Keys["columns.aggregate_type"] = field{Column: g.nameOf("streamname"), Before: "-"}
 	g.Keys["columns.aggregate_id"] = field{Column: g.nameOf("streamname"), After: "-", Default: anyAggregate}
-	g.Keys["subject"], g.NotPolled = "outbox.{aggregate_type}.{aggregate_id}", eventStore
+	g.Keys["subject"] = "outbox.{aggregate_type}.{aggregate_id}"
+	g.takeAsStore()
 }
 
 func symfony(g *guess) {

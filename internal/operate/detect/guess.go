@@ -27,6 +27,7 @@ type guess struct {
 	doubts   []string       // describe the rows that they leave out
 	extra    map[string]any // the value of the key headers
 	native   bool           // the names need no configuration: they are tidegate's or Debezium's
+	store    bool           // it is an event store
 	reject   string         // why the table is taken only on request
 }
 

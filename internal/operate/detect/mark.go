@@ -142,7 +142,7 @@ func (g *guess) pending() string {
 
 // finish decides which rows go out, and what polling does with them afterwards.
 func (g *guess) finish(all []*relation) {
-	if g.NotPolled == eventStore {
+	if g.store {
 		return
 	}
 	position := g.positionTable(all)

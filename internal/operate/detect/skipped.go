@@ -17,11 +17,8 @@ type Skipped struct {
 // unknownColumn is the placeholder for a column that has to be named by hand.
 const unknownColumn = "COLUMN"
 
-// Reasons to skip a table.
-const (
-	notOutbox    = "nothing shows that its rows are meant to be published"
-	unrecognized = "no column was recognized as "
-)
+// notOutbox is a reason to skip a table.
+const notOutbox = "nothing shows that its rows are meant to be published"
 
 // skip drafts the configuration of a table that was not taken, with the reason.
 func (g *guess) skip(all []*relation) Skipped {
@@ -54,7 +51,8 @@ func (g *guess) skip(all []*relation) Skipped {
 	if missing == nil {
 		return Skipped{g.Find, cmp.Or(g.reject, notOutbox) + " (--outbox " + shquote.Word(g.Table) + " takes it anyway)"}
 	}
-	s := Skipped{g.Find, unrecognized + strings.Join(missing, ", ")}
+	s := Skipped{g.Find, "no column was recognized as " + strings.Join(missing, ", ")}
+	s.hasUnknown = true
 	var unknown []string
 	for _, c := range g.t.columns {
 		if !slices.Contains(known, c.Name) {

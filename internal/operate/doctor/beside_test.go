@@ -46,7 +46,10 @@ func TestDoctorFindsNoFailureBesideARunningBridge(t *testing.T) {
 			return false
 		}
 	}
-	testkit.Eventually(t, 30*time.Second, seen("slot", "held by a running bridge"), "the bridge holds the slot")
+	testkit.Eventually(t, 30*time.Second, func() bool {
+		all := s.runDoctor()
+		return doctor.Failed(all) == 0 && doctor.BridgeRuns(all)
+	}, "the bridge holds the slot")
 	s.exec("INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('order', '1', 'made')")
 	testkit.Eventually(t, 30*time.Second, seen("history", "belongs to this database"), "the checkpoint is compared")
 	testkit.Eventually(t, 30*time.Second, seen("stream", "messages in it: 1"), "the row is stored")
@@ -55,6 +58,9 @@ func TestDoctorFindsNoFailureBesideARunningBridge(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 30*time.Second, seen("slot", "is free"), "the bridge has released the slot")
+	if doctor.BridgeRuns(s.runDoctor()) {
+		t.Error("a bridge that has ended counts as running")
+	}
 }
 
 // Every role may see who owns a transaction. Only some roles may see how long it has been open.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -33,7 +33,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	var refused *slot.RefusedError
 	switch {
 	case errors.As(o.Refused, &refused):
-		return found(Fail, refused.Seen, stepsOf(refused.Fix)...)
+		return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(o.Refused))...)
 	case o.Shape == nil:
 		return unseen("the table", f.tablesErr)
 	}
@@ -94,16 +94,14 @@ func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding 
 	case in.Absent:
 		in.Seen += ", and " + why
 	case in.Overwrites:
-		return found(Fail, in.Seen, f.unlessShared("slot.tables_publication", stepsOf(in.Fix))...)
+		return found(Fail, in.Seen, f.unlessShared("slot.tables_publication", stepsOf(in.Fix, in.Remedy != catalog.Advice))...)
 	}
-	return found(Fail, in.Seen, stepsOf(in.Fix)...)
+	return found(Fail, in.Seen, stepsOf(in.Fix, in.Remedy != catalog.Advice)...)
 }
 
-var beginsWithKeyword = regexp.MustCompile(`^[A-Z]{2,} `)
-
 // stepsOf returns the steps of a fix that is either advice, or SQL with an optional comment.
-func stepsOf(fix string) []Step {
-	if !beginsWithKeyword.MatchString(fix) {
+func stepsOf(fix string, isSQL bool) []Step {
+	if !isSQL {
 		return []Step{step(Do, "%s", fix)}
 	}
 	if sql, comment, has := pgquote.Cut(fix, "; -- "); has {

@@ -58,7 +58,9 @@ type Finding struct {
 	// TimedOut is set if the level is unknown because a server did not answer in time.
 	TimedOut bool `json:"timed_out,omitempty"`
 
-	notable bool // it is printed although it is ok
+	notable    bool // it is printed although it is ok
+	unmade     bool // the check was not made, because another has to pass first
+	bridgeRuns bool // a bridge holds the slot
 }
 
 // check is one check of the doctor, with its documentation.
@@ -123,7 +125,9 @@ func (c check) made(ctx context.Context, f *Facts) []Finding {
 			if n.what == "" {
 				return nil
 			}
-			return []Finding{{Check: c.name, Level: Unknown, Seen: "not checked: " + n.what}}
+			finding := notChecked(n.what)
+			finding.Check = c.name
+			return one(finding)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -164,6 +168,11 @@ func found(level Level, seen string, fix ...Step) Finding {
 }
 
 func ok(format string, args ...any) Finding { return found(OK, fmt.Sprintf(format, args...)) }
+
+// notChecked returns the finding of a check that cannot be made yet.
+func notChecked(why string) Finding {
+	return Finding{Level: Unknown, Seen: "not checked: " + why, unmade: true}
+}
 
 // unseen returns a finding for something that the connection may not read. The steps in right grant access to it.
 func unseen(what string, err error, right ...Step) Finding {

@@ -6,8 +6,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// sqlInAdvice matches from the first statement in a sentence to its end, or to a command for the shell.
-var sqlInAdvice = regexp.MustCompile(`(?s)\b(?:ALTER|CREATE|DROP|GRANT|DO|COMMENT) [A-Z$].*?(?:$|run tidegate )`)
+// sqlInAdvice matches from the first statement in a sentence to its end, or to the command that may follow SQL, whose arguments are
+// quoted for the shell.
+var sqlInAdvice = regexp.MustCompile(`(?s)\b(?:ALTER|CREATE|DROP|GRANT|DO|COMMENT) [A-Z$].*?(?:$|tidegate migrate )`)
 
 // escape writes the SQL of a step so that it stays on one line, and runs whatever the client_encoding of psql is.
 func (f *Facts) escape(s *Step) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -51,7 +52,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 			seeEverything(f.database.role))
 	case t.exists && (!t.read || !t.usage):
 		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), f.letRead(name, t)...)
-	case strings.Contains(err.Error(), "no PostGIS"):
+	case errkind.NoPostGIS.Is(err):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
 	case !t.exists:
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))

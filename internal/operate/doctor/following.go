@@ -1,12 +1,13 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -34,7 +35,7 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	case err == nil:
 		return one(ok("publication %s includes all changes of the feature tables", name))
 	case errors.As(err, &refused):
-		return one(found(Fail, refused.Seen, f.identify(refused)...).of(strings.TrimPrefix(refused.Check, "table ")))
+		return one(found(Fail, refused.Seen, identify(err, refused.Fix)...).of(cmp.Or(errkind.Table(err), refused.Check)))
 	case !errors.As(err, &drift):
 		return one(unseen("publication "+name, err))
 	}
@@ -47,11 +48,11 @@ func (f *Facts) following(ctx context.Context) []Finding {
 
 // identify returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be
 // fixed at once.
-func (f *Facts) identify(refused *slot.RefusedError) []Step {
-	table := strings.TrimPrefix(refused.Check, "table ")
-	if !strings.Contains(refused.Fix, "REPLICA IDENTITY") {
-		return stepsOf(refused.Fix)
+func identify(refusal error, fix string) []Step {
+	if !errkind.NoReplicaIdentity.Is(refusal) {
+		return stepsOf(fix, errkind.FixIsSQL.Is(refusal))
 	}
+	table := errkind.Table(refusal)
 	return []Step{
 		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL", table),
 		step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)),

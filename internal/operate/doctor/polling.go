@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -36,7 +35,7 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		return one(unseen("whether it can be polled", err))
 	}
 	if err != nil {
-		return one(found(Unknown, "not checked: "+oneLine(err)))
+		return one(notChecked(oneLine(err)))
 	}
 	var all []Finding
 	for _, p := range problems {
@@ -56,11 +55,11 @@ func (f *Facts) polling(ctx context.Context, o *source.Outbox) []Finding {
 		} else if p.Or != "" {
 			fix = append(fix, step(Do, "or %s", p.Or))
 		}
-		if t := f.tables[name]; t.mapped() && strings.Contains(fix[0].Text, " ADD COLUMN ") {
+		if p.AddsColumn && f.tables[name].mapped() {
 			fix = []Step{step(Do, "%s", p.Or), step(Do, "or, if the application tolerates another column: %s", strings.Join(p.SQL, "; "))}
 		}
 		finding := found(level, p.Seen, fix...)
-		if p.Or == outboxsql.OrderHint {
+		if p.Disorder {
 			finding.Why = "polling publishes the rows of an aggregate in this order; only a slot knows the order of commits"
 		}
 		all = append(all, finding)

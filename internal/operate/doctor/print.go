@@ -17,7 +17,7 @@ var general = []string{"postgres-messages", "role-monitor", "nats-login", "strea
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count, unmade := map[Level]int{}, map[string]int{}
 	for _, f := range all {
-		if count[f.Level]++; f.unmade() {
+		if count[f.Level]++; f.unmade {
 			unmade[f.Seen]++
 		}
 	}
@@ -30,7 +30,7 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	}
 	for _, f := range shown {
 		name := f.name()
-		if f.unmade() {
+		if f.unmade {
 			switch n := unmade[f.Seen]; {
 			case n == 0:
 				continue
@@ -41,7 +41,7 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 		}
 		tone := map[Level]screen.Tone{OK: screen.Good, Warn: screen.Doubtful, Fail: screen.Bad}[f.Level]
 		out.Labelled(tone, fmt.Sprintf("%-9s", f.Level), name+"  "+screen.Cause(f.Seen))
-		if f.Level != OK && !f.unmade() && (everything || !f.isGeneral()) {
+		if f.Level != OK && !f.unmade && (everything || !f.isGeneral()) {
 			f.printFix(out)
 		}
 	}
@@ -75,7 +75,7 @@ func printVerdict(out *screen.Screen, all []Finding, count map[Level]int) {
 
 // BridgeRuns reports whether the checks have seen a bridge that holds the slot.
 func BridgeRuns(all []Finding) bool {
-	return slices.ContainsFunc(all, func(f Finding) bool { return f.Check == "slot" && strings.Contains(f.Seen, heldByBridge) })
+	return slices.ContainsFunc(all, func(f Finding) bool { return f.bridgeRuns })
 }
 
 func (f Finding) printFix(out *screen.Screen) {
@@ -101,10 +101,8 @@ func (f Finding) printFix(out *screen.Screen) {
 }
 
 func (f Finding) isGeneral() bool {
-	return slices.Contains(general, f.Check) && !f.TimedOut && !f.unmade() && (f.Level == Unknown || f.Level == Warn && f.Object == "")
+	return slices.Contains(general, f.Check) && !f.TimedOut && !f.unmade && (f.Level == Unknown || f.Level == Warn && f.Object == "")
 }
-
-func (f Finding) unmade() bool { return strings.HasPrefix(f.Seen, "not checked") }
 
 func (f Finding) name() string {
 	if f.Object == "" {

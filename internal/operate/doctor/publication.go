@@ -23,7 +23,7 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 	var all []Finding
 	for _, table := range f.slot.Tables {
 		if t := f.tables[table]; t == nil || !t.exists {
-			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(table))
+			all = append(all, notChecked("the table does not exist (table)").of(table))
 			continue
 		}
 		all = append(all, f.yields(ctx, table).of(table))
@@ -93,7 +93,7 @@ func (f *Facts) yields(ctx context.Context, table string) Finding {
 	case errors.As(err, &drift):
 		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), f.driftFix("slot.publication", drift)...)
 	case errors.As(err, &refused):
-		return found(Unknown, "not checked: "+refused.Seen+" (table)")
+		return notChecked(refused.Seen + " (table)")
 	case err != nil:
 		return unseen("whether the publication includes the table", err)
 	}

@@ -81,7 +81,9 @@ func (f *Facts) holder(ctx context.Context) Finding {
 		return unseen(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil, step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)))
 	}
 	if *app == slot.AppName(f.slot.Slot) {
-		return ok("slot %s is %s, process %d", f.slot.Slot, heldByBridge, pid)
+		finding := ok("slot %s is held by a running bridge, process %d", f.slot.Slot, pid)
+		finding.bridgeRuns = true
+		return finding
 	}
 	seen := fmt.Sprintf("slot %s is in use by process %d (%q), which is not a bridge", f.slot.Slot, pid, *app)
 	if f.ownsSlot() {
@@ -109,7 +111,7 @@ func checkRetained(ctx context.Context, f *Facts) []Finding {
 	}
 	switch {
 	case s.Lost():
-		return one(found(Unknown, "not checked: the slot is lost (slot)"))
+		return one(notChecked("the slot is lost (slot)"))
 	case s.WALStatus == "unreserved":
 		return one(found(Fail, fmt.Sprintf("unreserved, %s retained: the next checkpoint of PostgreSQL may remove WAL that the slot needs", units.Size(retained)),
 			append(f.setting("max_slot_wal_keep_size", fmt.Sprintf("%.0fGB", math.Ceil(2*float64(retained)/(1<<30))), false), advance)...))
@@ -136,7 +138,7 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 	case cp.Phase != "":
 		return one(ok("a first start or a replay of source %s is not finished (%s)", cp.Source, cp.Phase))
 	case f.server.Slot == nil:
-		return one(found(Unknown, "not checked: there is no slot (start)"))
+		return one(notChecked("there is no slot (start)"))
 	}
 	err := f.bridge.HistoryError(cp, f.walsender)
 	if err == nil {
@@ -149,5 +151,3 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 }
 
 func (f *Facts) otherSource() string { return f.config.Source.Name + "_copy" }
-
-const heldByBridge = "held by a running bridge"

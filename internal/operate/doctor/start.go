@@ -21,13 +21,13 @@ func checkStart(ctx context.Context, f *Facts) []Finding {
 // start uses run's own code.
 func (f *Facts) start(ctx context.Context) []Finding {
 	if f.lost() != nil {
-		return one(found(Unknown, "not checked: the slot is lost (slot)"))
+		return one(notChecked("the slot is lost (slot)"))
 	}
 	if f.server.Slot != nil && !f.usableSlot() {
-		return one(found(Unknown, "not checked: the slot cannot be used (slot)"))
+		return one(notChecked("the slot cannot be used (slot)"))
 	}
 	if f.sourceNameErr != nil {
-		return one(found(Unknown, "not checked: source.name may be wrong (history)"))
+		return one(notChecked("source.name may be wrong (history)"))
 	}
 	err := f.bridge.StartError(ctx, f.sql, f.server, f.checkpoint)
 	if err == nil {
@@ -44,7 +44,7 @@ func (f *Facts) start(ctx context.Context) []Finding {
 	case isTimeout(err):
 		return one(unseen("how tidegate run would start", err))
 	case slices.ContainsFunc(f.bridge.Resources.Source.Tables, func(o *source.Outbox) bool { return errors.Is(err, o.Refused) }):
-		return one(found(Unknown, "not checked: a table cannot be published (changes)"))
+		return one(notChecked("a table cannot be published (changes)"))
 	case errors.As(err, &missing) && f.checkpoint == nil:
 		return one(found(Fail, fmt.Sprintf("slot %s does not exist, and slot.create is false", f.slot.Slot),
 			makeSlot(f.slot.Slot)))

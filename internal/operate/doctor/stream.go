@@ -22,9 +22,9 @@ func (f *Facts) eachStream(judge func(*stream) Finding) (all []Finding) {
 	for _, s := range f.streams {
 		switch {
 		case s.err != nil:
-			all = append(all, found(Unknown, "not checked: the stream could not be read (stream)").of(s.name))
+			all = append(all, notChecked("the stream could not be read (stream)").of(s.name))
 		case s.info == nil:
-			all = append(all, found(Unknown, "not checked: the stream does not exist (stream)").of(s.name))
+			all = append(all, notChecked("the stream does not exist (stream)").of(s.name))
 		default:
 			all = append(all, judge(s).of(s.name))
 		}
@@ -166,7 +166,7 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 		}
 		switch {
 		case c.DiscardNewPerSubject:
-			return found(Unknown, "not checked: tidegate run refuses the stream (stream)")
+			return notChecked("tidegate run refuses the stream (stream)")
 		case len(bounds) == 0:
 			return ok("no size limits")
 		case c.Discard == jetstream.DiscardOld:

@@ -36,11 +36,11 @@ func checkSubjects(ctx context.Context, f *Facts) []Finding {
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || !t.exists {
-			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(o.Table.Name))
+			all = append(all, notChecked("the table does not exist (table)").of(o.Table.Name))
 			continue
 		}
 		if t.outbox == nil {
-			all = append(all, found(Unknown, "not checked: the mapping does not fit the table (columns)").of(o.Table.Name))
+			all = append(all, notChecked("the mapping does not fit the table (columns)").of(o.Table.Name))
 			continue
 		}
 		all = append(all, f.subjects(ctx, i, o, t).of(o.Table.Name))

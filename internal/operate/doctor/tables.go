@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -39,10 +40,7 @@ func (f *Facts) publishable(ctx context.Context, name string) Finding {
 	if t := f.tables[name]; t == nil || len(t.columns) == 0 {
 		return noTable(name, refused.Seen, "outboxes[].table")
 	}
-	if strings.HasPrefix(refused.Fix, "ALTER TABLE") {
-		return found(Fail, refused.Seen, statements(refused.Fix)...)
-	}
-	return found(Fail, refused.Seen, step(Do, "%s", refused.Fix))
+	return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(err))...)
 }
 
 // noTable returns the finding for a missing table. If tidegate's migrations create a table of this name, the fix is to
@@ -66,7 +64,7 @@ func checkColumns(ctx context.Context, f *Facts) []Finding {
 	for i, o := range f.outboxes {
 		t := f.tables[o.Table.Name]
 		if t == nil || len(t.columns) == 0 {
-			all = append(all, found(Unknown, "not checked: the table does not exist (table)").of(o.Table.Name))
+			all = append(all, notChecked("the table does not exist (table)").of(o.Table.Name))
 			continue
 		}
 		all = append(all, f.shape(ctx, i, o, t).of(o.Table.Name))
@@ -83,7 +81,7 @@ func (f *Facts) shape(ctx context.Context, i int, o *source.Outbox, t *tableFact
 	var schema *event.SchemaError
 	switch {
 	case errors.As(err, &schema):
-		return found(Fail, oneLine(err), mapColumn(i, o, schema, t))
+		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(err), schema.Column, t))
 	case err != nil:
 		return unseen("the columns", err)
 	}
@@ -115,17 +113,26 @@ func (t *tableFacts) dateRows(i int) []Step {
 	}
 }
 
+// missingPart returns the key below columns for which the table has no column, or "" if the error has another cause.
+func missingPart(err error) string {
+	var missing interface{ MissingPart() string }
+	if errors.As(err, &missing) {
+		return missing.MissingPart()
+	}
+	return ""
+}
+
 // mapColumn returns the fix for a mapping that does not fit the table: a column with a similar name, or none if the mapping is optional.
 // It never changes the table, because the application would not fill a new column.
-func mapColumn(i int, o *source.Outbox, e *event.SchemaError, t *tableFacts) Step {
-	if _, key, named := strings.Cut(e.Reason, "columns."); named && !t.has(e.Column) && len(o.Table.Fields[key].Columns) == 0 {
+func mapColumn(i int, o *source.Outbox, key, column string, t *tableFacts) Step {
+	if key != "" && !t.has(column) && len(o.Table.Fields[key].Columns) == 0 {
 		plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 		path := key
 		if f := o.Table.Fields[key]; f.Path+f.Before+f.After != "" || f.Default != nil {
 			path += ".column"
 		}
 		for _, c := range t.columns {
-			if plain(c.Name) == plain(key) || plain(c.Name) == plain(e.Column) {
+			if plain(c.Name) == plain(key) || plain(c.Name) == plain(column) {
 				return step(Config, "outboxes[%d].columns.%s: %s", i, path, config.InlineYAML(c.Name))
 			}
 		}

@@ -16,7 +16,12 @@ import (
 )
 
 // Subject is a subject that a user publishes or subscribes to, and its purpose.
-type Subject struct{ Name, For string }
+type Subject struct {
+	Name, For string
+
+	optional bool
+	events   bool // the bridge publishes events to it
+}
 
 // User is a NATS user with the subjects that it needs. Everything else may be denied.
 type User struct {
@@ -60,7 +65,7 @@ func NATSAt(c *config.Config, api string) (*Permissions, error) {
 	p.optional(c, api)
 	p.publish(api+"STREAM.NAMES", "tidegate doctor: finds streams with overlapping subjects")
 	p.publish(publish.InfoSubject, "tidegate doctor: reads this user's permissions")
-	p.Subscribe = []Subject{{cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", "acknowledgements and API replies"}}
+	p.Subscribe = []Subject{{Name: cmp.Or(c.NATS.InboxPrefix, sharedInbox) + ".>", For: "acknowledgements and API replies"}}
 	p.denyOthers(c, api)
 	p.Operator = operator(c, api)
 	return p, nil
@@ -87,11 +92,11 @@ func operator(c *config.Config, api string) User {
 		u.publish(api+"STREAM.MSG.GET."+s.Name, "tidegate console: shows events")
 		u.publish(api+"CONSUMER.CREATE."+s.Name+".>", "tidegate explain: searches the stream for a row")
 		u.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
-		u.publish(api+"CONSUMER.LIST."+s.Name, optional+"tidegate consumers")
+		u.publishOptional(api+"CONSUMER.LIST."+s.Name, "tidegate consumers")
 	}
 	u.publish(api+"STREAM.MSG.GET.KV_"+publish.Bucket, "tidegate explain: reads the checkpoint")
 	u.optional(c, api)
-	u.Subscribe = []Subject{{cmp.Or(OperatorInbox(c.NATS.InboxPrefix), sharedInbox) + ".>", "API replies"}}
+	u.Subscribe = []Subject{{Name: cmp.Or(OperatorInbox(c.NATS.InboxPrefix), sharedInbox) + ".>", For: "API replies"}}
 	return u
 }
 
@@ -111,9 +116,11 @@ const sharedInbox = "_INBOX"
 // denyOthers lists the subjects that would let another client forge an event, a checkpoint or an acknowledgement, delete what
 // is stored, or read parked rows.
 func (p *Permissions) denyOthers(c *config.Config, api string) {
-	deny := func(subject, what string) { p.OthersPublish = append(p.OthersPublish, Subject{subject, what}) }
+	deny := func(subject, what string) {
+		p.OthersPublish = append(p.OthersPublish, Subject{Name: subject, For: what})
+	}
 	for _, s := range p.Publish {
-		if strings.HasPrefix(s.For, eventsOf) {
+		if s.events {
 			deny(s.Name, s.For)
 		}
 	}
@@ -143,14 +150,12 @@ func (p *Permissions) denyOthers(c *config.Config, api string) {
 			deny(api+reads, "reads parked rows")
 		}
 	}
-	p.OthersSubscribe = []Subject{{"$KV." + publish.ParkedBucket + ".>", "parked rows"}}
+	p.OthersSubscribe = []Subject{{Name: "$KV." + publish.ParkedBucket + ".>", For: "parked rows"}}
 	if inbox := p.Subscribe[0].Name; inbox != sharedInbox+".>" {
 		deny(inbox, "replies to the bridge")
-		p.OthersSubscribe = append(p.OthersSubscribe, Subject{inbox, "replies to the bridge"})
+		p.OthersSubscribe = append(p.OthersSubscribe, Subject{Name: inbox, For: "replies to the bridge"})
 	}
 }
-
-const eventsOf = "events of "
 
 func (p *Permissions) stream(c *config.Config, s config.Stream, api string) error {
 	var subjects []string
@@ -165,7 +170,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 		for _, subject := range c.SubjectsWithin(s.Name, route.Subjects()) {
 			if !slices.Contains(subjects, subject) {
 				subjects = append(subjects, subject)
-				p.publish(subject, eventsOf+o.Table)
+				p.Publish = append(p.Publish, Subject{Name: subject, For: "events of " + o.Table, events: true})
 			}
 		}
 	}
@@ -173,7 +178,7 @@ func (p *Permissions) stream(c *config.Config, s config.Stream, api string) erro
 	p.publish(api+"STREAM.MSG.GET."+s.Name, "checks that acknowledged messages still exist")
 	p.publish(api+"CONSUMER.CREATE."+s.Name+".>", "reads the last messages after a restart or an outage, with an ephemeral consumer")
 	p.publish(api+"CONSUMER.MSG.NEXT."+s.Name+".*", "the same")
-	p.publish(api+"CONSUMER.LIST."+s.Name, optional+"reports how far consumers are; with retention interest, checks that a consumer takes each subject")
+	p.publishOptional(api+"CONSUMER.LIST."+s.Name, "reports how far consumers are; with retention interest, checks that a consumer takes each subject")
 	if s.Create {
 		p.publish(api+"STREAM.CREATE."+s.Name, "streams[].create: creates the stream")
 		p.publish(api+"STREAM.UPDATE."+s.Name, "streams[].create: adds missing subjects")
@@ -215,21 +220,23 @@ func (p *Permissions) parked(c *config.Config, api string) {
 	p.publish(api+"CONSUMER.MSG.NEXT."+publish.ParkedStream+".*", "the same")
 }
 
-const optional = "optional: "
-
 // IsOptional reports whether tidegate works without the permission.
-func (s Subject) IsOptional() bool { return strings.HasPrefix(s.For, optional) }
+func (s Subject) IsOptional() bool { return s.optional }
 
 // optional allows the requests that spare consumers.
 func (u *User) optional(c *config.Config, api string) {
 	for _, s := range append(slices.Clone(c.Streams), config.Stream{Name: publish.ParkedStream}) {
-		u.publish(api+"CONSUMER.DELETE."+s.Name+".*", optional+"removes its ephemeral consumer at once")
-		u.publish(api+"DIRECT.GET."+s.Name, optional+"reads large messages behind a leaf node")
+		u.publishOptional(api+"CONSUMER.DELETE."+s.Name+".*", "removes its ephemeral consumer at once")
+		u.publishOptional(api+"DIRECT.GET."+s.Name, "reads large messages behind a leaf node")
 	}
 }
 
+func (u *User) publishOptional(subject, what string) {
+	u.Publish = append(u.Publish, Subject{Name: subject, For: "optional: " + what, optional: true})
+}
+
 func (u *User) publish(subject, what string) {
-	u.Publish = append(u.Publish, Subject{subject, what})
+	u.Publish = append(u.Publish, Subject{Name: subject, For: what})
 }
 
 // Block returns the user's permissions in the format of nats-server's configuration.

@@ -70,6 +70,15 @@ nats: {user: "b\"ridge", password: x, inbox_prefix: _INBOX_tidegate, jetstream_d
 	}
 }
 
+func TestOnlyRequestsThatSpareConsumersAreOptional(t *testing.T) {
+	for _, s := range permissions(t, "").Publish {
+		want := slices.ContainsFunc([]string{".CONSUMER.LIST.", ".CONSUMER.DELETE.", ".DIRECT.GET."}, func(part string) bool { return strings.Contains(s.Name, part) })
+		if s.IsOptional() != want {
+			t.Errorf("%s is optional: %t", s.Name, !want)
+		}
+	}
+}
+
 func TestPollingMayNotWriteCheckpoints(t *testing.T) {
 	for _, subject := range names(permissions(t, "source: {name: app, kind: poll}").Publish) {
 		if strings.Contains(subject, "KV.tidegate.") || strings.HasSuffix(subject, "KV_tidegate") && subject != "$JS.API.STREAM.MSG.GET.KV_tidegate" {

@@ -44,7 +44,8 @@ type Step struct {
 	ByHand  bool   `json:"by_hand"` // the configured role or NATS user may not do it
 	Done    bool   `json:"done"`
 
-	run func(context.Context) error
+	run              func(context.Context) error
+	dropsPublication bool
 }
 
 // Removal is a plan with the connections that carry it out.
@@ -95,7 +96,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 
 // needsProof reports whether a step could harm another environment. A publication that no slot reads, and that is left to its owner, cannot.
 func (r *Removal) needsProof() bool {
-	return slices.ContainsFunc(r.Steps, func(s Step) bool { return !s.ByHand || !strings.HasPrefix(s.SQL, dropPublication) })
+	return slices.ContainsFunc(r.Steps, func(s Step) bool { return !s.ByHand || !s.dropsPublication })
 }
 
 func (r *Removal) connect(ctx context.Context) (err error) {

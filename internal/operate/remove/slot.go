@@ -15,8 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-const dropPublication = "DROP PUBLICATION IF EXISTS "
-
 // usesSlot reports whether slot.name and the publications mean anything. For a source that only polls, they may be another one's.
 func (r *Removal) usesSlot() bool { return !r.source.Polls() || r.checkpoint != nil }
 
@@ -70,9 +68,14 @@ func (r *Removal) planSlot(ctx context.Context) error {
 			r.keep("publication %s, because slot %s may read it", p.Name, r.otherSlot)
 			continue
 		}
-		r.addSQL("publication "+p.Name, dropPublication+pgquote.Ident(p.Name), p.Owned)
+		r.dropPublication(p)
 	}
 	return nil
+}
+
+func (r *Removal) dropPublication(p publication) {
+	r.addSQL("publication "+p.Name, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(p.Name), p.Owned)
+	r.Steps[len(r.Steps)-1].dropsPublication = true
 }
 
 type publication struct {

@@ -8,7 +8,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -28,6 +27,8 @@ type Finding struct {
 	Since      time.Time // zero if unknown
 	Hint       string    // what to do, if Command does not say it all
 	Command    string    // can be run as it is
+
+	full bool // NATS has no room. Several problems can say so.
 }
 
 // Next returns the one step to take, or "".
@@ -53,7 +54,7 @@ func ByUrgency(f *Facts) []Finding {
 	all = slices.DeleteFunc(all, func(found Finding) bool {
 		return found.Kind == NotStored && withoutNATS || found.Kind == NoBridge && notStarted
 	})
-	all = slices.CompactFunc(all, func(a, b Finding) bool { return a.Title == b.Title && a.Hint == errorpolicy.MakeRoom })
+	all = slices.CompactFunc(all, func(a, b Finding) bool { return a.full && b.full })
 	rank := func(found Finding) int {
 		rank := 2 * slices.Index(slotmonitor.Levels(), found.Level)
 		if found.Kind == GapOpen || found.Kind == NoBridge { // these explain others

@@ -24,6 +24,7 @@ type Facts struct {
 
 	Bridge        *slotmonitor.Bridge // nil if none answers
 	BridgeUnknown string
+	OtherBridge   bool                 // one of another source or slot has answered
 	ParkedUnknown string               // why the numbers of parked rows in Bridge mean nothing
 	Slot          *slotmonitor.Report  // nil with polling, and after PostgresErr
 	Backlog       *slotmonitor.Backlog // only with polling

@@ -74,6 +74,7 @@ func problem(p health.Problem) Finding {
 		found.Command = "tidegate parked"
 	}
 	if instance.IsFull(p) {
+		found.full = true
 		found.Title, found.Hint, found.Command = "The bridge cannot publish, because a stream or the storage of NATS is full", errorpolicy.MakeRoom, ""
 	}
 	return found

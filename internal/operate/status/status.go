@@ -42,7 +42,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 			st.Slot = st.Slot.WhileCopying()
 		}
 		f := &st.Facts
-		f.Config, f.Bridge, f.BridgeUnknown, f.Slot, f.PostgresErr = cfg, st.Bridge, st.BridgeUnknown, st.Slot, st.Err
+		f.Config, f.Bridge, f.Slot, f.PostgresErr = cfg, st.Bridge, st.Slot, st.Err
 		f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
 		st.summarize()
 	}()
@@ -51,6 +51,7 @@ func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
+		st.Facts.setUnanswered(err)
 		st.addProgress(ctx, cfg)
 		st.countUnsent(ctx, cfg)
 	} else {
@@ -86,7 +87,18 @@ func Ask(ctx context.Context, cfg *config.Config, listen string) (*relay.Status,
 	if !cfg.Polls() {
 		text += ", slot " + b.Slot
 	}
-	return nil, errors.New(text)
+	return nil, otherBridgeError(text)
+}
+
+// otherBridgeError says which bridge has answered instead of the configured one.
+type otherBridgeError string
+
+func (e otherBridgeError) Error() string { return string(e) }
+
+// setUnanswered records the error of Ask.
+func (f *Facts) setUnanswered(err error) {
+	f.BridgeUnknown = err.Error()
+	_, f.OtherBridge = errors.AsType[otherBridgeError](err)
 }
 
 // Polled is the state of a bridge and of the tables that it polls.
@@ -104,13 +116,14 @@ func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled 
 	st := &Polled{}
 	defer func() {
 		f := &st.Facts
-		f.Config, f.Bridge, f.BridgeUnknown, f.Backlog, f.PostgresErr = src.Config, st.Bridge, st.BridgeUnknown, st.Backlog, st.Err
+		f.Config, f.Bridge, f.Backlog, f.PostgresErr = src.Config, st.Bridge, st.Backlog, st.Err
 		st.summarize()
 	}()
 	st.addCaptures(ctx, src.Config)
 	answer, err := Ask(ctx, src.Config, listen)
 	if err != nil {
 		st.BridgeUnknown = err.Error()
+		st.Facts.setUnanswered(err)
 		st.addProgress(ctx, src.Config)
 		st.countUnsent(ctx, src.Config)
 	} else {

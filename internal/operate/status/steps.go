@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -96,7 +97,7 @@ func ownStep(p health.Problem) string {
 	case health.ProblemLock:
 		return "let the session that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
 	case health.ProblemLookup:
-		if strings.HasPrefix(p.Why, "commit of xid") {
+		if strings.HasPrefix(p.Why, pinned.CommitWaits) {
 			return startStandby
 		}
 		return "end what the look-up waits for in PostgreSQL; SELECT pg_terminate_backend(pid) ends a session that holds a lock"

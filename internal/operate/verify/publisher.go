@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -89,7 +90,7 @@ func (v *Verifier) publisher(ctx context.Context, atOnce bool, check func(*pgx.C
 		return p, err
 	}
 	if p.last.More {
-		v.Source.Log.Info("another repair or replay may be running; waiting for its next request")
+		v.Source.Log.InfoContext(notice.Wait.Mark(ctx), "another repair or replay may be running; waiting for its next request")
 	}
 	return p, busyError(p.last.WaitForNext(ctx))
 }

@@ -49,6 +49,18 @@ func byHBA(e *pgconn.PgError) bool {
 	return e.Code == "28000" && strings.Contains(e.Message, "pg_hba.conf")
 }
 
+// LoginAdvice returns what to check if the server refuses the role or its password, and "" for any other error. elsewhere names the
+// other place where they may be.
+func LoginAdvice(e *pgconn.PgError, elsewhere string) string {
+	switch {
+	case e.Code == "28P01":
+		return "check user and password in postgres.url, or in " + elsewhere
+	case e.Code == "28000" && !byHBA(e) && !strings.Contains(e.Message, "client certificate"):
+		return "check the role in postgres.url: CREATE ROLE gives no LOGIN by default"
+	}
+	return ""
+}
+
 // addressOf returns the address with which pgconn begins the error of an attempt.
 func addressOf(attempt error) string {
 	address, _, _ := strings.Cut(attempt.Error(), " (")

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -163,5 +164,5 @@ func Blocker(rows []*Row, r *Row) uint64 {
 
 // Short returns a reason without the name of the row, which is shown next to it.
 func (r *Row) Short(reason string) string {
-	return strings.TrimPrefix(reason, "publish row "+r.ID+" of "+r.Table+": ")
+	return strings.TrimPrefix(reason, pinned.OfRow(r.ID, r.Table))
 }

@@ -9,13 +9,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
 // FindRival is Guard.Check, with a line in the log if it has to wait.
 func (r Store) FindRival(ctx context.Context, g *owner.Guard, here *owner.Server) (*owner.RivalError, error) {
 	rival, err := g.Check(ctx, r.conn, here, func(former *owner.Server) {
-		r.source.Log.Info("the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
+		r.source.Log.InfoContext(notice.Wait.Mark(ctx),
+			"the source was last published from another or a restarted server; waiting a few seconds to see whether it still is", "server", former.String())
 	})
 	return rival, errorpolicy.FromNATS(err)
 }

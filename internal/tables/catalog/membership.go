@@ -21,14 +21,26 @@ import (
 // Membership is how the tables' publication holds a table.
 type Membership struct {
 	Signature changes.Signature
-	// Seen says why the publication does not send every change under the table's name, and Fix is the SQL for that. Both are empty if it
+	// Seen says why the publication does not send every change under the table's name, and Fix is the SQL or the advice for that. Both are empty if it
 	// does.
 	Seen, Fix string
+	// Remedy says what kind of thing Fix is.
+	Remedy Remedy
 	// Absent means that Fix only creates or extends the publication.
 	Absent bool
 	// Overwrites means that Fix replaces settings on which another reader of the publication may rely.
 	Overwrites bool
 }
+
+// Remedy is a kind of fix for a publication.
+type Remedy int
+
+// The remedies.
+const (
+	Advice Remedy = iota // words for a person, or no fix at all
+	Create               // a statement that creates the publication
+	Alter                // statements that change it
+)
 
 // membershipSQL takes no lock on the table, unlike pg_publication_tables. A table that is published without being named can be unlogged for
 // a time, which only its file shows. A partition that was detached for a time has a new row in pg_inherits.
@@ -128,18 +140,22 @@ func (m *Membership) judge(facts publicationFacts, publication, table string, ma
 	case !facts.exists:
 		m.Seen = "publication " + publication + " does not exist"
 		m.Fix = "CREATE PUBLICATION " + pub + " FOR TABLE ONLY " + quoted + " WITH (" + options + ")"
+		m.Remedy = Create
 		m.Absent = true
 	case wrongOptions:
 		m.Seen = "publication " + publication + " does not send all its changes"
 		m.Fix = "ALTER PUBLICATION " + pub + " SET (" + options + ")"
+		m.Remedy = Alter
 		m.Overwrites = true
 	case !facts.hasTable:
 		m.Seen = "it is not in publication " + publication
 		m.Fix = add
+		m.Remedy = Alter
 		m.Absent = true
 	case facts.partial:
 		m.Seen = "publication " + publication + " has a row filter or column list for it"
 		m.Fix = "ALTER PUBLICATION " + pub + " DROP TABLE " + quoted + "; " + add
+		m.Remedy = Alter
 		m.Overwrites = true
 	}
 }

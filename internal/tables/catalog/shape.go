@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -138,6 +139,11 @@ func (r *Relation) refuse(seen, fix string) error {
 	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: fix}
 }
 
+// refuseWithSQL is refuse for a fix that can be run as it is.
+func (r *Relation) refuseWithSQL(seen, sql string) error {
+	return errkind.FixIsSQL.Mark(r.refuse(seen, sql))
+}
+
 // alter returns the SQL that applies an action to quoted tables.
 func alter(action string, tables ...string) string {
 	return lockTimeout + " ALTER TABLE " + strings.Join(tables, " "+action+"; ALTER TABLE ") + " " + action + ";"
@@ -157,7 +163,7 @@ func (r *Relation) checkKind() error {
 			kind := cmp.Or(map[string]string{"v": "a view", "m": "a materialized view", "f": "a foreign table"}[p.Kind], "not a table")
 			return r.refuse(p.Name+" is "+kind+", so the slot does not send its changes", "publish the tables that hold its rows")
 		case p.Unlogged && !p.Empty:
-			return r.refuse(p.Name+" is unlogged, so its changes are not in the WAL", alter("SET LOGGED", p.Name))
+			return r.refuseWithSQL(p.Name+" is unlogged, so its changes are not in the WAL", alter("SET LOGGED", p.Name))
 		}
 	}
 	return nil
@@ -210,11 +216,11 @@ func (r *Relation) checkKey(key []string) error {
 		for r.Column(column).Name != "" {
 			column = "row_" + column
 		}
-		return r.refuse("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- or set tables[].key")
+		return r.refuseWithSQL("it has no primary key", alter("ADD "+column+" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", name)+" -- or set tables[].key")
 	}
 	for _, column := range key {
 		if !r.Column(column).NotNull {
-			return r.refuse("key column "+column+" may be NULL", alter("ALTER "+pgquote.Idents(column)+" SET NOT NULL", name))
+			return r.refuseWithSQL("key column "+column+" may be NULL", alter("ALTER "+pgquote.Idents(column)+" SET NOT NULL", name))
 		}
 	}
 	seen := "has no unique index"
@@ -230,7 +236,7 @@ func (r *Relation) checkKey(key []string) error {
 			}
 		}
 	}
-	return r.refuse(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
+	return r.refuseWithSQL(fmt.Sprintf("key (%s) %s", strings.Join(key, ", "), seen),
 		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
 }
 
@@ -265,7 +271,7 @@ func (r *Relation) checkIdentity(s *changes.Shape) error {
 	case r.NotFull != "":
 		return r.refuse(seen, "first change "+r.NotFull+": with it, REPLICA IDENTITY FULL makes UPDATE fail")
 	}
-	return r.refuse(seen, r.FullSQL()+" -- a new or recreated table needs the whole output of tidegate init --sql")
+	return r.refuseWithSQL(seen, r.FullSQL()+" -- a new or recreated table needs the whole output of tidegate init --sql")
 }
 
 // FullSQL returns the SQL that gives REPLICA IDENTITY FULL to the Parts that lack it.
@@ -283,18 +289,18 @@ func (r *Relation) checkAccess(s *changes.Shape) error {
 	schema, _, _ := strings.Cut(r.Name, ".")
 	for _, name := range columnNames(s) {
 		if !r.Column(name).Readable {
-			return r.refuse("role "+r.Role+" may not read column "+name,
+			return r.refuseWithSQL("role "+r.Role+" may not read column "+name,
 				fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;", pgquote.Idents(schema), r.Role, r.Parts[0].Name))
 		}
 	}
 	for _, i := range s.Key { // a copy names the key's type
 		if c := r.Column(s.Columns[i].Name); c.ClosedSchema != "" {
-			return r.refuse("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
+			return r.refuseWithSQL("role "+r.Role+" may not use schema "+c.ClosedSchema+", which has the type of key column "+c.Name,
 				"GRANT USAGE ON SCHEMA "+c.ClosedSchema+" TO "+r.Role+";")
 		}
 	}
 	if r.Hidden {
-		return r.refuse("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
+		return r.refuseWithSQL("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
 	}
 	return nil
 }

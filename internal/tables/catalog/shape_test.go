@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -81,8 +82,12 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			defer exec("ROLLBACK")
 			exec("BEGIN; CREATE ROLE shape_reader; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO shape_reader; " + c.sql)
 			var refused *slot.RefusedError
-			if err := read(); !errors.As(err, &refused) || !strings.Contains(refused.Seen, c.seen) || refused.Fix == "" {
+			err := read()
+			if !errors.As(err, &refused) || !strings.Contains(refused.Seen, c.seen) || refused.Fix == "" {
 				t.Fatalf("got %v", err)
+			}
+			if isSQL := !c.advice && sqlOf(t, refused.Fix, c.key) == refused.Fix; errkind.FixIsSQL.Is(err) != isSQL {
+				t.Errorf("%s: marked as SQL: %t", refused.Fix, !isSQL)
 			}
 			if c.advice {
 				return
@@ -102,7 +107,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 // sqlOf returns the statements of a fix. From PostgreSQL 18 on, tidegate init --sql chooses the replica identity.
 func sqlOf(t *testing.T, fix, key string) string {
 	t.Helper()
-	if !strings.HasPrefix(fix, "run the SQL of tidegate init --sql") {
+	if !strings.Contains(fix, "tidegate init --sql") || strings.HasPrefix(fix, "SET ") {
 		return fix
 	}
 	text := `{postgres: {url: "postgres://shape_reader@localhost/postgres"}, outboxes: [], tables: [{table: "public.Pier's %s", columns: [name], key: [` + key + `]}]}`

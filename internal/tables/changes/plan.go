@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // Reading is what the catalog says about the configured tables at one time.
@@ -89,7 +90,7 @@ func (l *Ledger) Next(s Reading, confirmed, end decoder.LSN) Ledger {
 			state.Problem = AttachedPart
 		}
 		if confirmed < state.Attached {
-			problem = cmp.Or(problem, addedWhen+"the slot has passed the attachment of a partition")
+			problem = cmp.Or(problem, pinned.TableAddedWhen+"the slot has passed the attachment of a partition")
 		}
 		if problem == "" {
 			state.accept(seen, open)
@@ -144,13 +145,13 @@ func (s *State) whyCopy(now Signature, open bool) string {
 func (l *Ledger) admit(s Reading, seen Seen, confirmed decoder.LSN) (problem string) {
 	switch publication := s.Publication; {
 	case seen.Settled == 0:
-		return addedWhen + "the open transactions have ended: " + seen.Blocker
+		return pinned.TableAddedWhen + "the open transactions have ended: " + seen.Blocker
 	case l.Publication == publication:
 	// The slot decodes with this publication already.
 	case s.Conflict != "":
 		return s.Conflict
 	case l.Publication != "" || l.Renumbered != 0 || confirmed < seen.Settled:
-		return addedWhen + "the slot has passed the creation of publication " + publication
+		return pinned.TableAddedWhen + "the slot has passed the creation of publication " + publication
 	default:
 		l.Publication, l.Since = publication, confirmed
 	}

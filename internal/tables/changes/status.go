@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // The states of a table, as operators see them.
@@ -17,9 +19,6 @@ const (
 	Adding     = "adding"     // not published yet
 	Suspended  = "suspended"  // not published
 )
-
-// addedWhen begins the Problem of a table that needs no fix.
-const addedWhen = "it is added when "
 
 // Status is the report on one table. It holds no keys or other values of rows.
 type Status struct {
@@ -59,8 +58,8 @@ func (l *Ledger) Status(table string) Status {
 	waits := cmp.Or(s.Copy.Run.Problem, s.Copy.KeyRun.Problem)
 	switch {
 	case !known:
-		out.State, out.Problem = Adding, addedWhen+"a bridge starts with this configuration"
-	case strings.HasPrefix(s.Problem, addedWhen):
+		out.State, out.Problem = Adding, pinned.TableAddedWhen+"a bridge starts with this configuration"
+	case strings.HasPrefix(s.Problem, pinned.TableAddedWhen):
 		out.State, out.Problem = Adding, s.Problem
 	case s.Problem != "":
 		out.State, out.Problem = Suspended, s.Problem

@@ -87,6 +87,8 @@ func TestCauseLeavesOutTheChainsOfLibraries(t *testing.T) {
 		"open SQL connection: failed to connect to `user=u database=d`:\n\t[::1]:1 (localhost): dial error: dial tcp [::1]:1: connect: connection refused\n" +
 			"\t127.0.0.1:1 (localhost): dial error: dial tcp 127.0.0.1:1: i/o timeout": "cannot connect to database d as u: [::1]:1: connection refused; 127.0.0.1:1: no answer in time",
 		"failed to connect to `user=u database=d`: hostname resolving error: lookup db on 127.0.0.1:53: no such host": "cannot connect to database d as u: no host is named db",
+		"open replication connection: check PostgreSQL: no":                                                           "PostgreSQL refuses the connection: no",
+		"start: use JetStream at n:4222: the server runs without it: nats: no responders available for request":       "there is no JetStream at n:4222: the server runs without it",
 		"NATS is not connected: EOF": "NATS is not connected: the connection was closed",
 		"table EOF has no key":       "table EOF has no key",
 	} {

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -188,7 +188,11 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	var missing *slot.DriftError
 	switch {
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
-		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, strings.Split(missing.Fix, ";")[0])
+		fix := missing.Fix
+		if errkind.PublicationMissing.Is(err) { // without the warning about the slot, which no outbox needs
+			fix = slot.CreatePublicationSQL(m.source.Slot.Publication, nil)
+		}
+		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, fix)
 	case m.baseline == nil, len(m.source.Slot.Tables) == 0:
 		return err
 	case err == nil:

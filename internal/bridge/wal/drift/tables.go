@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -176,10 +175,9 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 		return catalog.ReadMembership(ctx, sql, shape, c.TablesPublication, c.Publication, w.source.Slot.Features)
 	}
 	in, err := read()
-	dropped := m.added != 0 && strings.HasPrefix(in.Fix, "CREATE ") // a restore drops the publication, and then creates it itself
-	isAbsent := err == nil && in.Absent
+	dropped := m.added != 0 && in.Remedy == catalog.Create // a restore drops the publication, and then creates it itself
 	mayAdd := c.Create && m.added != shape.OID && !dropped
-	if isAbsent && mayAdd && !isRestoring(ctx, sql) {
+	if err == nil && in.Absent && mayAdd && !isRestoring(ctx, sql) {
 		failed := pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '2s'; "+in.Fix)
 			return err
@@ -198,7 +196,7 @@ func (w *TableWatcher) see(ctx context.Context, sql *pgx.Conn, m *member, shape 
 	if err != nil {
 		return seen, err
 	}
-	if in.Overwrites && strings.HasPrefix(in.Fix, "ALTER ") {
+	if in.Overwrites && in.Remedy == catalog.Alter {
 		in.Fix += "; -- only if no other program reads this publication"
 	}
 	if in.Seen != "" {

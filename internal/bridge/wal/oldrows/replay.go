@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -69,7 +70,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		r.bucketEnd = bucket.Last
 		if r.LeftOut > 0 {
-			s.Log.Warn("rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
+			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", r.LeftOut)
 		}
 		leavesWantedRows := r.LeftOut > 0 && !r.Window.Bounded()
 		if open || r.Window.Recovery || leavesWantedRows { // a recovery closes the gap when it has verified it

@@ -25,8 +25,9 @@ export function Overview() {
   );
 }
 
-// withLocalTime shows the time of a verification like all other times on the page. A time in a command stays as it is.
-const withLocalTime = (text) => text.replace(/(?<=up to |compared since )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at));
+// withLocalTime shows the time of a verification like all other times on the page. It is the first time in the text, unless that is
+// only a reason. A time in a reason's command stays as it is.
+const withLocalTime = ({ text, rows, why }) => (why && !rows ? text : text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/, (at) => time(at)));
 
 function Verified({ outboxes }) {
   return (
@@ -40,7 +41,7 @@ function Verified({ outboxes }) {
           {outboxes.map((o) => (
             <tr key={o.table}>
               <th scope="row">{o.table}</th>
-              <td>{withLocalTime(o.text)}</td>
+              <td>{withLocalTime(o)}</td>
             </tr>
           ))}
         </tbody>
