@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -24,7 +23,7 @@ func (b *Relay) recordLostHistory(ctx context.Context, sql *pgx.Conn, o *pipelin
 		return false, nil
 	case cp != nil: // an interrupted first start
 		gap, err := b.records().ReadGap(ctx)
-		return gap != nil && gap.Why == records.HistoryLost, err
+		return gap != nil && gap.Why == missing.HistoryLost, err
 	case o.Found != nil:
 		return false, nil
 	}
@@ -40,7 +39,7 @@ func (b *Relay) endLostHistory(ctx context.Context, sql *pgx.Conn, mode pipeline
 	if err := b.doubtRows(ctx, sql); err != nil || !isFirst(mode) {
 		return err
 	}
-	end := &missing.Gap{Why: records.HistoryLost}
+	end := &missing.Gap{Why: missing.HistoryLost}
 	if err := end.End(ctx, sql); err != nil {
 		return err
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -102,7 +102,7 @@ func (b *Relay) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Optio
 		}
 		p.Ledger = changes.NewLedger(reading, func(table string) string {
 			if lostHistory {
-				return records.HistoryLost
+				return missing.HistoryLost.String()
 			}
 			if b.config.Slot.Snapshot == "publish" || slices.Contains(filled, table) {
 				return "first start"

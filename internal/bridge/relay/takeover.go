@@ -54,7 +54,7 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		past := lives[o]
 		namesMark := o.Spec().Published.Column != ""
 		streamLost := first && gap != nil && gap.Losses[o.StreamName].Whole
-		ownEventsLost := streamLost && (!gap.IsFromMarks() || !past.TakesOver)
+		ownEventsLost := streamLost && (!gap.Why.IsFromMarks() || !past.TakesOver)
 		switch {
 		case !first && was.Column == outboxsql.PublishedAt: // naming or renaming the default mark is no takeover
 			if namesMark {

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -36,9 +35,9 @@ func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 	life := Judge(Facts{Events: !since.IsZero(), Records: len(recorded) > 0})
 	switch {
 	case life == Published:
-		return &missing.Gap{Why: records.HistoryLost, Since: since}, nil
+		return &missing.Gap{Why: missing.HistoryLost, Since: since}, nil
 	case life.IsProven():
-		return &missing.Gap{Why: records.HistoryLost, Losses: recorded}, nil
+		return &missing.Gap{Why: missing.HistoryLost, Losses: recorded}, nil
 	}
 	return nil, nil
 }
@@ -92,9 +91,9 @@ func (s Search) PolledLives(ctx context.Context) (lives map[*source.Outbox]Polle
 		if past.loss == (missing.Loss{}) {
 			continue
 		}
-		gap = missing.Gap{Why: records.EventsWithoutRecords, Losses: map[string]missing.Loss{o.StreamName: past.loss}}.With(gap)
+		gap = missing.Gap{Why: missing.EventsWithoutRecords, Losses: map[string]missing.Loss{o.StreamName: past.loss}}.With(gap)
 		if past.Life == Wiped {
-			gap.Why = records.MarksWithoutMessages
+			gap.Why = missing.MarksWithoutMessages
 		}
 	}
 	return lives, gap, nil

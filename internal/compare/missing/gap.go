@@ -21,7 +21,7 @@ const LookBack = 24 * time.Hour
 // Gap describes the rows that a slot may not have delivered, or whose messages a stream has lost. They are compared even if the
 // stream has removed its older messages.
 type Gap struct {
-	Why string `json:"why"`
+	Why Cause `json:"why"`
 	// Since is a time after which no new row was published before the incident. It is zero if there are only Losses.
 	Since time.Time `json:"since,omitzero"`
 	// Floor is a transaction id below which every row was published or parked. If it is 0, the rows are estimated from Since.
@@ -44,9 +44,9 @@ type Loss struct {
 
 func (g *Gap) String() string {
 	if g.Since.IsZero() {
-		return "rows may be missing in " + strings.Join(slices.Sorted(maps.Keys(g.Losses)), ", ") + ", because " + g.Why + "; those that were deleted since are lost"
+		return "rows may be missing in " + strings.Join(slices.Sorted(maps.Keys(g.Losses)), ", ") + ", because " + g.Why.String() + "; those that were deleted since are lost"
 	}
-	text := "rows committed after " + g.Since.UTC().Format(time.RFC3339) + " may be missing, because " + g.Why
+	text := "rows committed after " + g.Since.UTC().Format(time.RFC3339) + " may be missing, because " + g.Why.String()
 	if g.Floor == 0 {
 		text += " (they are estimated from created_at)"
 	}

@@ -28,16 +28,16 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 	gap := records.GapAfter(cp, srv.Horizon(cp), "")
 	switch {
 	case drifted:
-		gap.Why = "the publication or a table was altered"
+		gap.Why = missing.Altered
 		if good := drift.LastGood(cp); !good.IsZero() && good.Before(gap.Since) { // other outboxes were published for a moment longer
 			gap.Since = good
 		}
 	case cp.Phase != "": // the next copy or replay reads the tables
 		return nil
 	case !history.Relate(cp, srv).OfDatabase():
-		gap.Why = "the database was replaced"
+		gap.Why = missing.Replaced
 	case cp.Confirmable < srv.Confirmed:
-		gap.Why = "the slot was ahead of the checkpoint"
+		gap.Why = missing.SlotAhead
 	default:
 		return nil
 	}
@@ -86,7 +86,7 @@ func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, s
 			return err
 		}
 		if unknown = since.IsZero(); !unknown {
-			a.whole = &missing.Gap{Why: records.HistoryLost, Since: since}
+			a.whole = &missing.Gap{Why: missing.HistoryLost, Since: since}
 		}
 	}
 	forgot := cp == nil || slices.ContainsFunc(streams, func(st history.Stream) bool { return st.Name == publish.ParkedStream && st.Lost != nil })
@@ -117,7 +117,7 @@ func (a *Acceptance) lossOf(lost *publish.LostError, untrimmed bool) missing.Los
 }
 
 func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
-	gap := missing.Gap{Why: "NATS has lost messages or records", Losses: map[string]missing.Loss{stream: loss}}
+	gap := missing.Gap{Why: missing.NATSLost, Losses: map[string]missing.Loss{stream: loss}}
 	if a.whole == nil {
 		a.whole = &gap
 		return

@@ -70,7 +70,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 			a.State.Divergences = append(a.State.Divergences, incident.StreamLost.Incident(sc.Name+" does not exist"+neverStarted))
 		} else if past != nil && past.Losses[sc.Name] != (missing.Loss{}) {
 			a.addLoss(sc.Name, past.Losses[sc.Name])
-			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, past.Why))
+			a.State.Divergences = append(a.State.Divergences, incident.LossIn(sc.Name, past.Why.String()))
 		}
 	}
 	if noBucket && used {

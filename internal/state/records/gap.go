@@ -124,17 +124,14 @@ func (r Store) DismissedAt(ctx context.Context) (time.Time, error) {
 
 // LostSlotGap returns the gap that a lost or dropped slot leaves after a checkpoint.
 func LostSlotGap(cp *publish.Checkpoint, h history.Horizon) missing.Gap {
-	return GapAfter(cp, h, "the slot was lost or dropped")
+	return GapAfter(cp, h, missing.SlotLost)
 }
 
 // GapAfter returns a gap that begins at a checkpoint. h is its horizon, or the unknown one.
-func GapAfter(cp *publish.Checkpoint, h history.Horizon, why string) missing.Gap {
+func GapAfter(cp *publish.Checkpoint, h history.Horizon, why missing.Cause) missing.Gap {
 	// A checkpoint that accept has begun anew has no time of a commit until the next row.
 	return missing.Gap{Why: why, Since: cmp.Or(cp.CommittedAt, cp.AcceptedAt, cp.WrittenAt), Floor: h.XID}
 }
-
-// HistoryLost is why a gap begins at the newest event in the streams.
-const HistoryLost = "the slot and the checkpoint were lost"
 
 // GapStart returns the earliest created_at of rows that a lost slot may not have delivered, or zero if that is not known.
 func GapStart(cp *publish.Checkpoint) time.Time {

@@ -10,9 +10,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// MarksWithoutMessages is why a polling source takes an empty NATS for one that has lost its data.
-const MarksWithoutMessages = "rows are marked as published, but NATS has no record or message of this source"
-
 // OpenPolledGap opens a gap of earlier.Search.PolledLives, unless a recovery has done so already. It could not close one that is written again.
 func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := r.readGap(ctx)
@@ -42,12 +39,4 @@ func (r Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 		return err
 	}
 	return nil
-}
-
-// EventsWithoutRecords is why a polling source doubts a stream that has outlived the bucket of parked rows.
-const EventsWithoutRecords = "NATS has events of this source, but has lost the record of how many"
-
-// IsFromMarks reports whether earlier.Search.PolledLives has found the gap.
-func (g *OpenGap) IsFromMarks() bool {
-	return g.Why == MarksWithoutMessages || g.Why == EventsWithoutRecords
 }

@@ -45,7 +45,7 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	gap := &missing.Gap{Why: "PostgreSQL was probably restored", Since: since}
+	gap := &missing.Gap{Why: missing.Restored, Since: since}
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
