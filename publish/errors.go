@@ -141,8 +141,11 @@ func (e *CheckpointError) Unwrap() error { return e.Err }
 
 // Hint returns where the entry is stored and how to repair it.
 func (e *CheckpointError) Hint() string {
-	return fmt.Sprintf("key %s of KV bucket %s was changed by hand or written by another version: run the tidegate version that wrote it, or restore the entry. "+
-		"Do not delete it: it records which rows are stored", e.Source, Bucket)
+	if errors.Is(e.Err, errNewer) {
+		return fmt.Sprintf("run the tidegate version that wrote key %s of KV bucket %s. Do not delete it: it records which rows are stored", e.Source, Bucket)
+	}
+	return fmt.Sprintf("key %[1]s of KV bucket %[2]s records which rows are stored. If another version of tidegate has written it, run that one. "+
+		"Otherwise it is damaged: stop all instances, and run: nats kv del %[2]s %[1]s && %[3]s; see docs/recovery.md#a-damaged-record", e.Source, Bucket, incident.Command)
 }
 
 // AckError is the error that a stream returned instead of storing a message.

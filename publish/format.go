@@ -2,11 +2,14 @@ package publish
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
+
+var errNewer = errors.New("a newer tidegate has written it")
 
 // checkVersion returns an error unless this program reads the version of a checkpoint. It reads nothing else, because a newer
 // version may give the other fields another type.
@@ -16,7 +19,7 @@ func checkVersion(data []byte) error {
 	case err != nil:
 		return fmt.Errorf("decode checkpoint: %w", err)
 	case e.Version > tablesVersion:
-		return fmt.Errorf("a newer tidegate has written it: its version is %d, and this program reads up to %d", e.Version, tablesVersion)
+		return fmt.Errorf("%w: its version is %d, and this program reads up to %d", errNewer, e.Version, tablesVersion)
 	case e.Version < 1:
 		return fmt.Errorf("decode checkpoint: version is %d, want 1 to %d", e.Version, tablesVersion)
 	}

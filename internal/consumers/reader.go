@@ -1,6 +1,7 @@
 package consumers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -45,8 +47,12 @@ func (r *Reader) Read(ctx context.Context, conn *publish.Conn) *Report {
 	}
 	before, err := r.recall(ctx, conn) // first, so that no history is newer than what is read now
 	s := r.list(ctx, conn, names...)
+	if r.Records { // record begins a damaged one anew
+		err = kvrecord.UnlessDamaged(err)
+	}
 	if err != nil && len(s.Consumers) > 0 {
-		s.Unseen = append(s.Unseen, Unseen{Kind: Durable, What: "earlier losses of consumers: " + err.Error(), Hint: "tidegate doctor checks the access to NATS"})
+		hint := cmp.Or(exitcode.Hint(err), "tidegate doctor checks the access to NATS")
+		s.Unseen = append(s.Unseen, Unseen{Kind: Durable, What: "earlier losses of consumers: " + err.Error(), Hint: hint})
 	}
 	defer Close(ctx, s.databases)
 	s.countInboxes(ctx)

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 	"github.com/tidegate-cdc/tidegate/slot/wire"
@@ -53,7 +54,7 @@ func mayPass(err error, code int) bool {
 	switch {
 	case IsLost(err), IsDrift(err):
 		return false
-	case isDenied(err):
+	case isDenied(err), kvrecord.Damage(err) != nil: // an operator may end it at any time
 		return true
 	case IsCoded(err):
 		return false
@@ -126,10 +127,13 @@ func (e closedError) Unwrap() error { return e.NATSError }
 // connection may work.
 func Closed(err error) error { return closedError{NATSError{err}} }
 
-// Describe returns the text of an error, and adds its cause where the words of NATS do not name it.
+// Describe returns the text of an error, and adds its cause where the words of NATS do not name it, or the step for a damaged record.
 func Describe(err error) string {
 	if errors.Is(err, ErrWiped) {
 		return err.Error() + "; " + wipedHint
+	}
+	if damaged := kvrecord.Damage(err); damaged != nil {
+		return err.Error() + "; " + damaged.Hint
 	}
 	if isFull(err) {
 		return "NATS has no room (" + publish.ReasonStreamFull + "): " + err.Error()

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -133,8 +134,8 @@ type sweep struct {
 	unresolved map[string]bool
 	// answered holds when each request was finished, by its revision.
 	answered map[uint64]time.Time
-	// newer is set if a row is of a newer format. Nothing is changed then.
-	newer error
+	// unreadable is set if a row is damaged, or of a newer format. Nothing is changed then.
+	unreadable error
 }
 
 // findOld returns the entries that are not needed any more, with only their keys and sequences.
@@ -158,18 +159,19 @@ func (s *sweep) findOld(ctx context.Context) (old []*publish.Message, err error)
 			}
 		}
 	}
-	return old, s.newer
+	return old, s.unreadable
 }
 
 func (s *sweep) visitRow(e *publish.Message) (old bool) {
-	r, ok := parking.Read(s.source, e)
+	r, err := parking.Decode(s.source, e)
 	switch {
-	case !ok:
+	case r == nil:
+		s.unreadable = cmp.Or(s.unreadable, err)
 		return false
 	case s.settled.IsRevived(r):
 		return true
 	case r.CheckState() != nil:
-		s.newer = r.CheckState()
+		s.unreadable = r.CheckState()
 	case r.State.Unresolved():
 		s.unresolved[r.Name] = true
 		s.open = append(s.open, e.Seq)

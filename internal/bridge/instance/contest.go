@@ -57,6 +57,7 @@ func (r *Resources) showContest(ctx context.Context) {
 		return
 	}
 	note, err := r.Guard.LastContest(ctx, r.Conn)
+	r.ReportDamage(err)
 	hasNote := err == nil && !note.At.IsZero()
 	if hasNote && r.Guard.Reached(&note.Owner) && !r.Guard.Reached(&note.Rival) {
 		r.Contested("a bridge for "+note.Rival.String(), note.At)

@@ -11,6 +11,10 @@ import (
 // ShowGap reads whether the source has an open gap, and reports it.
 func (r *Resources) ShowGap(ctx context.Context) error {
 	gap, err := records.Of(r.Source, r.Conn).ReadGap(ctx)
+	if r.ReportDamage(err) { // no new row depends on it
+		r.hasGap.Store(true)
+		return nil
+	}
 	if err != nil {
 		return err
 	}

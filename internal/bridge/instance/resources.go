@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -43,6 +44,7 @@ type Resources struct {
 	// Server is the PostgreSQL server that the last start has found.
 	Server  owner.Server
 	contest *contest
+	damage  *damage
 
 	Pool   inflight.Pool
 	hasGap atomic.Bool
@@ -60,6 +62,7 @@ func NewResources(src *source.Source) *Resources {
 		Began:   func() {},
 		Guard:   src.NewGuard(),
 		contest: &contest{},
+		damage:  &damage{byKey: map[string]*kvrecord.DamagedError{}},
 		Health:  health.NewHealth(src.Config.HTTP.ReadyGrace),
 		Metrics: metrics.New(src.Config.Slot.Name),
 	}
@@ -80,7 +83,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	}
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
-		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began, Guard: r.Guard, contest: r.contest,
+		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
 	}, nil
 }
 

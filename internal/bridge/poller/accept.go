@@ -2,7 +2,6 @@ package poller
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -25,7 +25,7 @@ type LostRecords struct {
 	// Purged names those of the streams that were purged.
 	Purged []string
 	// keys holds all batch records by their keys, as they are to be written if their stream has lost messages.
-	keys          map[string]savedRecord
+	keys          map[kvrecord.Record[batchRecord]]savedRecord
 	streamRecords []lostStreamRecord
 	// parked holds the unresolved rows that belong to Streams.
 	parked []*parking.Row
@@ -33,31 +33,26 @@ type LostRecords struct {
 
 // lostStreamRecord is a stored stream record, and the last sequence that its stream has now.
 type lostStreamRecord struct {
-	key           string
-	revision, end uint64
+	key     kvrecord.Record[streamRecord]
+	version kvrecord.Version
+	end     uint64
 }
 
 // FindLostRecords compares the batch records of a source with its streams. It changes nothing.
 func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn) (*LostRecords, error) {
-	found := &LostRecords{keys: map[string]savedRecord{}}
+	found := &LostRecords{keys: map[kvrecord.Record[batchRecord]]savedRecord{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
 	for _, o := range src.Outboxes {
 		for part := range partitions {
-			m, err := conn.Get(ctx, parking.PollKey(src.Config.Source.Name, o.Table.Name, part))
+			key := batchKey(parking.PollKey(src.Config.Source.Name, o.Table.Name, part), o)
+			n, version, err := readKey(ctx, conn, key)
 			if errors.Is(err, jetstream.ErrStreamNotFound) { // the source has never run
 				return found, nil
 			}
 			if err != nil {
 				return nil, err
 			}
-			if m == nil {
-				continue
-			}
-			var n batchRecord
-			if err := json.Unmarshal(m.Data, &n); err != nil {
-				return nil, fmt.Errorf("read key %s of bucket %s: %w", m.Key(), publish.ParkedBucket, err)
-			}
-			if n.Stream != o.StreamName { // the outbox was moved, and its former stream may be deleted
+			if n.Stream != o.StreamName { // there is no record; or the outbox was moved, and its former stream may be deleted
 				continue
 			}
 			end, known := ends[n.Stream]
@@ -69,7 +64,7 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 			}
 			// All batches that can run at once send at most this many messages: a row has two if it has a departure.
 			recent := uint64(2 * partitions * src.Config.Poll.Batch)
-			found.keys[m.Key()] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), revision: m.Seq}
+			found.keys[key] = savedRecord{batchRecord: n.rewound(end - min(end, recent)), Version: version}
 			if n.After <= end {
 				continue
 			}
@@ -128,8 +123,8 @@ func (n *batchRecord) rewound(to uint64) batchRecord {
 
 // checkStreamRecord adds the loss that the stream record of a stream shows. It replaces what the batch records show, which is less exact.
 func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source, conn *publish.Conn, name string) error {
-	key, subjects := parking.StreamRecordKey(src.Config.Source.Name, name), src.Subjects(name)
-	r, revision, err := readStreamRecord(ctx, conn, key)
+	key, subjects := streamKey(src.Config.Source.Name, name), src.Subjects(name)
+	r, version, err := key.Read(ctx, conn)
 	if err != nil || r.Mark.Seq == 0 || len(subjects) == 0 {
 		return err
 	}
@@ -151,7 +146,7 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
-	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, revision, end})
+	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, version, end})
 	return err
 }
 
@@ -183,17 +178,13 @@ func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 		if !l.has(next.Stream) {
 			continue
 		}
-		body, err := json.Marshal(next.batchRecord)
-		if err != nil {
-			return err
-		}
-		if _, err := conn.Put(ctx, key, body, next.revision); err != nil && !errors.Is(err, publish.ErrChanged) {
+		if _, err := key.Write(ctx, conn, next.batchRecord, next.Version); err != nil && !errors.Is(err, publish.ErrChanged) {
 			return err
 		}
 	}
 	for _, lost := range l.streamRecords {
 		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end}
-		if _, err := next.write(ctx, conn, lost.key, lost.revision); err != nil {
+		if _, err := lost.key.Write(ctx, conn, next, lost.version); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package poller
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -12,6 +11,9 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -169,20 +171,27 @@ func (p *Poller) recordKey(t *table, part int32) string {
 	return parking.PollKey(p.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
-// getJSON reads a key of the bucket into v, and returns its revision: 0 if it does not exist.
-func (p *Poller) getJSON(ctx context.Context, key string, v any) (uint64, error) {
-	m, err := p.res.Conn.Get(ctx, key)
-	if err != nil || m == nil {
-		return 0, errorpolicy.FromNATS(err)
+// batchKey describes the batch record under a key. Without a record, the rows of an interrupted batch would be sent again. So the step
+// records an interruption that may have sent any row, and the whole stream is searched until the partition has no backlog.
+func batchKey(key string, o *source.Outbox) kvrecord.Record[batchRecord] {
+	anyRow := fmt.Sprintf(`{"stream":%s,"interrupted":{"after":0,"first":%d,"last":%d}}`, pgjson.AppendString(nil, []byte(o.StreamName)), int64(lowest), int64(math.MaxInt64))
+	return kvrecord.Record[batchRecord]{
+		Key: key, Table: o.Table.Name, Holds: "the record of the last batch of " + o.Table.Name + " in one partition",
+		Step: "do not delete it. Replace it with one that lets the bridge search the whole stream for unmarked rows: " + kvrecord.PutCommand(key, anyRow),
 	}
-	if err := json.Unmarshal(m.Data, v); err != nil && len(m.Data) > 0 { // a deleted key is empty
-		return 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
-	}
-	return m.Seq, nil
 }
 
-func (p *Poller) getRecord(ctx context.Context, key string) (n savedRecord, err error) {
-	n.revision, err = p.getJSON(ctx, key, &n.batchRecord)
+// readKey is Record.Read for a running poller, to which a missing bucket is an error.
+func readKey[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Record[T]) (value T, version kvrecord.Version, err error) {
+	m, err := conn.Get(ctx, record.Key)
+	if err != nil {
+		return value, version, errorpolicy.FromNATS(err)
+	}
+	return record.Decode(m)
+}
+
+func (p *Poller) getRecord(ctx context.Context, t *table, key string) (n savedRecord, err error) {
+	n.batchRecord, n.Version, err = readKey(ctx, p.res.Conn, batchKey(key, t.Outbox))
 	return n, err
 }
 
@@ -195,9 +204,9 @@ func retryIfChanged(err error) error {
 	return errorpolicy.FromNATS(err)
 }
 
-// putRecord writes a batch record if its key is still at a revision, and returns the new revision. It leaves out lists of ids that
+// putRecord writes a batch record if its key is still at a version, and returns the new one. It leaves out lists of ids that
 // would make the record too large for a NATS message.
-func (p *Poller) putRecord(ctx context.Context, key string, n batchRecord, revision uint64) (uint64, error) {
+func (p *Poller) putRecord(ctx context.Context, t *table, key string, n batchRecord, over kvrecord.Version) (kvrecord.Version, error) {
 	if len(n.IDs)+len(n.Seen) > p.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
 	}
@@ -207,11 +216,7 @@ func (p *Poller) putRecord(ctx context.Context, key string, n batchRecord, revis
 	if i := n.Interrupted; i != nil && len(n.Open) > p.res.Conn.MaxPayload()/4 { // then any row may be one of them
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
-	body, err := json.Marshal(n)
-	if err != nil {
-		return 0, err
-	}
-	return p.res.Conn.Put(ctx, key, body, revision)
+	return batchKey(key, t.Outbox).Write(ctx, p.res.Conn, n, over)
 }
 
 // narrowRecords rewrites the records of a batch without the rows that are known not to be stored: the stream was full, time was up,
@@ -241,7 +246,7 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 			}
 		}
 		var err error
-		if saved.revision, err = p.putRecord(ctx, key, saved.batchRecord, saved.revision); err != nil {
+		if saved.Version, err = p.putRecord(ctx, b.table, key, saved.batchRecord, saved.Version); err != nil {
 			return retryIfChanged(err)
 		}
 		p.batchRecords[key] = saved
@@ -252,7 +257,7 @@ func (p *Poller) narrowRecords(ctx context.Context, b *batch) error {
 // savedRecord is a batch record with its revision in the bucket.
 type savedRecord struct {
 	batchRecord
-	revision uint64
+	kvrecord.Version
 	// replaced is the partition's previous record.
 	replaced batchRecord
 }
@@ -273,9 +278,9 @@ func (p *Poller) shareRecords(t *table, parts []int32) {
 	for _, part := range parts {
 		key := p.recordKey(t, part)
 		value, _ := p.shared.Load(key)
-		if other, _ := value.(savedRecord); other.revision > p.batchRecords[key].revision {
+		if other, _ := value.(savedRecord); other.Revision > p.batchRecords[key].Revision {
 			p.batchRecords[key] = other
-		} else if other.revision < p.batchRecords[key].revision {
+		} else if other.Revision < p.batchRecords[key].Revision {
 			p.shared.Store(key, p.batchRecords[key])
 		}
 	}
@@ -370,7 +375,7 @@ func (p *Poller) isUnpublished(ctx context.Context, t *table, part int32, rows *
 func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream := t.Stream.Name
 	// Before the first batch that this session has of the partition, the database may have lost commits.
-	fresh := known.revision == 0
+	fresh := known.Revision == 0
 	for {
 		before, interrupted := known.batchRecord, false
 		switch {
@@ -387,18 +392,18 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 			}
 			// The row at before.First may be gone, because the database has lost it, or the application has deleted it.
 			if !interrupted && fresh {
-				interrupted = rows.earliest(known.revision) <= before.Last
+				interrupted = rows.earliest(known.Revision) <= before.Last
 			}
 		}
 		next, after := before.follow(rows, end, interrupted, time.Now())
-		revision, err := p.putRecord(ctx, key, next, known.revision)
+		version, err := p.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
-			return savedRecord{next, revision, before}, after, nil
+			return savedRecord{next, version, before}, after, nil
 		}
 		if !errors.Is(err, publish.ErrChanged) {
 			return known, 0, errorpolicy.FromNATS(err)
 		}
-		other, err := p.getRecord(ctx, key)
+		other, err := p.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err
 		}
@@ -406,7 +411,7 @@ func (p *Poller) writeRecord(ctx context.Context, key string, known savedRecord,
 		if err := p.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}
-		if known.revision != 0 && other.revision == 0 {
+		if known.Revision != 0 && other.Revision == 0 {
 			return known, 0, errorpolicy.FromNATS(errRecordGone)
 		}
 		known = other

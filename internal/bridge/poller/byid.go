@@ -30,7 +30,7 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	var beyond []int64
 	for part, n := range records {
 		switch rows := b.read[part]; {
-		case n.revision == 0 && p.batchRecords[p.recordKey(b.table, part)].revision != 0:
+		case n.Revision == 0 && p.batchRecords[p.recordKey(b.table, part)].Revision != 0:
 			return 0, errorpolicy.FromNATS(errRecordGone)
 		case n.After > end:
 			return 0, errorpolicy.FromNATS(lostAfter(n.Stream, end, n.After))
@@ -43,9 +43,9 @@ func (p *Poller) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	}
 	after = noneSent
 	for part, n := range records {
-		fresh := p.batchRecords[p.recordKey(b.table, part)].revision == 0
+		fresh := p.batchRecords[p.recordKey(b.table, part)].Revision == 0
 		next, from := n.followByID(b.read[part], due, fresh, end)
-		records[part] = savedRecord{batchRecord: next, revision: n.revision, replaced: n.batchRecord}
+		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord}
 		after = min(after, from)
 	}
 	if err := p.putRecords(ctx, b.table, records); err != nil {
@@ -104,7 +104,7 @@ func (n *savedRecord) suggestsLostCommits(rows *unpublished) bool {
 	if len(n.Rows) == 0 {
 		return false
 	}
-	earliest := rows.earliest(n.revision)
+	earliest := rows.earliest(n.Revision)
 	if earliest != n.First {
 		return earliest < n.First
 	}
@@ -137,7 +137,7 @@ func unpack(list []byte) (ids []int64) {
 // empty.
 func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
 	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
-		n, err := p.getRecord(ctx, p.recordKey(t, part))
+		n, err := p.getRecord(ctx, t, p.recordKey(t, part))
 		if n.Stream != t.Stream.Name {
 			n.batchRecord = batchRecord{Stream: t.Stream.Name}
 		}
@@ -154,7 +154,7 @@ func (p *Poller) readRecords(ctx context.Context, t *table, parts []int32) (map[
 func (p *Poller) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]
-		n.revision, err = p.putRecord(ctx, p.recordKey(t, part), n.batchRecord, n.revision)
+		n.Version, err = p.putRecord(ctx, t, p.recordKey(t, part), n.batchRecord, n.Version)
 		return n, retryIfChanged(err)
 	})
 	maps.Copy(records, written)

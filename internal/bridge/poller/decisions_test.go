@@ -3,6 +3,7 @@ package poller
 import (
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -46,7 +47,7 @@ func TestWhenALaterRowProvesAnEarlierOne(t *testing.T) {
 }
 
 func TestWhenRowsSuggestLostCommits(t *testing.T) {
-	record := savedRecord{revision: 7, batchRecord: batchRecord{span: span{First: 10}, TopSecondOrderValue: 50, Rows: pack([]int64{1})}}
+	record := savedRecord{Version: kvrecord.Version{Revision: 7}, batchRecord: batchRecord{span: span{First: 10}, TopSecondOrderValue: 50, Rows: pack([]int64{1})}}
 	for name, c := range map[string]struct {
 		first row
 		want  bool

@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
-
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -26,9 +26,9 @@ import (
 // have stopped, and the mapping may be replaced.
 type mappingRecord struct {
 	// Mapping is "" if there is none yet, or if its replacement is incomplete.
-	Mapping  string `json:"mapping"`
-	Asked    bool   `json:"asked,omitempty"`
-	revision uint64
+	Mapping          string `json:"mapping"`
+	Asked            bool   `json:"asked,omitempty"`
+	kvrecord.Version `json:"-"`
 }
 
 // agreement is what a poller knows about the record of a table.
@@ -47,17 +47,19 @@ const answerWithin = 3 * time.Second
 // agreeEvery is how often a poller with the recorded mapping looks whether Asked is set.
 const agreeEvery = answerWithin / 2
 
-func (p *Poller) getMapping(ctx context.Context, t *table) (r mappingRecord, err error) {
-	r.revision, err = p.getJSON(ctx, parking.MappingKey(p.res.Config.Source.Name, t.Table.Name), &r)
+func (p *Poller) mappingKey(t *table) kvrecord.Record[mappingRecord] {
+	return records.MappingRecord[mappingRecord](p.res.Config.Source.Name, t.Table.Name)
+}
+
+func (p *Poller) getMapping(ctx context.Context, t *table) (mappingRecord, error) {
+	r, version, err := readKey(ctx, p.res.Conn, p.mappingKey(t))
+	r.Version = version
 	t.agreed = r.Mapping == t.mapping
 	return r, err
 }
 
-func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) error {
-	body, err := json.Marshal(r)
-	if err == nil {
-		r.revision, err = p.res.Conn.Put(ctx, parking.MappingKey(p.res.Config.Source.Name, t.Table.Name), body, r.revision)
-	}
+func (p *Poller) putMapping(ctx context.Context, t *table, r *mappingRecord) (err error) {
+	r.Version, err = p.mappingKey(t).Write(ctx, p.res.Conn, *r, r.Version)
 	if errors.Is(err, publish.ErrChanged) {
 		return err
 	}
@@ -77,7 +79,7 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	othersHaveAnswered := t.asked != 0 && t.asked != r.revision && r.Mapping != ""
+	othersHaveAnswered := t.asked != 0 && t.asked != r.Revision && r.Mapping != ""
 	newlyRefused := othersHaveAnswered && !t.agreed && !t.refused
 	if p.first && newlyRefused {
 		t.refused = true
@@ -87,19 +89,19 @@ func (p *Poller) agree(ctx context.Context, t *table) error {
 	switch {
 	case t.agreed && !r.Asked:
 		// Nobody wants another mapping.
-	case t.agreed, r.revision == 0 && t.hasOriginalMapping():
+	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
 		// This clears Asked, or writes a first record for which nothing has to be adapted.
-		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, revision: r.revision})
+		err = p.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, Version: r.Version})
 	case !p.first:
 		// Only the first poller of an instance asks for a mapping, or replaces one.
-	case r.Mapping == "", t.isUnanswered(r.revision, answerWithin+2*p.res.Config.Poll.MaxDelay):
-		err = p.replaceMapping(ctx, t, r.revision)
-	case r.revision != t.asked:
+	case r.Mapping == "", t.isUnanswered(r.Revision, answerWithin+2*p.res.Config.Poll.MaxDelay):
+		err = p.replaceMapping(ctx, t, r.Version)
+	case r.Revision != t.asked:
 		if !r.Asked {
 			r.Asked = true
 			err = p.putMapping(ctx, t, &r)
 		}
-		t.asked, t.askedAt = r.revision, time.Now()
+		t.asked, t.askedAt = r.Revision, time.Now()
 	}
 	why := ""
 	if t.agreed {
@@ -126,7 +128,7 @@ func (a *agreement) isUnanswered(revision uint64, patience time.Duration) bool {
 
 // replaceMapping adapts parked rows and batch records to the poller's mapping, and records that mapping. It does nothing while any
 // batch of the table is running. If it is interrupted, the next poller repeats it with its own mapping.
-func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) (err error) {
+func (p *Poller) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
 	if err := p.begin(ctx, yieldSoon); err != nil {
 		return err
 	}
@@ -141,7 +143,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) 
 	if parts, err := p.lockAll(ctx, t); err != nil || len(parts) < partitions {
 		return err
 	}
-	r := mappingRecord{revision: revision}
+	r := mappingRecord{Version: over}
 	if err := p.putMapping(ctx, t, &r); err != nil {
 		return err
 	}
@@ -152,7 +154,7 @@ func (p *Poller) replaceMapping(ctx context.Context, t *table, revision uint64) 
 		return fmt.Errorf("adapt notes: %w", err)
 	}
 	r.Mapping = t.mapping
-	if revision != 0 {
+	if over.Revision != 0 {
 		p.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
 	}
 	return p.putMapping(ctx, t, &r)
@@ -243,7 +245,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 			}
 			n.Interrupted, n.Seen = &all, slices.Concat(n.Seen, m.Seen)
 			records[part] = n
-		} else if n.revision == 0 {
+		} else if n.Revision == 0 {
 			delete(records, part)
 		}
 	}
@@ -256,7 +258,7 @@ func (p *Poller) remapRecords(ctx context.Context, t *table) error {
 		m.span = span{After: n.After, First: lowest, Last: lowest}
 		m.Former = n.Former
 		m.Recent, m.At = n.Recent, n.At
-		records[part] = savedRecord{batchRecord: m, revision: n.revision}
+		records[part] = savedRecord{batchRecord: m, Version: n.Version}
 	}
 	return p.putRecords(ctx, t, records)
 }

@@ -125,7 +125,7 @@ func (p *Poller) renewClaim(ctx context.Context) error {
 	if !owns {
 		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
 	}
-	if err != nil && ctx.Err() == nil { // a full bucket does not stop publishing, and a batch reports other faults
+	if err != nil && ctx.Err() == nil && !p.res.ReportDamage(err) { // a full bucket does not stop publishing, and a batch reports other faults
 		p.res.Log.Debug("cannot renew the claim to the source", "error", err)
 	}
 	return nil

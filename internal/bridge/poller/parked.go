@@ -48,7 +48,11 @@ func (p *Poller) loadParked(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if r, ok := parking.Read(p.res.Config.Source.Name, e); ok && !settled.IsRevived(r) {
+		r, err := parking.Decode(p.res.Config.Source.Name, e)
+		if err != nil {
+			return err
+		}
+		if r != nil && !settled.IsRevived(r) {
 			if err := r.CheckState(); err != nil {
 				return err
 			}
@@ -93,8 +97,11 @@ func (p *Poller) readChanges(ctx context.Context) (released bool, err error) {
 		if err != nil || e == nil {
 			return released, errorpolicy.FromNATS(err)
 		}
-		r, ok := parking.Read(p.res.Config.Source.Name, e)
-		if !ok {
+		r, err := parking.Decode(p.res.Config.Source.Name, e)
+		if err != nil {
+			return released, err
+		}
+		if r == nil {
 			p.parked.seen = e.Seq
 			continue
 		}

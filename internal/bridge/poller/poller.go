@@ -26,6 +26,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/publish/ordered"
@@ -146,6 +147,7 @@ func Run(ctx context.Context, r *instance.Resources, streams *Streams) error {
 	running.Go(func() {
 		for retry.Sleep(ctx, time.Second) == nil {
 			room.Refresh(ctx, r, bucket.RemoveOldPolled)
+			r.RefreshDamage(ctx)
 			r.RefreshGap(ctx)
 		}
 	})
@@ -199,7 +201,7 @@ func (p *Poller) loop(ctx context.Context) error {
 				continue
 			}
 			n, again, err := p.publishBatch(ctx, t)
-			if err != nil {
+			if err := p.pauseIfDamaged(ctx, err); err != nil {
 				return fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 			}
 			published = published || n > 0
@@ -239,7 +241,7 @@ func (p *Poller) loop(ctx context.Context) error {
 
 // mayPoll reports whether this poller may begin a batch of a table now.
 func (p *Poller) mayPoll(t *table) bool {
-	if !t.agreed || p.full.waits(t) {
+	if !t.agreed || t.paused || p.full.waits(t) {
 		return false
 	}
 	// Only one poller reads a paged table, because each would have to skip the blocked rows for itself.
@@ -262,18 +264,40 @@ func (p *Poller) checkStreams(ctx context.Context) error {
 // checkMappings checks the mapping of each table, if that is due.
 func (p *Poller) checkMappings(ctx context.Context) error {
 	for _, t := range p.tables {
-		if err := p.agree(ctx, t); err != nil {
-			return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
+		if t.paused = p.res.WaitsForRecord(t.Table.Name); t.paused {
+			continue
 		}
-		if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
-			as, err := records.Of(p.res.Source, p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
-			if err != nil {
-				return err
-			}
-			t.as = as
+		err := p.checkMapping(ctx, t)
+		t.paused = err != nil
+		if err := p.pauseIfDamaged(ctx, err); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (p *Poller) checkMapping(ctx context.Context, t *table) (err error) {
+	if err := p.agree(ctx, t); err != nil {
+		return fmt.Errorf("check the mapping of %s: %w", t.Table.Name, err)
+	}
+	if t.agreed && t.as.Table == "" { // no instance publishes under the former ids any more
+		t.as, err = records.Of(p.res.Source, p.res.Conn).RecordIDs(ctx, p.sql, t.Outbox)
+	}
+	return err
+}
+
+// pauseIfDamaged reports a damaged record that only one outbox depends on. That outbox then waits until the key is written, and the session
+// goes on. Any other error is returned.
+func (p *Poller) pauseIfDamaged(ctx context.Context, err error) error {
+	if !kvrecord.StopsOneOutbox(err) {
+		return err
+	}
+	p.res.ReportDamage(err)
+	if p.sql.PgConn().TxStatus() == 'I' {
+		return nil
+	}
+	_, err = p.sql.Exec(ctx, "rollback")
+	return err
 }
 
 func (p *Poller) open(ctx context.Context) (err error) {

@@ -73,9 +73,9 @@ func (p *Poller) carryOutRequests(ctx context.Context) (changed bool, err error)
 	return changed, err
 }
 
-// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this poller's.
+// awaitsMapping reports whether the named table is configured, but its recorded mapping is not this poller's, or it is paused.
 func (p *Poller) awaitsMapping(name string) bool {
-	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == name && !t.agreed })
+	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused) })
 }
 
 // readRequests adds the unfinished requests that were written since the last call.

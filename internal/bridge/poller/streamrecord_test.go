@@ -56,7 +56,7 @@ func TestAPurgeDuringTheFirstBatchIsNoticed(t *testing.T) {
 		check(err)
 		return publish.Mark{Seq: ack.Sequence, MsgID: id}
 	}
-	w := &watched{conn: conn, key: "record"}
+	w := &watched{conn: conn, key: streamKey("app", "OUTBOX")}
 	check(w.check(ctx, stream, true))
 
 	store("of another writer")

@@ -2,16 +2,13 @@ package poller
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -29,29 +26,8 @@ type streamRecord struct {
 	LostUpTo   uint64    `json:"lost_up_to,omitempty"`
 }
 
-// readStreamRecord returns the stream record under a key, the zero stream record if there is none.
-func readStreamRecord(ctx context.Context, conn *publish.Conn, key string) (r streamRecord, revision uint64, err error) {
-	m, err := conn.Get(ctx, key)
-	switch {
-	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return r, 0, nil
-	case err != nil || m == nil:
-		return r, 0, err
-	case len(m.Data) == 0:
-		return r, m.Seq, nil
-	}
-	if err := json.Unmarshal(m.Data, &r); err != nil {
-		return r, 0, fmt.Errorf("read key %s of bucket %s: %w", key, publish.ParkedBucket, err)
-	}
-	return r, m.Seq, nil
-}
-
-func (r *streamRecord) write(ctx context.Context, conn *publish.Conn, key string, revision uint64) (uint64, error) {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return 0, err
-	}
-	return conn.Put(ctx, key, body, revision)
+func streamKey(sourceName, stream string) kvrecord.Record[streamRecord] {
+	return records.StreamRecord[streamRecord](sourceName, stream)
 }
 
 // isAheadOf reports whether r has a newer acknowledgement or fingerprint than other, or has seen that the stream removed the last
@@ -110,14 +86,14 @@ type Streams struct{ byName map[string]*watched }
 // watched holds the stream records of one stream. Pollers share it.
 type watched struct {
 	conn *publish.Conn
-	key  string
+	key  kvrecord.Record[streamRecord]
 
 	mu sync.Mutex
 	// own is what this process knows.
 	own streamRecord
-	// stored is the record in the bucket as it was last read or written, at revision.
-	stored   streamRecord
-	revision uint64
+	// stored is the record in the bucket as it was last read or written, at version.
+	stored  streamRecord
+	version kvrecord.Version
 	// checkedAt is the time of the last full check. It is zero at the start of a session.
 	checkedAt time.Time
 	// used is set if this process has used the stream, and no loss was accepted since.
@@ -147,7 +123,7 @@ func (s *Streams) Load(ctx context.Context, r *instance.Resources) (*publish.Che
 	if s.byName == nil {
 		s.byName = map[string]*watched{}
 		for _, o := range r.Source.Outboxes {
-			s.byName[o.StreamName] = &watched{key: parking.StreamRecordKey(r.Config.Source.Name, o.StreamName)}
+			s.byName[o.StreamName] = &watched{key: streamKey(r.Config.Source.Name, o.StreamName)}
 		}
 	}
 	cp := &publish.Checkpoint{Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{}}
@@ -194,11 +170,11 @@ func (s *Streams) Save(ctx context.Context, r *instance.Resources, cause error) 
 
 // read reads the stored stream record. If a loss was accepted since, it replaces what this process knows.
 func (w *watched) read(ctx context.Context) error {
-	stored, revision, err := readStreamRecord(ctx, w.conn, w.key)
+	stored, version, err := w.key.Read(ctx, w.conn)
 	if err != nil {
 		return err
 	}
-	w.stored, w.revision = stored, revision
+	w.stored, w.version = stored, version
 	if stored.AcceptedAt.After(w.own.AcceptedAt) {
 		w.own = stored
 		w.used = false
@@ -209,10 +185,10 @@ func (w *watched) read(ctx context.Context) error {
 // save writes the stream record of this process, unless the stored one is disputed, or says as much.
 func (w *watched) save(ctx context.Context) error {
 	for w.own.shouldReplace(&w.stored) {
-		revision, err := w.own.write(ctx, w.conn, w.key, w.revision)
+		version, err := w.key.Write(ctx, w.conn, w.own, w.version)
 		switch {
 		case err == nil:
-			w.stored, w.revision = w.own, revision
+			w.stored, w.version = w.own, version
 		case errors.Is(err, publish.ErrChanged):
 			err = w.read(ctx)
 		}

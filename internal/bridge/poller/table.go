@@ -32,6 +32,8 @@ type table struct {
 	mapping string
 	// as tells under which ids the rows were published. It is zero until the mapping is agreed.
 	as missing.PublishedAs
+	// paused is set while the table waits for a damaged record.
+	paused bool
 	agreement
 	*progress
 	// passed remembers the pages of blocked rows that a paged read can skip.

@@ -56,12 +56,11 @@ func AcceptWiped(ctx context.Context, src *source.Source, conn *publish.Conn, st
 	if _, err := conn.EnsureParkedBucket(ctx, src.Replicas(), false, parking.Prefixes(name)...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	key := parking.StreamRecordKey(name, stream)
-	_, revision, err := readStreamRecord(ctx, conn, key)
+	key := streamKey(name, stream)
+	_, version, err := key.Read(ctx, conn)
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	accepted := streamRecord{AcceptedAt: time.Now()}
-	_, err = accepted.write(ctx, conn, key, revision)
+	_, err = key.Write(ctx, conn, streamRecord{AcceptedAt: time.Now()}, version)
 	return errorpolicy.FromNATS(err)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -70,7 +71,11 @@ func (b *Relay) checkNoCopy(ctx context.Context, cp *publish.Checkpoint) error {
 	}
 	if note.At.IsZero() {
 		var err error
-		if note, err = b.guard.LastContest(ctx, b.conn()); err != nil {
+		note, err = b.guard.LastContest(ctx, b.conn())
+		if !b.Resources.Server.Differs(cp) { // the owner is no copy, whatever the note says
+			err = kvrecord.UnlessDamaged(err)
+		}
+		if err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -100,5 +101,8 @@ func (b *Relay) checkPolling(ctx context.Context) error {
 	if err := poller.CheckAlone(ctx, b.source, sql, b.conn()); err != nil {
 		return err
 	}
-	return b.earlier().CheckIDs(ctx, sql)
+	if err := b.earlier().CheckIDs(ctx, sql); !kvrecord.StopsOneOutbox(err) { // the poller leaves such an outbox out
+		return err
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
 // retrySessions runs sessions one after another until ctx ends or an error is permanent.
@@ -85,7 +86,11 @@ func (b *Relay) reportRetry(err error, delay time.Duration) {
 	if link := b.link.State(); b.conn() != nil && !link.Up {
 		err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 	}
-	b.health.Report(health.ProblemSession, errorpolicy.Describe(err))
+	why := errorpolicy.Describe(err)
+	if b.Resources.ReportDamage(err) { // that report has the key and the step
+		why = kvrecord.Damage(err).Holds + " is damaged"
+	}
+	b.health.Report(health.ProblemSession, why)
 	if errors.Is(err, errorpolicy.ErrWiped) {
 		b.health.Disprove()
 	}

@@ -8,7 +8,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -17,6 +20,7 @@ import (
 func (b *Relay) recordTakeovers(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
 	for _, o := range b.source.Outboxes {
+		b.renewTakeover(ctx, o)
 		if o.TakesOver() && (first || unsent.IsNew(cp, o)) {
 			if err := b.records().RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
 				return err
@@ -42,12 +46,18 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	gap, err := store.ReadGap(ctx)
-	if err != nil {
-		return err
+	var gap *records.OpenGap
+	if first {
+		if gap, err = store.ReadGap(ctx); err != nil {
+			return err
+		}
 	}
 	for _, o := range b.source.Outboxes {
+		b.renewTakeover(ctx, o)
 		was, err := store.PolledWith(ctx, o.Table.Name)
+		if kvrecord.StopsOneOutbox(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -72,4 +82,11 @@ func (b *Relay) recordPolledTakeovers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// renewTakeover replaces a damaged record of a takeover. Publishing does not depend on it, so a failure is only logged.
+func (b *Relay) renewTakeover(ctx context.Context, o *source.Outbox) {
+	if err := b.records().RenewTakeover(ctx, o); err != nil && ctx.Err() == nil {
+		b.log.Warn("cannot check the record of the takeover; retrying at the next start", "table", o.Table.Name, "error", err, "hint", exitcode.Hint(err))
+	}
 }

@@ -80,6 +80,7 @@ func (b *Relay) watchUnsent(ctx context.Context) {
 		} else if sql, err := src.BorrowSQL(ctx, "unsent"); err == nil { // the session reports a server that is down
 			counter.Began = decoder.LSN(b.unsent.began.Load())
 			found, err = counter.Count(ctx, sql, b.unsent.conn.Load())
+			b.Resources.ReportDamage(err)
 			if err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {
 				warned = time.Now()
 				b.log.Warn("cannot count the rows that are not published; retrying", "error", err)

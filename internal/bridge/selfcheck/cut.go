@@ -10,9 +10,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -95,6 +97,18 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publis
 	} else if err != nil {
 		return err
 	}
+	err := r.fitRecord(ctx, o, cp)
+	if kvrecord.Damage(err) == nil {
+		return err
+	}
+	// This comes after the cut, so that each row is either unproven or yet to be compared.
+	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, o.source); err != nil {
+		return err
+	}
+	return r.fitRecord(ctx, o, cp)
+}
+
+func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	return records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		if cp == nil {
 			stored = records.Verified{Missing: stored.Missing}

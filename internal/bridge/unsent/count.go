@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -122,7 +123,7 @@ func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) 
 		all = append(all, last.found...)
 		if failed != nil {
 			if conn.Connected() { // an outage is reported as such
-				c.noteUncounted(o.Table.Name, "could not be counted: "+failed.Error())
+				c.noteUncounted(o.Table.Name, "could not be counted: "+errorpolicy.Describe(failed))
 			}
 			err = errors.Join(err, fmt.Errorf("count unsent rows of %s: %w", o.Table.Name, failed))
 		}

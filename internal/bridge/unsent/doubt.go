@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 )
 
@@ -13,11 +14,22 @@ import (
 // which rows the slot has sent.
 func (s *Recorder) Doubt(ctx context.Context, outboxes []*source.Outbox) error {
 	for _, o := range outboxes {
-		if err := s.doubt(ctx, o); err != nil {
+		if err := s.doubt(ctx, o); kvrecord.UnlessDamaged(err) != nil { // the step for a damaged boundary doubts every row
 			return err
 		}
 	}
 	return nil
+}
+
+// RestartVerification begins the record of verification anew if it is damaged. The present rows then stay until they are found in the stream.
+func (s *Recorder) RestartVerification(ctx context.Context, o *source.Outbox) error {
+	return records.Of(s.Source, s.NATS).RestartVerified(ctx, o, func() error {
+		t, err := outboxsql.Open(ctx, s.SQL, o.Spec())
+		if err != nil {
+			return err
+		}
+		return s.doubtTable(ctx, o, t)
+	})
 }
 
 func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
@@ -25,6 +37,10 @@ func (s *Recorder) doubt(ctx context.Context, o *source.Outbox) error {
 	if t == nil {
 		return err
 	}
+	return s.doubtTable(ctx, o, t)
+}
+
+func (s *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
 	now, err := outboxsql.OldRows(ctx, s.SQL)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -64,8 +65,15 @@ func (s *Recorder) RecordBoundaries(ctx context.Context) error {
 		} else {
 			err = s.resume(ctx, o, t)
 		}
+		if damaged := kvrecord.Damage(err); damaged != nil { // it stays, and tidegate maintain keeps every row
+			s.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("record which rows of %s are older than the slot: %w", o.Table.Name, err)
+		}
+		if err := s.RestartVerification(ctx, o); err != nil {
+			s.Source.Log.Warn("cannot check the record of verification", "table", o.Table.Name, "error", err)
 		}
 	}
 	return nil
@@ -129,7 +137,7 @@ func (s *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 
 // resume brings the boundary of an outbox up to date with its table and its settings.
 func (s *Recorder) resume(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
-	stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
+	stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
 	if err != nil {
 		return err
 	}

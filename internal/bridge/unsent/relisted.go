@@ -34,7 +34,7 @@ func (s *Recorder) recordLeaving(ctx context.Context) {
 // rejoin corrects the new boundary of an outbox that the slot has published before. Only the rows since then are unsent. The older ones
 // are unproven.
 func (s *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
-	stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
+	stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
 	if err != nil {
 		return err
 	}

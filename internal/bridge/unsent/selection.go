@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -18,8 +19,8 @@ import (
 func (s *Recorder) KeepSelections(ctx context.Context) {
 	for delay := time.Second / 2; retry.Sleep(ctx, delay) == nil; delay = min(2*delay, 5*time.Minute) {
 		for o, own := range s.recorded {
-			stored, err := records.Of(s.Source, s.NATS).ReadBoundary(ctx, o)
-			if err != nil {
+			stored, err := records.Of(s.Source, s.NATS).StoredBoundary(ctx, o)
+			if kvrecord.UnlessDamaged(err) != nil {
 				break // the session reports a server that is down
 			}
 			isOwn := own.Within(stored.Selection) && stored.Selection.Within(own)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
@@ -49,7 +50,7 @@ func (s Search) hasProgress(ctx context.Context, ids records.IDs) (bool, error) 
 		never, err := s.records.NeverPolled(ctx)
 		return !never, err
 	}
-	if len(ids.Revisions) > 0 {
+	if ids.WereWritten() {
 		return true, nil
 	}
 	cp, err := owner.ReadCheckpoint(ctx, s.conn, s.sourceName())
@@ -120,14 +121,14 @@ func (c nameCheck) readOther(ctx context.Context, other *otherSource) error {
 		}
 	}
 	var last publish.Mark
-	other.polled = records.IsPolled(polledRecord)
+	other.polled = kvrecord.Exists(polledRecord)
 	if other.polled {
 		other.releaseKey = polledRecord.Key()
 		last, err = s.records.MarkOf(ctx, name, c.outbox.StreamName)
 	} else {
 		other.checkpoint, _ = owner.ReadCheckpoint(ctx, s.conn, name) // an unreadable checkpoint of another source must not stop this one
 	}
-	idsDeleted := ids != nil && len(ids.Data) == 0
+	idsDeleted := ids != nil && !kvrecord.Exists(ids)
 	switch {
 	case other.checkpoint != nil:
 		last = other.checkpoint.Streams[c.outbox.StreamName]
@@ -215,7 +216,7 @@ func (o *otherSource) refuse(own publishedName) error {
 	hint := fmt.Sprintf("if the database or the source was renamed, set source: {name: %s}; if it is a copy of that database, give it streams of its own",
 		config.InlineYAML(o.name.source))
 	if o.releaseKey != "" {
-		hint += fmt.Sprintf(". To replace source %s, and go on with other ids: %s", o.name.source, deleteCommand(o.releaseKey))
+		hint += fmt.Sprintf(". To replace source %s, and go on with other ids: %s", o.name.source, kvrecord.DeleteCommand(o.releaseKey))
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage,
@@ -224,5 +225,3 @@ func (o *otherSource) refuse(own publishedName) error {
 		Hint: hint,
 	}
 }
-
-func deleteCommand(key string) string { return "nats kv del " + publish.ParkedBucket + " " + key }

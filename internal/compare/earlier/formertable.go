@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -18,6 +19,9 @@ import (
 // checkFormerTable refuses an outbox that this source has published under another name, or with another id.
 func (c nameCheck) checkFormerTable(ctx context.Context) error {
 	name := c.table.Name
+	if _, err := c.ids.Of(name); err != nil {
+		return err
+	}
 	now, err := c.table.KeyForm(ctx, c.sql)
 	if err != nil {
 		return err
@@ -102,7 +106,7 @@ func (c nameCheck) refuse(why, fix string, tables ...string) error {
 	joint := ". To go on with other ids, follow " + idsPage + ", with: "
 	for _, table := range tables {
 		if _, ok := c.ids.ByTable[table]; ok {
-			fix += joint + deleteCommand(parking.IDsKey(c.search.sourceName(), table))
+			fix += joint + kvrecord.DeleteCommand(parking.IDsKey(c.search.sourceName(), table))
 			joint = " && "
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -24,11 +25,11 @@ func (s Search) GapOfEarlierSlot(ctx context.Context) (*missing.Gap, error) {
 	}
 	recorded := map[string]missing.Loss{}
 	for _, o := range s.source.Kept() {
-		stored, err := s.records.ReadBoundary(ctx, o)
-		if err != nil {
+		stored, err := s.records.StoredBoundary(ctx, o)
+		if kvrecord.UnlessDamaged(err) != nil {
 			return nil, err
 		}
-		if stored.Of != (outboxsql.Identity{}) {
+		if stored.Of != (outboxsql.Identity{}) || err != nil { // a damaged boundary is a trace too
 			recorded[o.StreamName] = missing.Loss{Whole: true}
 		}
 	}
@@ -48,7 +49,7 @@ func (s Search) LifeInNATS(ctx context.Context) (Life, error) {
 	if err != nil {
 		return Unknown, err
 	}
-	facts := Facts{Records: len(ids.ByTable) > 0}
+	facts := Facts{Records: ids.Exist()}
 	streams := s.newTracer()
 	for _, o := range s.source.All() {
 		found, err := streams.read(ctx, o.StreamName)

@@ -1,11 +1,13 @@
 package earlier
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -26,7 +28,8 @@ func (s Search) sourceName() string { return s.source.Config.Source.Name }
 
 // CheckIDs returns an *exitcode.Error if published rows would get message ids by which their messages cannot be found: an outbox was
 // renamed, its id was replaced, or the source has another name. So it does if polling would take marked rows for pending ones, or
-// read a row under two names. It changes nothing.
+// read a row under two names. It changes nothing. If a record is damaged that only one outbox depends on, the others are checked before
+// that error is returned.
 func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.source.CheckNested(ctx, sql); err != nil {
 		return err
@@ -40,6 +43,7 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 		return err
 	}
 	streams := s.newTracer()
+	var ofOneOutbox error
 	for _, o := range s.source.Outboxes {
 		t, err := o.Fitting(ctx, sql)
 		if err != nil {
@@ -49,16 +53,20 @@ func (s Search) CheckIDs(ctx context.Context, sql *pgx.Conn) error {
 			continue
 		}
 		names := nameCheck{search: s, sql: sql, tracer: streams, ids: all, outbox: o, table: t}
-		err = names.checkFormerTable(ctx)
-		if err == nil && !started {
-			err = names.checkFormerSource(ctx)
+		checks := []func(context.Context) error{names.checkFormerTable}
+		if !started {
+			checks = append(checks, names.checkFormerSource)
 		}
-		if err == nil && s.source.Polls() {
-			err = s.checkPolledMark(ctx, sql, t)
+		if s.source.Polls() {
+			checks = append(checks, func(ctx context.Context) error { return s.checkPolledMark(ctx, sql, t) })
 		}
-		if err != nil {
-			return err
+		for _, check := range checks {
+			if err := check(ctx); kvrecord.StopsOneOutbox(err) {
+				ofOneOutbox = cmp.Or(ofOneOutbox, err)
+			} else if err != nil {
+				return err
+			}
 		}
 	}
-	return nil
+	return ofOneOutbox
 }

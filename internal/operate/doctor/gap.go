@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -92,6 +93,9 @@ func (f *Facts) openGap(ctx context.Context) []Finding {
 		gap, err = records.Of(f.bridge.Resources.Source, f.nats).ReadGap(ctx)
 		return err
 	})
+	if damaged := kvrecord.Damage(err); damaged != nil {
+		return one(found(Fail, oneLine(damaged), step(Do, "%s", damaged.Hint)))
+	}
 	if err != nil || gap == nil { // other checks report a bucket that cannot be read
 		return nil
 	}

@@ -9,13 +9,12 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
-	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -118,14 +117,14 @@ func (r *Removal) readOthers(ctx context.Context) (all []other, err error) {
 	return all, err
 }
 
-// othersNaming returns the other sources with an id record that names a stream. A bridge writes it before its first event.
+// othersNaming returns the other sources with an id record that names a stream, or is damaged. A bridge writes it before its first event.
 func (r *Removal) othersNaming(ctx context.Context, stream string) (names []string, err error) {
 	pattern := parking.IDsKeys("*")
 	m, err := r.nextRecord(ctx, pattern, 0)
 	for ; m != nil; m, err = r.nextRecord(ctx, pattern, m.Seq) {
-		var ids missing.PublishedAs
 		name := strings.Split(m.Key(), ".")[1]
-		if name != r.Source && exactjson.Unmarshal(m.Data, &ids) == nil && ids.Stream == stream {
+		ids, _, damaged := records.IDsRecord(m.Key(), "").Decode(m)
+		if name != r.Source && (ids.Stream == stream || damaged != nil) {
 			names = append(names, name)
 		}
 	}
@@ -137,7 +136,7 @@ func (r *Removal) othersWith(ctx context.Context, pattern string) (names []strin
 	m, err := r.nextRecord(ctx, pattern, 0)
 	for ; m != nil; m, err = r.nextRecord(ctx, pattern, m.Seq) {
 		name := strings.Split(m.Key(), ".")[1]
-		if name != r.Source && m.Header.Get("KV-Operation") == "" {
+		if name != r.Source && kvrecord.Exists(m) {
 			names = append(names, name)
 		}
 	}

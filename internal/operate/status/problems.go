@@ -32,6 +32,7 @@ var titles = map[string]string{
 	health.ProblemRollback:   "Events may be missing since PostgreSQL was restored",
 	health.ProblemMapping:    "An outbox is not published as configured",
 	health.ProblemLock:       "An outbox is locked, so its rows wait",
+	health.ProblemRecord:     "A record in NATS is damaged",
 	health.ProblemCapture:    captureTitle,
 	health.ProblemTableCheck: "The bridge cannot check the published tables",
 	health.ProblemCopy:       "The copy of a table does not advance",

@@ -8,10 +8,12 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/state/records"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -39,7 +41,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 
 // addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds nothing.
 func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
-	gap, _ := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
+	gap, err := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
 			s.Facts.HasCheckpoint, s.Facts.NoCheckpoint = cp != nil, cp == nil && err == nil
@@ -49,6 +51,8 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	})
 	if gap != nil {
 		s.Facts.Gap = gap.String()
+	} else if kvrecord.Damage(err) != nil { // it may have been open
+		s.Facts.Gap = errorpolicy.Describe(err)
 	}
 }
 

@@ -16,7 +16,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/deploy.md explains each. ProblemMapping, ProblemLock and
-// ProblemCopy may be followed by a space and the table or copy that they concern.
+// ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is followed by its key.
 const (
 	ProblemGap        = "gap"
 	ProblemUnsent     = "unsent"
@@ -25,6 +25,7 @@ const (
 	ProblemRollback   = "restore"
 	ProblemMapping    = "mapping"
 	ProblemLock       = "lock"
+	ProblemRecord     = "record"
 	ProblemCapture    = "capture"
 	ProblemTables     = "tables"
 	ProblemTableCheck = "table check"

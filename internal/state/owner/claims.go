@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -28,11 +29,11 @@ func LastClaim(ctx context.Context, conn *publish.Conn, source string) (server S
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return server, at, nil
 	}
-	if polled == nil || len(polled.Data) == 0 {
+	if !kvrecord.Exists(polled) {
 		return server, at, err
 	}
-	err = json.Unmarshal(polled.Data, &server)
-	return server, polled.At, err
+	c, _, err := claimRecord(source).Decode(polled)
+	return c.Server, polled.At, err
 }
 
 // lastCheckpointEntry returns the newest revision of a checkpoint, or nil. The search is bounded, because a running bridge adds revisions.
@@ -59,8 +60,7 @@ func NextCheckpointEntry(ctx context.Context, conn *publish.Conn, pattern string
 
 // PolledFrom returns the server from which a source was last polled, zero if none is recorded, and whether a bridge may still do so.
 func PolledFrom(ctx context.Context, conn *publish.Conn, source string) (server Server, running bool, err error) {
-	var c claim
-	_, err = get(ctx, conn, parking.OwnerKey(source), &c)
+	c, _, err := claimRecord(source).Read(ctx, conn)
 	return c.Server, !c.Stopped && time.Since(c.At) < pollLease, err
 }
 
@@ -72,14 +72,11 @@ func ReadCheckpoint(ctx context.Context, conn *publish.Conn, source string) (*pu
 	return conn.ReadCheckpoint(ctx, source)
 }
 
-// get reads a record from the bucket of parked rows into a value. One that cannot be decoded leaves the value as it is.
-func get(ctx context.Context, conn *publish.Conn, key string, into any) (*publish.Message, error) {
-	m, err := conn.Get(ctx, key)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, nil
+// claimRecord describes the claim of a polling source.
+func claimRecord(source string) kvrecord.Record[claim] {
+	key := parking.OwnerKey(source)
+	return kvrecord.Record[claim]{
+		Key: key, Holds: "the record of the server from which source " + source + " is polled",
+		Step: "make sure that no other environment polls the source, and run: " + kvrecord.DeleteCommand(key),
 	}
-	if m != nil {
-		_ = json.Unmarshal(m.Data, into)
-	}
-	return m, err
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -17,22 +18,28 @@ type Contest struct {
 	At    time.Time `json:"at"`
 }
 
-// Contest leaves the note.
+func (g *Guard) contestRecord() kvrecord.Record[Contest] {
+	key := parking.ContestKey(g.Source)
+	return kvrecord.Record[Contest]{
+		Key: key, Holds: "the record of the last bridge that was refused as another environment's",
+		Step: "make sure that no bridge of this source leads to a copy of the database, and run: " + kvrecord.DeleteCommand(key),
+	}
+}
+
+// Contest leaves the note. It replaces any earlier one, also a damaged one.
 func (g *Guard) Contest(ctx context.Context, conn *publish.Conn, e *RivalError) error {
-	m, err := get(ctx, conn, parking.ContestKey(g.Source), &Contest{})
-	if err != nil {
+	record := g.contestRecord()
+	_, version, err := record.Read(ctx, conn)
+	if kvrecord.UnlessDamaged(err) != nil {
 		return err
 	}
-	data, err := json.Marshal(Contest{e.Owner, e.Here, time.Now()})
-	if err == nil {
-		_, err = conn.Put(ctx, parking.ContestKey(g.Source), data, revisionOf(m))
-	}
+	_, err = record.Write(ctx, conn, Contest{e.Owner, e.Here, time.Now()}, version)
 	return err
 }
 
 // LastContest returns the note. Its time is zero if there is none.
-func (g *Guard) LastContest(ctx context.Context, conn *publish.Conn) (c Contest, err error) {
-	_, err = get(ctx, conn, parking.ContestKey(g.Source), &c)
+func (g *Guard) LastContest(ctx context.Context, conn *publish.Conn) (Contest, error) {
+	c, _, err := g.contestRecord().Read(ctx, conn)
 	return c, err
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/retry"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -145,14 +144,14 @@ func (g *Guard) mayReplace(stored *claim) bool {
 
 // read returns the claim, or nil if there is none.
 func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
-	c := &claim{}
 	if g.Polls {
-		m, err := get(ctx, conn, parking.OwnerKey(g.Source), c)
-		if m == nil || c.Started.IsZero() {
+		c, _, err := claimRecord(g.Source).Read(ctx, conn)
+		if c.Started.IsZero() {
 			return nil, err
 		}
-		return c, nil
+		return &c, nil
 	}
+	c := &claim{}
 	cp, err := ReadCheckpoint(ctx, conn, g.Source)
 	if cp == nil || json.Unmarshal(cp.Server, &c.Server) != nil {
 		return nil, err
@@ -176,20 +175,16 @@ func (g *Guard) Due() bool {
 // has claimed the source since the Check that the caller has passed.
 func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (owns bool, err error) {
 	g.Saw(here)
+	record := claimRecord(g.Source)
 	for {
-		var old claim
-		m, err := get(ctx, conn, parking.OwnerKey(g.Source), &old)
+		old, version, err := record.Read(ctx, conn)
 		if err != nil {
 			return true, err
 		}
 		if !g.mayReplace(&old) {
 			return false, nil
 		}
-		data, err := json.Marshal(claim{Server: *here, At: time.Now()})
-		if err != nil {
-			return true, err
-		}
-		if _, err = conn.Put(ctx, parking.OwnerKey(g.Source), data, revisionOf(m)); !errors.Is(err, publish.ErrChanged) {
+		if _, err = record.Write(ctx, conn, claim{Server: *here, At: time.Now()}, version); !errors.Is(err, publish.ErrChanged) {
 			return true, err
 		}
 	}
@@ -197,18 +192,15 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 
 // Release notes in the claim of a polling source that this process has stopped cleanly, if the claim is its own.
 func (g *Guard) Release(ctx context.Context, conn *publish.Conn) error {
-	var last claim
-	m, err := get(ctx, conn, parking.OwnerKey(g.Source), &last)
+	record := claimRecord(g.Source)
+	last, version, err := record.Read(ctx, conn)
 	host, _ := os.Hostname()
-	isOwn := m != nil && last.Bridge == host && g.Reached(&last.Server)
+	isOwn := last.Bridge == host && g.Reached(&last.Server)
 	if !isOwn {
 		return err
 	}
 	last.Stopped = true
-	data, err := json.Marshal(last)
-	if err == nil {
-		_, err = conn.Put(ctx, parking.OwnerKey(g.Source), data, m.Seq)
-	}
+	_, err = record.Write(ctx, conn, last, version)
 	return err
 }
 

@@ -126,9 +126,9 @@ func LoadWithin(ctx context.Context, c *publish.Conn, source, name string, longe
 	if e == nil || err != nil {
 		return nil, err
 	}
-	r, ok := Read(source, e)
-	if !ok {
-		return nil, nil
+	r, err := Decode(source, e)
+	if r == nil {
+		return nil, err
 	}
 	all := joiner{longest: longest, data: e.Data}
 	for n := range r.Parts {
@@ -140,7 +140,10 @@ func LoadWithin(ctx context.Context, c *publish.Conn, source, name string, longe
 	}
 	if len(all.data) > 0 {
 		if err := r.Content.decode(all.data); err != nil {
-			return nil, fmt.Errorf("read parked row %s: %w", name, err)
+			if r.Parts > 0 {
+				err = fmt.Errorf("decode its parts %s to %s: %w", partOf(source, name, 0), partOf(source, name, r.Parts-1), err)
+			}
+			return nil, rowRecord(e.Key()).Damaged(e, err)
 		}
 	}
 	if all.dropped && r.Content.Incomplete() == "" {

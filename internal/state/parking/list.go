@@ -41,8 +41,11 @@ func ReadRows(ctx context.Context, c *publish.Conn, bucket *publish.Stream, sour
 	}
 	known := 0
 	for _, e := range entries {
-		r, ok := Read(source, e)
-		if !ok || settled.IsRevived(r) {
+		r, err := Decode(source, e)
+		if err != nil {
+			return nil, err
+		}
+		if r == nil || settled.IsRevived(r) {
 			continue
 		}
 		if err := r.CheckState(); err != nil {

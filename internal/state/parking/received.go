@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -11,7 +13,7 @@ import (
 type Received struct {
 	// Revision is that of the request in the bucket.
 	Revision uint64
-	// Request is nil if the request was withdrawn, or cannot be read.
+	// Request is nil if the request was withdrawn, or if it or its answer cannot be read.
 	Request *Request
 	// Answer is the last one that an earlier session or another instance has written.
 	Answer Answer
@@ -28,13 +30,19 @@ func NextRequest(ctx context.Context, c *publish.Conn, source string, after uint
 	if len(e.Data) == 0 {
 		return next, nil
 	}
-	if next.Request, err = ReadRequest(e); err != nil {
-		log.Warn("request cannot be read", "key", e.Key(), "error", err)
+	request, err := ReadRequest(e)
+	if err == nil {
+		next.Answer, _, err = ReadAnswer(ctx, c, source, e.Seq)
+		damaged := kvrecord.Damage(err)
+		if err != nil && (damaged == nil || damaged.Key != AnswerKey(source, e.Seq)) {
+			return nil, err
+		}
+	}
+	if err != nil {
+		log.Warn("request cannot be read", "key", e.Key(), "error", err, "hint", exitcode.Hint(err))
 		return next, nil
 	}
-	if next.Answer, _, err = ReadAnswer(ctx, c, source, e.Seq); err != nil {
-		return nil, err
-	}
+	next.Request = request
 	return next, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nuid"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -103,9 +104,12 @@ func Answers(source string) string { return answerKey + source + ".*" }
 
 // ReadRequest returns the request in an entry.
 func ReadRequest(e *publish.Message) (*Request, error) {
-	var r Request
-	if err := exactjson.Unmarshal(e.Data, &r); err != nil {
-		return nil, fmt.Errorf("read request %s: %w", e.Key(), err)
+	record := kvrecord.Record[Request]{
+		Key: e.Key(), Holds: "the request of a command", Step: "delete it, and then repeat the command: " + kvrecord.DeleteCommand(e.Key()),
+	}
+	r, _, err := record.Decode(e)
+	if err != nil {
+		return nil, err
 	}
 	if !r.isUnderstood() {
 		return nil, Newer(e.Key(), fmt.Sprintf("action %q", r.Action))
@@ -137,14 +141,17 @@ func ReadAnswer(ctx context.Context, c *publish.Conn, source string, request uin
 }
 
 func storedAnswer(ctx context.Context, c *publish.Conn, source string, request uint64) (a Answer, revision uint64, err error) {
-	e, err := c.Get(ctx, AnswerKey(source, request))
-	if err != nil || e == nil || len(e.Data) == 0 {
+	key := AnswerKey(source, request)
+	e, err := c.Get(ctx, key)
+	if !kvrecord.Exists(e) {
 		return a, 0, err
 	}
-	if err := exactjson.Unmarshal(e.Data, &a); err != nil {
-		return a, 0, fmt.Errorf("read answer %s: %w", e.Key(), err)
+	record := kvrecord.Record[Answer]{
+		Key: key, Holds: "the record of how far the request of a command was carried out", MayBeBlank: true,
+		Step: "do not delete it. End the request, and then repeat the command if rows are left: " + kvrecord.PutCommand(key, `{"done":true}`),
 	}
-	return a, e.Seq, nil
+	a, version, err := record.Decode(e)
+	return a, version.Revision, err
 }
 
 // shortenRefusals makes the answer fit into a message. A request to publish can have more Keys than RowsOfRequest.

@@ -6,6 +6,7 @@ package parking
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -168,6 +171,9 @@ func Rows(source string) string { return rowKey + source + ".*" }
 // BucketKey returns the key of the row with a name.
 func BucketKey(source, name string) string { return rowKey + source + "." + name }
 
+// Format1Key returns the key that exists once the parked rows of format 1 are copied. It is among the rows, but is none.
+func Format1Key(source string) string { return BucketKey(source, "format1") }
+
 // Parts returns the pattern of the keys of the parts of a source's rows.
 func Parts(source string) string { return partKey + source + ".*.*" }
 
@@ -304,6 +310,23 @@ func short(s string) string {
 
 // HasAggregateID reports whether a row from Read has an aggregate id. Of a long id, only the beginning is compared.
 func (r *Row) HasAggregateID(id string) bool { return r.AggregateID == short(id) }
+
+// rowRecord describes the entry of a row. A row is in its headers and its parts, so this serves only to report damage.
+func rowRecord(key string) kvrecord.Record[Row] {
+	return kvrecord.Record[Row]{
+		Key: key, Holds: "the record of a parked row",
+		Step: "stop the bridge, and run: " + kvrecord.DeleteCommand(key) + " && " + incident.Command,
+	}
+}
+
+// Decode is Read for an entry that matches Rows. It returns nil if the key was deleted, and an error if its value is no row.
+func Decode(source string, e *publish.Message) (*Row, error) {
+	r, ok := Read(source, e)
+	if ok || !kvrecord.Exists(e) || e.Key() == Format1Key(source) {
+		return r, nil
+	}
+	return nil, rowRecord(e.Key()).Damaged(e, errors.New("it has no header "+headerState))
+}
 
 // Read returns the row in an entry, without its content. It needs only the headers. ok is false if the entry is not a row.
 func Read(source string, e *publish.Message) (r *Row, ok bool) {

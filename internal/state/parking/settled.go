@@ -2,10 +2,9 @@ package parking
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -20,29 +19,32 @@ type Settled struct {
 	// Open holds the revisions of unresolved rows and unfinished requests, in ascending order.
 	Open []uint64 `json:"open,omitempty"`
 
-	revision uint64
+	version kvrecord.Version
 }
 
-// settledKey is among the answers, which every bridge may write. Older bridges take it for an unfinished one, and keep it.
-func settledKey(source string) string { return answerKey + source + ".settled" }
+// settledRecord is among the answers, which every bridge may write. Older bridges take it for an unfinished one, and keep it.
+func settledRecord(source string) kvrecord.Record[Settled] {
+	key := answerKey + source + ".settled"
+	return kvrecord.Record[Settled]{Key: key, Holds: "the record of which parked rows and requests are finished", Step: "run: " + kvrecord.DeleteCommand(key)}
+}
 
 // ReadSettled returns the record of a source, which is empty if none was saved. Read it before the rows: a later record may cover
 // the revision of a row that was written again in between.
 func ReadSettled(ctx context.Context, c *publish.Conn, source string) (*Settled, error) {
-	e, err := c.Get(ctx, settledKey(source))
+	record := settledRecord(source)
+	e, err := c.Get(ctx, record.Key)
 	if err != nil || e == nil {
 		return &Settled{}, err
 	}
-	s := &Settled{revision: e.Seq}
-	if len(e.Data) > 0 {
-		if err := json.Unmarshal(e.Data, s); err != nil {
-			return nil, fmt.Errorf("read key %s of bucket %s: %w", e.Key(), publish.ParkedBucket, err)
-		}
+	s, version, err := record.Decode(e)
+	if err != nil {
+		return nil, err
 	}
+	s.version = version
 	if s.Upto >= e.Seq { // the bucket was set back or renumbered, so these revisions belong to other entries
 		s.Upto, s.Open = 0, nil
 	}
-	return s, nil
+	return &s, nil
 }
 
 // Covers reports whether the row or request with a revision needs no more work.
@@ -65,11 +67,11 @@ func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, l
 		next.Upto, next.Open = min(last, next.Open[most]-1), next.Open[:most]
 	}
 	coversLess := next.Upto < s.Upto
-	nothingWrittenSince := last == s.revision && last == s.Upto+1
+	nothingWrittenSince := last == s.version.Revision && last == s.Upto+1
 	if coversLess || nothingWrittenSince {
 		return nil
 	}
-	if next.revision, err = c.Put(ctx, settledKey(source), encode(next), s.revision); err == nil {
+	if next.version, err = settledRecord(source).Write(ctx, c, next, s.version); err == nil {
 		*s = next
 	}
 	return err

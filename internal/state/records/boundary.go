@@ -3,11 +3,25 @@ package records
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
+
+// unknownBoundary applies to no table, so every pending row is unproven until it is found in the stream. A missing boundary would not do:
+// it is derived as for a release that stored none, and may then vouch for rows that were never sent.
+const unknownBoundary = `{"of":{"id":"unknown"}}`
+
+func (r Store) boundary(table string) kvrecord.Record[outboxsql.Boundary] {
+	key := parking.BoundaryKey(r.sourceName(), table)
+	return kvrecord.Record[outboxsql.Boundary]{
+		Key: key, Holds: "the record of the rows of " + table + " that the slot has not sent",
+		Step: "do not delete it. Replace it with one that proves nothing, and then restart the bridge: " + kvrecord.PutCommand(key, unknownBoundary),
+	}
+}
 
 // ReadBoundary returns the stored boundary of an outbox, with the rows that verification has found missing. It is zero if there is none, as
 // with polling. Without a boundary, nothing counts as proven.
@@ -15,18 +29,21 @@ func (r Store) ReadBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Bo
 	if r.source.Polls() {
 		return outboxsql.Boundary{}, nil
 	}
-	b, err := r.ReadBoundaryWith(ctx, o, Verified{})
+	verified, err := r.ReadVerified(ctx, o.Table.Name) // first, because RestartVerified changes the boundary before it forgets the missing rows
 	if err != nil {
-		return b, err
+		return outboxsql.Boundary{}, err
 	}
-	verified, err := r.ReadVerified(ctx, o.Table.Name)
-	b.Missing = verified.Missing
-	return b, err
+	return r.ReadBoundaryWith(ctx, o, verified)
+}
+
+// StoredBoundary is ReadBoundary for a source with a slot, without the missing rows. So it does not depend on the record of verification.
+func (r Store) StoredBoundary(ctx context.Context, o *source.Outbox) (outboxsql.Boundary, error) {
+	return read(ctx, r.conn, r.boundary(o.Table.Name))
 }
 
 // ReadBoundaryWith is ReadBoundary for a source with a slot, if the caller has the result of ReadVerified.
 func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified Verified) (outboxsql.Boundary, error) {
-	b, _, err := readRecord[outboxsql.Boundary](ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name))
+	b, err := r.StoredBoundary(ctx, o)
 	b.Missing = verified.Missing
 	return b, err
 }
@@ -34,23 +51,25 @@ func (r Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 // ChangeBoundary stores what change makes of the boundary of an outbox. It calls change again if another process has written the
 // boundary in the meantime. change must not modify the maps of its argument.
 func (r Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
-	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.sourceName(), o.Table.Name), func(was outboxsql.Boundary) outboxsql.Boundary {
+	err := r.boundary(o.Table.Name).Change(ctx, r.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unknown.All {
 			return was // that is what a missing boundary means
 		}
 		return next
 	})
+	return errorpolicy.FromNATS(err)
 }
 
 // RecordLeft notes in the boundary of a table, if it has one, that the slot no longer publishes it.
 func (r Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
-	return changeRecord(ctx, r.conn, parking.BoundaryKey(r.sourceName(), table), func(b outboxsql.Boundary) outboxsql.Boundary {
+	err := r.boundary(table).Change(ctx, r.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {
 			b.Left = left
 		}
 		return b
 	})
+	return errorpolicy.FromNATS(err)
 }
 
 // Settle removes the rows that are accounted for from the records of an outbox.

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -42,7 +43,12 @@ func (r Store) TableAndStream(ctx context.Context, o *source.Outbox, st *publish
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
 	}
-	if side.Boundary, err = r.ReadBoundary(ctx, o); err != nil {
+	side.Boundary, err = r.ReadBoundary(ctx, o)
+	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == r.verified(o.Table.Name).Key { // it must not stop a replay
+		r.source.Log.Warn("comparing without the rows that verification has found missing", "error", damaged, "hint", damaged.Hint)
+		side.Boundary, err = r.StoredBoundary(ctx, o)
+	}
+	if err != nil {
 		return side, err
 	}
 	if side.As, err = r.StoredIDs(ctx, o); err != nil {
@@ -78,6 +84,9 @@ func (r Store) rowsIn(ctx context.Context, states ...parking.State) (func(table,
 	ids, err := r.ReadIDs(ctx)
 	return func(table, key string) bool {
 		id, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
-		return slices.ContainsFunc(keys[[2]string{table, id}], func(parked string) bool { return parked == id || ids.of(table).MayHaveHad(key, parked) })
+		as, damaged := ids.Of(table)
+		return slices.ContainsFunc(keys[[2]string{table, id}], func(parked string) bool {
+			return parked == id || damaged != nil || as.MayHaveHad(key, parked)
+		})
 	}, err
 }

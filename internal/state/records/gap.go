@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
-
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -26,7 +24,22 @@ type OpenGap struct {
 	missing.Gap
 	// Dismissed is when an operator last left rows out. It stays when the gap is closed.
 	Dismissed time.Time `json:"dismissed,omitzero"`
-	revision  uint64
+	version   kvrecord.Version
+}
+
+func (r Store) gap() kvrecord.Record[OpenGap] {
+	key := parking.GapKey(r.sourceName())
+	step := "no outbox keeps rows that could be published again, so delete it: " + kvrecord.DeleteCommand(key)
+	if kept := r.source.Kept(); len(kept) > 0 {
+		widest := missing.Gap{Why: missing.RecordDamaged, Losses: map[string]missing.Loss{}}
+		for _, o := range kept {
+			widest.Losses[o.StreamName] = missing.Loss{Whole: true}
+		}
+		value, _ := json.Marshal(widest) //nolint:errchkjson // plain data
+		step = "do not delete it. Replace it with a gap that covers every row, and read in the plan which rows may arrive twice: " +
+			kvrecord.PutCommand(key, string(value)) + " && " + incident.Command
+	}
+	return kvrecord.Record[OpenGap]{Key: key, Holds: "the record of whether a gap is open", Step: step, ZeroIsEmpty: true}
 }
 
 // ReadGap returns the source's open gap, or nil.
@@ -40,24 +53,12 @@ func (r Store) ReadGap(ctx context.Context) (*OpenGap, error) {
 
 // readGap returns the record. That of a closed gap has no Why.
 func (r Store) readGap(ctx context.Context) (*OpenGap, error) {
-	gap := &OpenGap{}
-	stored, err := r.conn.Get(ctx, parking.GapKey(r.sourceName()))
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return gap, nil
-	}
+	gap, version, err := r.gap().Read(ctx, r.conn)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if stored == nil {
-		return gap, nil
-	}
-	gap.revision = stored.Seq
-	if len(stored.Data) > 0 {
-		if err := json.Unmarshal(stored.Data, gap); err != nil {
-			return nil, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
-		}
-	}
-	return gap, nil
+	gap.version = version
+	return &gap, nil
 }
 
 // WithOpenGap returns a gap that also covers the source's open one, and whether there is one.
@@ -78,18 +79,12 @@ func (r Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
 	}
-	return r.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.revision})
+	return r.putGap(ctx, &OpenGap{*gap, stored.Dismissed, stored.version})
 }
 
-// putGap replaces the record at its revision. That of a closed gap is empty unless rows were dismissed.
-func (r Store) putGap(ctx context.Context, gap *OpenGap) (err error) {
-	var data []byte
-	if gap.Why != "" || !gap.Dismissed.IsZero() {
-		if data, err = json.Marshal(gap); err != nil {
-			return err
-		}
-	}
-	if _, err = r.conn.Put(ctx, parking.GapKey(r.sourceName()), data, gap.revision); err != nil {
+// putGap replaces the record at its version. That of a closed gap is empty unless rows were dismissed.
+func (r Store) putGap(ctx context.Context, gap *OpenGap) error {
+	if _, err := r.gap().Write(ctx, r.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
 	}
 	return nil
@@ -97,13 +92,13 @@ func (r Store) putGap(ctx context.Context, gap *OpenGap) (err error) {
 
 // CloseGap closes a gap. It fails if the gap was widened since it was read.
 func (r Store) CloseGap(ctx context.Context, gap *OpenGap) error {
-	return r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, revision: gap.revision})
+	return r.putGap(ctx, &OpenGap{Dismissed: gap.Dismissed, version: gap.version})
 }
 
 // RecordDismissal records that the doubtful rows up to a time are left out for good, and closes the gap that was examined, which may be nil.
 func (r Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
-		return r.putGap(ctx, &OpenGap{Dismissed: at, revision: examined.revision})
+		return r.putGap(ctx, &OpenGap{Dismissed: at, version: examined.version})
 	}
 	stored, err := r.readGap(ctx)
 	if err != nil {

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -10,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -30,43 +31,72 @@ func (r Store) Entries(ctx context.Context, pattern string) (all []*publish.Mess
 	}
 }
 
-// IDs holds the id records of a source.
-type IDs struct {
-	ByTable map[string]missing.PublishedAs
-	// Revisions holds the revision of each key, also of a deleted one.
-	Revisions map[string]uint64
-	// deleted is set if an operator has deleted a record, to allow other ids.
-	deleted bool
+// IDsRecord describes the id record under a key. table is "" if its name is not known.
+func IDsRecord(key, table string) kvrecord.Record[missing.PublishedAs] {
+	return kvrecord.Record[missing.PublishedAs]{
+		Key: key, Table: table, Holds: "the record of how the message ids of " + cmp.Or(table, "an outbox") + " are made",
+		Step: "make sure that the outbox has the name, the id column and the created_at with which it was last published, and run: " + kvrecord.DeleteCommand(key),
+	}
 }
 
-// ReadIDs returns the id records of all tables that the source has published.
+// IDs holds the id records of a source.
+type IDs struct {
+	// ByTable holds those that can be read.
+	ByTable map[string]missing.PublishedAs
+	// versions holds the version of each key, also of a deleted one.
+	versions map[string]kvrecord.Version
+	// deleted is set if an operator has deleted a record, to allow other ids.
+	deleted bool
+	// damaged holds the errors of the damaged records by table. That of a table which is no longer configured is under "".
+	damaged map[string]error
+}
+
+// ReadIDs returns the id records of all tables that the source has published. A damaged one is no error until Of needs it.
 func (r Store) ReadIDs(ctx context.Context) (IDs, error) {
-	all := IDs{ByTable: map[string]missing.PublishedAs{}, Revisions: map[string]uint64{}}
+	all := IDs{ByTable: map[string]missing.PublishedAs{}, versions: map[string]kvrecord.Version{}, damaged: map[string]error{}}
+	tables := map[string]string{} // by key
+	for _, o := range r.source.Outboxes {
+		tables[parking.IDsKey(r.sourceName(), o.Table.Name)] = o.Table.Name
+	}
 	entries, err := r.Entries(ctx, parking.IDsKeys(r.sourceName()))
 	for _, m := range entries {
-		all.Revisions[m.Key()] = m.Seq
-		var p missing.PublishedAs
-		if exactjson.Unmarshal(m.Data, &p) == nil {
+		table := tables[m.Key()]
+		p, version, damaged := IDsRecord(m.Key(), table).Decode(m)
+		all.versions[m.Key()] = version
+		switch {
+		case damaged != nil:
+			all.damaged[table] = damaged
+		case kvrecord.Exists(m):
 			all.ByTable[p.Table] = p
-		} else {
+		default:
 			all.deleted = true
 		}
 	}
 	return all, err
 }
 
-// of returns the record of a table, which has no Table if none is stored.
-func (all IDs) of(table string) missing.PublishedAs {
+// WereWritten reports whether the source has ever had an id record.
+func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
+
+// Exist reports whether the source has an id record, which may be damaged.
+func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
+
+// Of returns the record of a table, which has no Table if none is stored. The error is that of a damaged record which is the table's own, or
+// may be that of its former name.
+func (all IDs) Of(table string) (missing.PublishedAs, error) {
 	if p, stored := all.ByTable[table]; stored {
-		return p
+		return p, nil
 	}
-	return missing.PublishedAs{OtherIDs: all.deleted}
+	return missing.PublishedAs{OtherIDs: all.deleted}, cmp.Or(all.damaged[table], all.damaged[""])
 }
 
 // StoredIDs returns the id record of an outbox as it is stored.
 func (r Store) StoredIDs(ctx context.Context, o *source.Outbox) (missing.PublishedAs, error) {
 	all, err := r.ReadIDs(ctx)
-	return all.of(o.Table.Name), err
+	if err != nil {
+		return missing.PublishedAs{}, err
+	}
+	return all.Of(o.Table.Name)
 }
 
 // CurrentIDs returns the id record of an outbox as a bridge would store it now.
@@ -89,7 +119,10 @@ func nextIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox, stored missin
 // RecordIDs stores and returns CurrentIDs. A bridge calls it before it publishes the outbox, and after CheckIDs.
 func (r Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (missing.PublishedAs, error) {
 	all, err := r.ReadIDs(ctx)
-	stored := all.of(o.Table.Name)
+	if err != nil {
+		return missing.PublishedAs{}, err
+	}
+	stored, err := all.Of(o.Table.Name)
 	if err != nil {
 		return stored, err
 	}
@@ -97,12 +130,8 @@ func (r Store) RecordIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (
 	if err != nil || next == stored {
 		return next, err
 	}
-	data, err := exactjson.Marshal(next)
-	if err != nil {
-		return next, err
-	}
 	key := parking.IDsKey(r.sourceName(), o.Table.Name)
-	_, err = r.conn.Put(ctx, key, data, all.Revisions[key])
+	_, err = IDsRecord(key, o.Table.Name).Write(ctx, r.conn, next, all.versions[key])
 	switch {
 	case errors.Is(err, publish.ErrChanged): // by another instance, for the same reason
 	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing

@@ -2,15 +2,13 @@ package records
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -31,13 +29,13 @@ func (r Store) CheckKind(ctx context.Context) error {
 			Hint: "set source.kind: " + former + ", or another source.name; to switch, follow " + switchPage,
 		}
 	}
-	record, err := readPolledRecord(ctx, r.conn, name)
+	record, err := r.readPolled(ctx)
 	switch {
 	case err != nil:
 		return errorpolicy.FromNATS(err)
-	case IsPolled(record) && !r.source.Polls():
+	case kvrecord.Exists(record) && !r.source.Polls():
 		return refuse("it is polled since", record.At, "poll")
-	case IsPolled(record) || !r.source.Polls():
+	case kvrecord.Exists(record) || !r.source.Polls():
 		return nil // the checkpoint was looked for before the record was written. A server takes 0.7 s to answer that there is none.
 	}
 	cp, err := r.conn.ReadCheckpoint(ctx, name)
@@ -49,15 +47,15 @@ func (r Store) CheckKind(ctx context.Context) error {
 
 // MarkPolled records in NATS that the source is polled.
 func (r Store) MarkPolled(ctx context.Context) error {
-	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
-	if err != nil || IsPolled(record) {
+	record, err := r.readPolled(ctx)
+	if err != nil || kvrecord.Exists(record) {
 		return errorpolicy.FromNATS(err)
 	}
-	revision := uint64(0)
+	var deleted kvrecord.Version
 	if record != nil {
-		revision = record.Seq
+		deleted.Revision = record.Seq
 	}
-	_, err = r.conn.Put(ctx, parking.PolledKey(r.sourceName()), nil, revision)
+	_, err = r.polled().Write(ctx, r.conn, polledValue{}, deleted)
 	if errors.Is(err, publish.ErrChanged) { // by another instance, for the same reason
 		return nil
 	}
@@ -66,33 +64,43 @@ func (r Store) MarkPolled(ctx context.Context) error {
 
 // CheckPolledFormat returns an error if a newer tidegate has changed the format of a polling source's state.
 func (r Store) CheckPolledFormat(ctx context.Context) error {
-	_, err := readPolledRecord(ctx, r.conn, r.sourceName())
+	_, err := r.readPolled(ctx)
 	return errorpolicy.FromNATS(err)
 }
 
 // polledFormat is the format of a polling source's state. Its record is empty; that of a later format is {"version": n}.
 const polledFormat = 2
 
-// readPolledRecord returns the entry that MarkPolled has written, nil if there is none. A record of a newer format is an error.
-func readPolledRecord(ctx context.Context, conn *publish.Conn, source string) (*publish.Message, error) {
-	record, err := conn.Get(ctx, parking.PolledKey(source))
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, nil
-	}
-	var format struct{ Version int }
-	if record != nil && json.Unmarshal(record.Data, &format) == nil && format.Version > polledFormat {
-		return nil, parking.Newer(record.Key(), fmt.Sprintf("version %d", format.Version))
-	}
-	return record, err
+// polledValue is the value of the record that a source is polled.
+type polledValue struct {
+	Version int `json:"version"`
 }
 
-// IsPolled reports whether the record exists, and was not deleted.
-func IsPolled(record *publish.Message) bool {
-	return record != nil && record.Header.Get("KV-Operation") == ""
+func (r Store) polled() kvrecord.Record[polledValue] {
+	key := parking.PolledKey(r.sourceName())
+	step := "stop all instances, and run: " + kvrecord.PutCommand(key, fmt.Sprintf(`{"version":%d}`, polledFormat))
+	if !r.source.Polls() {
+		step = "if the source was polled until now, follow " + switchPage + ". Otherwise run: " + kvrecord.DeleteCommand(key)
+	}
+	return kvrecord.Record[polledValue]{Key: key, Holds: "the record that the source is polled", Step: step, ZeroIsEmpty: true}
+}
+
+// readPolled returns the entry that MarkPolled has written, nil if there is none. A record of a newer format is an error.
+func (r Store) readPolled(ctx context.Context) (*publish.Message, error) {
+	record := r.polled()
+	m, err := kvrecord.Get(ctx, r.conn, record.Key)
+	if err != nil {
+		return nil, err
+	}
+	format, _, err := record.Decode(m)
+	if format.Version > polledFormat {
+		return nil, parking.Newer(record.Key, fmt.Sprintf("version %d", format.Version))
+	}
+	return m, err
 }
 
 // NeverPolled reports whether no instance has begun to poll the source.
 func (r Store) NeverPolled(ctx context.Context) (bool, error) {
-	record, err := readPolledRecord(ctx, r.conn, r.sourceName())
-	return !IsPolled(record), errorpolicy.FromNATS(err)
+	record, err := r.readPolled(ctx)
+	return err == nil && !kvrecord.Exists(record), errorpolicy.FromNATS(err)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
 
@@ -38,11 +39,11 @@ func (r Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 // AsPoller describes a polling source to others that poll its tables.
 func (r Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
 	p := &owner.Poller{Source: r.sourceName()}
-	record, err := readPolledRecord(ctx, r.conn, p.Source)
+	record, err := r.readPolled(ctx)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if IsPolled(record) {
+	if kvrecord.Exists(record) {
 		p.Token = strconv.FormatInt(record.At.UnixMicro(), 36)
 		p.Since = record.At
 	}

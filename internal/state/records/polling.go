@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -14,16 +15,36 @@ func (r Store) PolledWith(ctx context.Context, table string) (outboxsql.Publishe
 	return outboxsql.MarkOf(mapping), err
 }
 
+// MappingRecord describes the record of the mapping with which a source polls a table. Package poller declares its type.
+func MappingRecord[T any](name, table string) kvrecord.Record[T] {
+	key := parking.MappingKey(name, table)
+	return kvrecord.Record[T]{
+		Key: key, Table: table, Holds: "the record of the mapping with which " + table + " is polled",
+		Step: "make sure that all instances have the outboxes[].published with which the table was last polled, and run: " + kvrecord.DeleteCommand(key),
+	}
+}
+
+// StreamRecord describes the record of what a stream has acknowledged to a polling source. Package poller declares its type.
+func StreamRecord[T any](name, stream string) kvrecord.Record[T] {
+	key := parking.StreamRecordKey(name, stream)
+	return kvrecord.Record[T]{
+		Key: key, Holds: "the record of what stream " + stream + " has acknowledged",
+		Step: "delete it, and then let tidegate verify look for rows that the stream has lost: " + kvrecord.DeleteCommand(key),
+	}
+}
+
 // MappingOf returns the mapping with which any source has last polled a table, or "".
 func (r Store) MappingOf(ctx context.Context, name, table string) (string, error) {
-	var polled struct{ Mapping string }
-	err := r.getJSON(ctx, parking.MappingKey(name, table), &polled)
+	record := MappingRecord[struct{ Mapping string }](name, table)
+	if name != r.sourceName() { // no poller of this source would notice the damage, and wait
+		record.Table = ""
+	}
+	polled, err := read(ctx, r.conn, record)
 	return polled.Mapping, err
 }
 
 // MarkOf returns the last message that a stream has acknowledged to any polling source. It is zero if none is recorded.
 func (r Store) MarkOf(ctx context.Context, name, stream string) (publish.Mark, error) {
-	var last struct{ Mark publish.Mark }
-	err := r.getJSON(ctx, parking.StreamRecordKey(name, stream), &last)
+	last, err := read(ctx, r.conn, StreamRecord[struct{ Mark publish.Mark }](name, stream))
 	return last.Mark, err
 }

@@ -1,17 +1,13 @@
-// Package records reads and writes what NATS records about a source and its outboxes.
+// Package records reads and writes what NATS records about a source and its outboxes. Each kind is a kvrecord.Record, whose Step is
+// chosen so that it proves nothing about a row that the damaged value may have covered.
 package records
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
-
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -26,52 +22,8 @@ func Of(src *source.Source, conn *publish.Conn) Store { return Store{src, conn} 
 
 func (r Store) sourceName() string { return r.source.Config.Source.Name }
 
-// readRecord returns the JSON value of a key in the bucket of parked rows. It is zero if the key is missing, deleted or unreadable.
-func readRecord[T any](ctx context.Context, conn *publish.Conn, key string) (record T, revision uint64, err error) {
-	stored, err := conn.Get(ctx, key)
-	switch {
-	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return record, 0, nil
-	case err != nil || stored == nil:
-		return record, 0, errorpolicy.FromNATS(err)
-	}
-	var read T
-	if exactjson.Unmarshal(stored.Data, &read) == nil {
-		record = read
-	}
-	return record, stored.Seq, nil
-}
-
-// changeRecord stores what change makes of such a value, unless that is the same. It begins again if another process has written the key.
-func changeRecord[T any](ctx context.Context, conn *publish.Conn, key string, change func(T) T) error {
-	for {
-		was, revision, err := readRecord[T](ctx, conn, key)
-		if err != nil {
-			return err
-		}
-		before, err := exactjson.Marshal(was)
-		if err != nil {
-			return err
-		}
-		data, err := exactjson.Marshal(change(was))
-		if err != nil || bytes.Equal(data, before) {
-			return err
-		}
-		_, err = conn.Put(ctx, key, data, revision)
-		if !errors.Is(err, publish.ErrChanged) {
-			return errorpolicy.FromNATS(err)
-		}
-	}
-}
-
-// getJSON reads a key of the bucket of parked rows into v. A key that is missing, or cannot be decoded, leaves v as it is.
-func (r Store) getJSON(ctx context.Context, key string, v any) error {
-	m, err := r.conn.Get(ctx, key)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil
-	}
-	if m != nil {
-		_ = json.Unmarshal(m.Data, v)
-	}
-	return errorpolicy.FromNATS(err)
+// read is Record.Read for a caller that does not write.
+func read[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Record[T]) (T, error) {
+	value, _, err := record.Read(ctx, conn)
+	return value, errorpolicy.FromNATS(err)
 }

@@ -6,66 +6,102 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/exactjson"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
+func (r Store) takeover(o *source.Outbox) kvrecord.Record[outboxsql.Takeover] {
+	return kvrecord.Record[outboxsql.Takeover]{
+		Key: parking.TakeoverKey(r.sourceName(), o.Table.Name), Holds: "the record of the rows of " + o.Table.Name + " that were done before the first start",
+		Step: "do not delete it. Start or restart the bridge, which records the rows that are done by then",
+	}
+}
+
 // RecordNoTakeover stores that no row of an outbox is another relay's, unless there is a record.
 func (r Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
 	if stored, err := r.Takeover(ctx, o); stored.Recorded || err != nil { // a full bucket would refuse the attempt
-		return errorpolicy.FromNATS(err)
+		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
-	data, err := exactjson.Marshal(outboxsql.Takeover{})
-	if err == nil {
-		_, err = r.conn.Put(ctx, parking.TakeoverKey(r.sourceName(), o.Table.Name), data, 0)
-	}
-	if errors.Is(err, publish.ErrChanged) {
+	return r.putTakeover(ctx, o, outboxsql.Takeover{}, kvrecord.Version{})
+}
+
+func (r Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
+	_, err := r.takeover(o).Write(ctx, r.conn, k, over)
+	if errors.Is(err, publish.ErrChanged) { // by another instance
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
 }
 
+// RenewTakeover replaces a damaged record. Nothing shows any more who has marked a row, so all rows that are done now count as another
+// relay's, and no repair sends them again. Rows that a stream has lost must stay within reach of the recovery, where an operator decides.
+func (r Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
+	_, err := r.Takeover(ctx, o)
+	damaged := kvrecord.Damage(err)
+	if damaged == nil {
+		return errorpolicy.FromNATS(err)
+	}
+	gap, err := r.readGap(ctx)
+	if err != nil {
+		return err
+	}
+	sql, err := slot.ConnectSQL(ctx, r.source.Slot, "takeover")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	madeByMigrate, err := outboxsql.MadeByMigrate(ctx, sql, o.Table.Name)
+	if err != nil {
+		return err
+	}
+	k := &outboxsql.Takeover{}
+	_, streamLost := gap.Losses[o.StreamName]
+	ownMarks := madeByMigrate && r.source.Polls()
+	if !streamLost && !ownMarks {
+		if k, err = readTakeover(ctx, r.source, o, outboxsql.Beginning{}); k == nil {
+			return err
+		}
+	}
+	r.source.Log.Warn("recording a damaged takeover anew; tidegate verify may leave out the rows that are done now", "table", o.Table.Name, "error", damaged)
+	return r.putTakeover(ctx, o, *k, kvrecord.Version{Revision: damaged.Revision})
+}
+
 // RecordTakeover stores which rows of an outbox are done before tidegate publishes any. An earlier record is replaced only while first
 // returns true: the other relay may have continued after a start that failed.
 func (r Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
-	key := parking.TakeoverKey(r.sourceName(), o.Table.Name)
-	var revision uint64
-	stored, err := r.conn.Get(ctx, key)
-	if err != nil {
+	_, version, err := r.takeover(o).Read(ctx, r.conn)
+	if kvrecord.UnlessDamaged(err) != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if stored != nil {
+	replaces := version.Revision != 0
+	if replaces {
 		if again, err := first(); !again || err != nil {
 			return err
 		}
-		revision = stored.Seq
 	}
-	data, err := readTakeover(ctx, r.source, o, began)
-	if data == nil {
+	k, err := readTakeover(ctx, r.source, o, began)
+	if k == nil {
 		return err
 	}
 	stillFirst, err := first()
 	if err != nil {
 		return err
 	}
-	if stored != nil && !stillFirst { // another instance may have marked rows in the meantime
+	if replaces && !stillFirst { // another instance may have marked rows in the meantime
 		return nil
 	}
-	if _, err = r.conn.Put(ctx, key, data, revision); errors.Is(err, publish.ErrChanged) { // by another instance
-		return nil
-	}
-	return errorpolicy.FromNATS(err)
+	return r.putTakeover(ctx, o, *k, version)
 }
 
-// readTakeover returns an outboxsql.Takeover as JSON, or nil if the table cannot be read as configured.
-func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) ([]byte, error) {
+// readTakeover returns the rows that are done, or nil if the table cannot be read as configured.
+func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began outboxsql.Beginning) (*outboxsql.Takeover, error) {
 	sql, err := slot.ConnectSQL(ctx, s.Slot, "takeover")
 	if err != nil {
 		return nil, err
@@ -91,7 +127,7 @@ func readTakeover(ctx context.Context, s *source.Source, o *source.Outbox, began
 	case err != nil:
 		return nil, fmt.Errorf("read which rows of %s are done already: %w", o.Table.Name, err)
 	}
-	return exactjson.Marshal(k)
+	return &k, nil
 }
 
 // Takeover returns what RecordTakeover has stored. Without a record no row is left out.
@@ -99,20 +135,19 @@ func (r Store) Takeover(ctx context.Context, o *source.Outbox) (k outboxsql.Take
 	if !o.TakesOver() && !r.source.Polls() {
 		return k, nil
 	}
-	stored, err := r.conn.Get(ctx, parking.TakeoverKey(r.sourceName(), o.Table.Name))
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+	record := r.takeover(o)
+	stored, err := kvrecord.Get(ctx, r.conn, record.Key)
+	if !kvrecord.Exists(stored) {
 		return k, err
 	}
-	if stored != nil && len(stored.Data) > 0 {
-		if err := exactjson.Unmarshal(stored.Data, &k); err != nil {
-			return k, fmt.Errorf("read key %s of bucket %s: %w", stored.Key(), publish.ParkedBucket, err)
-		}
-		k.Recorded = true
-		k.At = stored.At
-		if exactjson.WasDamaged(stored.Data) {
-			r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
-				"table", o.Table.Name)
-		}
+	if k, _, err = record.Decode(stored); err != nil {
+		return k, err
+	}
+	k.Recorded = true
+	k.At = stored.At
+	if exactjson.WasDamaged(stored.Data) {
+		r.source.Log.Warn("the record of the rows that were done before the first start has lost bytes that are not UTF-8; rows of that time may be left out of the comparison",
+			"table", o.Table.Name)
 	}
 	return k, nil
 }

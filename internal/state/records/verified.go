@@ -2,10 +2,13 @@ package records
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
@@ -55,15 +58,45 @@ type Cut struct {
 	At  time.Time `json:"at"`
 }
 
+func (r Store) verified(table string) kvrecord.Record[Verified] {
+	return kvrecord.Record[Verified]{
+		Key: parking.VerifiedKey(r.sourceName(), table), Holds: "the record of which rows of " + table + " verification has found missing",
+		Step: "do not delete it. Start or restart the bridge, which begins it anew",
+	}
+}
+
 // ReadVerified returns the record of a table. It is zero if there is none.
 func (r Store) ReadVerified(ctx context.Context, table string) (Verified, error) {
-	v, _, err := readRecord[Verified](ctx, r.conn, parking.VerifiedKey(r.sourceName(), table))
-	return v, err
+	return read(ctx, r.conn, r.verified(table))
+}
+
+// RestartVerified begins the record of an outbox anew if it is damaged. It may have been all that kept missing rows from being deleted. So
+// doubt is called first, and must add all present rows to the unproven ones of the boundary.
+func (r Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
+	_, err := r.ReadVerified(ctx, o.Table.Name)
+	damaged := kvrecord.Damage(err)
+	if damaged == nil {
+		return err
+	}
+	b, err := r.StoredBoundary(ctx, o)
+	if err != nil {
+		return err
+	}
+	if b.Of == (outboxsql.Identity{}) {
+		return fmt.Errorf("%w, and the outbox has no boundary yet", damaged)
+	}
+	if err := doubt(); err != nil {
+		return err
+	}
+	r.source.Log.Warn("beginning a damaged record anew; older rows are kept until they are found in the stream", "table", o.Table.Name, "error", damaged,
+		"hint", "tidegate verify shows whether rows are missing")
+	_, err = r.verified(o.Table.Name).Write(ctx, r.conn, Verified{Lapse: VerifyInDoubt}, kvrecord.Version{Revision: damaged.Revision})
+	return errorpolicy.FromNATS(err)
 }
 
 // ChangeVerified is ChangeBoundary for that record.
 func (r Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
-	return changeRecord(ctx, r.conn, parking.VerifiedKey(r.sourceName(), table), change)
+	return errorpolicy.FromNATS(r.verified(table).Change(ctx, r.conn, change))
 }
 
 // DropMissing removes rows from the missing ones of an outbox, because they are stored, parked, deleted or dismissed.
@@ -71,19 +104,21 @@ func (r Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql
 	if rows.IsZero() {
 		return nil
 	}
-	return r.ChangeVerified(ctx, o.Table.Name, func(v Verified) Verified {
+	err := r.ChangeVerified(ctx, o.Table.Name, func(v Verified) Verified {
 		v.Missing = v.Missing.Without(rows)
 		return v
 	})
+	return kvrecord.UnlessDamaged(err) // RestartVerified forgets all that it held
 }
 
 // RecordForgotten keeps verification from reporting a forgotten row, which was committed at a time.
 func (r Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
-	return r.ChangeVerified(ctx, table, func(v Verified) Verified {
+	err := r.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
 		if mayBeAhead && committed.After(v.Forgotten) {
 			v.Forgotten = committed
 		}
 		return v
 	})
+	return kvrecord.UnlessDamaged(err) // RestartVerified forgets all that it held
 }

@@ -32,7 +32,7 @@ type State struct {
 
 // doneKey returns the key that exists once all rows are copied. It is among the keys of rows, which the bridge may write, but has
 // no state, so it is not taken for a row.
-func (s *State) doneKey() string { return parking.BucketKey(s.Source.Config.Source.Name, "format1") }
+func (s *State) doneKey() string { return parking.Format1Key(s.Source.Config.Source.Name) }
 
 // Upgrade brings the state to the current format. The outboxes' streams and the bucket of parked rows must be open, and points
 // must have loaded the checkpoint. It may be interrupted at any point, and run by several instances at once.

@@ -49,6 +49,7 @@ func (s *Session) watchStreams(work context.Context) error {
 		if err != nil {
 			continue
 		}
+		s.Resources.RefreshDamage(work)
 		s.Resources.RefreshGap(work)
 		if err := s.Resources.CheckSettings(work, s.streamChecker.Outdated); err != nil {
 			return err

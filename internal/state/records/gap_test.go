@@ -1,0 +1,158 @@
+package records_test
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+type losses = map[string]missing.Loss
+
+var gapKey = parking.GapKey("app")
+
+func hour(n int) time.Time { return time.Date(2026, 1, 1, n, 0, 0, 0, time.UTC) }
+
+func (s *scene) gap() *records.OpenGap {
+	s.t.Helper()
+	gap, err := s.ReadGap(s.t.Context())
+	s.must(err)
+	return gap
+}
+
+func TestNewGapNeverReplacesOrNarrowsTheOpenOne(t *testing.T) {
+	s := newScene(t, withSlot)
+	for _, c := range []struct {
+		name             string
+		open, next, want missing.Gap
+	}{
+		{"a later one", missing.Gap{Since: hour(1), Floor: 10}, missing.Gap{Since: hour(2), Floor: 20}, missing.Gap{Since: hour(1), Floor: 10}},
+		{"an earlier one", missing.Gap{Since: hour(2), Floor: 20}, missing.Gap{Since: hour(1), Floor: 10}, missing.Gap{Since: hour(1), Floor: 10}},
+		{"after an estimated one", missing.Gap{Since: hour(1)}, missing.Gap{Since: hour(2), Floor: 20}, missing.Gap{Since: hour(1)}},
+		{
+			"a later end", missing.Gap{Since: hour(1), Ceiling: 15, Until: hour(2)},
+			missing.Gap{Since: hour(3), Ceiling: 25, Until: hour(4)},
+			missing.Gap{Since: hour(1), Ceiling: 25, Until: hour(4)},
+		},
+		{
+			"a loss after a lost slot", missing.Gap{Since: hour(1), Floor: 10},
+			missing.Gap{Losses: losses{"A": {Since: hour(2)}}},
+			missing.Gap{Since: hour(1), Floor: 10, Losses: losses{"A": {Since: hour(2)}}},
+		},
+		{
+			"losses of several streams", missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}}},
+			missing.Gap{Losses: losses{"A": {Since: hour(2)}, "C": {Since: hour(2)}}},
+			missing.Gap{Losses: losses{"A": {Since: hour(1), Whole: true}, "B": {Since: hour(1)}, "C": {Since: hour(2)}}},
+		},
+	} {
+		s.put(gapKey, "")
+		c.open.Why, c.next.Why, c.want.Why = missing.SlotLost, missing.NATSLost, missing.NATSLost
+		s.must(s.RecordGap(t.Context(), &c.open))
+		if whole, open, err := s.WithOpenGap(t.Context(), c.next); !open || !reflect.DeepEqual(*whole, c.want) {
+			t.Errorf("%s: a replay would get %#v (open: %t, %v), want %#v", c.name, whole, open, err, c.want)
+		}
+		s.must(s.RecordGap(t.Context(), &c.next))
+		if got := s.gap().Gap; !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: recorded %#v, want %#v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestGapThatWasWidenedSinceItWasExaminedStaysOpen(t *testing.T) {
+	s := newScene(t, withSlot)
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: hour(2)}))
+	examined := s.gap()
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.Restored, Since: hour(1)}))
+	for _, err := range []error{s.CloseGap(t.Context(), examined), s.RecordDismissal(t.Context(), hour(3), examined)} {
+		if !errors.Is(err, publish.ErrChanged) || s.gap() == nil {
+			t.Fatalf("the gap is %v: %v", s.gap(), err)
+		}
+	}
+	s.must(s.CloseGap(t.Context(), s.gap()))
+	if s.stored(gapKey) != "" {
+		t.Errorf("the closed gap is stored as %s, and releases store nothing", s.stored(gapKey))
+	}
+}
+
+func TestDismissalOutlivesGaps(t *testing.T) {
+	s := newScene(t, withSlot)
+	ctx := t.Context()
+	open := func() error { return s.RecordGap(ctx, &missing.Gap{Why: missing.SlotLost, Since: hour(1)}) }
+	for i, c := range []struct {
+		do        func() error
+		open      bool
+		dismissed time.Time
+	}{
+		{open, true, time.Time{}},
+		{func() error { return s.RecordDismissal(ctx, hour(2), nil) }, true, hour(2)}, // no gap was examined
+		{func() error { return s.RecordDismissal(ctx, hour(3), s.gap()) }, false, hour(3)},
+		{open, true, hour(3)},
+		{func() error { return s.CloseGap(ctx, s.gap()) }, false, hour(3)},
+	} {
+		s.must(c.do())
+		if at, err := s.DismissedAt(ctx); !at.Equal(c.dismissed) || (s.gap() != nil) != c.open {
+			t.Errorf("after step %d: gap %v, dismissed at %v (%v); want open: %t, dismissed at %v", i, s.gap(), at, err, c.open, c.dismissed)
+		}
+	}
+}
+
+func TestGapKeepsTheFieldsOfANewerRelease(t *testing.T) {
+	s := newScene(t, withSlot)
+	s.put(gapKey, `{"why":"the slot was lost or dropped","since":"2026-01-01T02:00:00Z","newer":1}`)
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.Restored, Since: hour(1)}))
+	s.must(s.CloseGap(t.Context(), s.gap()))
+	if s.gap() != nil || s.stored(gapKey) != `{"newer":1,"why":""}` {
+		t.Errorf("the closed gap is stored as %s", s.stored(gapKey))
+	}
+}
+
+func TestDamagedGapGivesWayOnlyToOneThatCoversEveryRow(t *testing.T) {
+	s := newScene(t, withSlot)
+	s.put(gapKey, "garbage")
+	s.wantDamaged(s.RecordDismissal(t.Context(), hour(1), nil), gapKey)
+	err := s.RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: hour(1)})
+	s.wantDamaged(err, gapKey)
+	s.follow(err)
+	if got, want := s.gap(), (losses{"OUTBOX": {Whole: true}, "OTHER": {Whole: true}}); got == nil || !reflect.DeepEqual(got.Losses, want) || got.Ceiling != 0 {
+		t.Errorf("the gap is %#v", got)
+	}
+}
+
+func TestPolledGapIsWrittenOnlyIfItWidensTheOpenOne(t *testing.T) {
+	s := newSceneWithTables(t, withPolling)
+	for _, c := range []struct {
+		losses losses
+		writes bool
+	}{
+		{losses{"OUTBOX": {Since: hour(1)}}, true},
+		{losses{"OUTBOX": {Since: hour(1)}}, false},
+		{losses{"OUTBOX": {Whole: true}}, true},
+		{losses{"OUTBOX": {Whole: true}}, false},
+		{losses{"OTHER": {Since: hour(1)}}, true},
+	} {
+		before := s.stored(gapKey)
+		s.must(s.OpenPolledGap(t.Context(), &missing.Gap{Why: missing.EventsWithoutRecords, Losses: c.losses}))
+		if after := s.stored(gapKey); (after != before) != c.writes || !strings.Contains(after, `"ceiling"`) {
+			t.Errorf("%v has turned %s into %s", c.losses, before, after)
+		}
+	}
+}
+
+func TestGapBeginsAtTheLastCommitOfItsCheckpoint(t *testing.T) {
+	for want, cp := range map[time.Time]*publish.Checkpoint{
+		hour(1): {CommittedAt: hour(1), AcceptedAt: hour(2), WrittenAt: hour(3)},
+		hour(2): {AcceptedAt: hour(2), WrittenAt: hour(3)},
+		hour(3): {WrittenAt: hour(3)},
+	} {
+		if gap := records.LostSlotGap(cp, history.Horizon{XID: 7}); !gap.Since.Equal(want) || gap.Floor != 7 {
+			t.Errorf("the gap is %#v, want it to begin at %v and transaction 7", gap, want)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package records_test
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+var idsKey = parking.IDsKey("app", "public.outbox")
+
+// recordIDs records the ids of an outbox, and returns what is stored then.
+func (s *scene) recordIDs(o *source.Outbox) missing.PublishedAs {
+	s.t.Helper()
+	_, err := s.RecordIDs(s.t.Context(), s.sql, o)
+	s.must(err)
+	stored, err := s.StoredIDs(s.t.Context(), o)
+	s.must(err)
+	return stored
+}
+
+func TestIDsRecordWhichRowsMayHaveOtherMessages(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	testkit.Exec(t, s.url, "INSERT INTO outbox DEFAULT VALUES")
+	first := s.recordIDs(s.outbox)
+	if first.Table != "public.outbox" || first.Stream != "OUTBOX" || first.OtherIDs || !first.Moved.IsZero() {
+		t.Errorf("the first record is %+v", first)
+	}
+	if again := s.recordIDs(s.outbox); again != first {
+		t.Errorf("a restart has turned %+v into %+v", first, again)
+	}
+	s.outbox.StreamName = "OTHER"
+	if moved := s.recordIDs(s.outbox); moved.Stream != "OTHER" || moved.Moved.IsZero() || moved.OtherIDs {
+		t.Errorf("in another stream, the record is %+v", moved)
+	}
+	testkit.Exec(t, s.url, "ALTER TABLE outbox ALTER created_at TYPE timestamp")
+	if redated := s.recordIDs(s.outbox); !redated.OtherIDs || redated.Redated.IsZero() {
+		t.Errorf("after a change of created_at, the record is %+v", redated)
+	}
+}
+
+func TestDamagedIDsStopOnlyTheirOutbox(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	s.put(idsKey, "garbage")
+	if other := s.recordIDs(s.other); other.OtherIDs {
+		t.Errorf("the damaged record counts as deleted: %+v", other)
+	}
+	_, err := s.RecordIDs(t.Context(), s.sql, s.outbox)
+	s.wantDamaged(err, idsKey)
+	s.follow(err)
+	if renewed := s.recordIDs(s.outbox); !renewed.OtherIDs || renewed.Moved.IsZero() {
+		t.Errorf("a repair would expect the older rows under the present ids: %+v", renewed)
+	}
+}
+
+func TestDamagedIDsOfAFormerTableStopOnlyANewOutbox(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	s.recordIDs(s.outbox)
+	former := parking.IDsKey("app", "public.former")
+	s.put(former, "garbage")
+	s.recordIDs(s.outbox)
+	_, err := s.RecordIDs(t.Context(), s.sql, s.other)
+	s.wantDamaged(err, former)
+}

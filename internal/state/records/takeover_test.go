@@ -1,0 +1,66 @@
+package records_test
+
+import (
+	"testing"
+
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+)
+
+var takeoverKey = parking.TakeoverKey("app", "public.outbox")
+
+func (s *scene) insertDone() { testkit.Exec(s.t, s.url, "INSERT INTO outbox (sent_at) VALUES (now())") }
+
+// wantTakenOver fails unless a record exists, and says that so many rows are another relay's.
+func (s *scene) wantTakenOver(when string, want int) {
+	s.t.Helper()
+	k, err := s.Takeover(s.t.Context(), s.outbox)
+	s.must(err)
+	table, err := s.outbox.Fitting(s.t.Context(), s.sql)
+	s.must(err)
+	if got := testkit.Value[int](s.t, s.url, "SELECT count(*)::int"+table.From()+" WHERE "+table.Before(k)); got != want || !k.Recorded {
+		s.t.Errorf("%s: %d rows are another relay's (recorded: %t), want %d", when, got, k.Recorded, want)
+	}
+}
+
+func TestTakeoverIsReplacedOnlyDuringAFirstStart(t *testing.T) {
+	s := newSceneWithTables(t, withSlot)
+	for _, c := range []struct {
+		when string
+		// first holds the answers to whether this is still a first start.
+		first []bool
+		want  int
+	}{
+		{"the outbox is added", []bool{false}, 1},
+		{"a restart", []bool{false}, 1},
+		{"a first start that is repeated", []bool{true, true}, 3},
+		{"another instance has begun meanwhile", []bool{true, false}, 3},
+	} {
+		s.insertDone()
+		s.must(s.RecordTakeover(t.Context(), s.outbox, outboxsql.Beginning{}, func() (is bool, _ error) {
+			is, c.first = c.first[0], c.first[1:]
+			return is, nil
+		}))
+		s.wantTakenOver(c.when, c.want)
+	}
+	s.must(s.RecordNoTakeover(t.Context(), s.outbox))
+	s.must(s.RenewTakeover(t.Context(), s.outbox))
+	s.wantTakenOver("the record is intact", 3)
+}
+
+func TestDamagedTakeoverIsRenewedWithAllRowsThatAreDone(t *testing.T) {
+	s := newSceneWithTables(t, withPolling)
+	s.insertDone()
+	s.put(takeoverKey, "garbage")
+	s.must(s.RecordNoTakeover(t.Context(), s.outbox))
+	s.must(s.RenewTakeover(t.Context(), s.outbox))
+	s.insertDone()
+	s.wantTakenOver("after the renewal", 1)
+
+	s.put(takeoverKey, "garbage")
+	s.must(s.RecordGap(t.Context(), &missing.Gap{Why: missing.NATSLost, Losses: losses{"OUTBOX": {Whole: true}}}))
+	s.must(s.RenewTakeover(t.Context(), s.outbox))
+	s.wantTakenOver("the stream has lost messages", 0)
+}
