@@ -41,10 +41,8 @@ var readsText = map[string][]string{
 		"internal/operate/status/steps.go ownStep", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go words",
 	},
-	"the reason and the advice of a gap, which are pinned with its record": {
-		"internal/bridge/relay/history.go recordLostHistory", "internal/operate/status/problems.go restriction", "internal/state/records/wiped.go IsFromMarks",
-	},
-	"whether one message repeats another": {"cmd/tidegate/status_text.go addSlot"},
+	"the advice of a gap, which is pinned with its record": {"internal/operate/status/problems.go restriction"},
+	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot"},
 }
 
 // TestNoDecisionDependsOnASentence exists because messages are reworded freely, and the compiler does not notice a reader that is left behind.

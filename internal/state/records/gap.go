@@ -16,7 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// GapHint says how an open gap is closed.
+// GapHint says how an open gap is closed. A bridge serves it, and the status of another release cuts it off, so it must not be reworded.
 const GapHint = incident.Command + " counts them, and with --yes publishes them and closes the gap"
 
 // OpenGap is the record of a gap, in the bucket of parked rows. The checkpoint cannot hold it, because older instances would drop it.

@@ -156,3 +156,9 @@ func TestGapBeginsAtTheLastCommitOfItsCheckpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestHintOfAGapIsAsReleasesServeIt(t *testing.T) {
+	if want := "tidegate recover counts them, and with --yes publishes them and closes the gap"; records.GapHint != want {
+		t.Errorf("the hint is %q, want %q", records.GapHint, want)
+	}
+}
