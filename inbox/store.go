@@ -3,6 +3,8 @@ package inbox
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
+	"reflect"
 	"slices"
 	"time"
 
@@ -29,6 +31,7 @@ type transaction interface {
 	// chain commits, and continues as a new transaction with a statement that returns one row. After an error other than
 	// sql.ErrNoRows, the outcome of the commit is unknown. It never frees the connection.
 	chain(ctx context.Context, dest []any, query string, args ...any) error
+	// commit fails if the transaction was aborted. PostgreSQL then answers COMMIT with ROLLBACK, and not with an error.
 	commit(ctx context.Context) error
 	rollback(ctx context.Context) error
 }
@@ -62,7 +65,8 @@ func query(ctx context.Context, s Store, dest []any, text string, args ...any) e
 	return tx.commit(ctx)
 }
 
-// PgxHandler applies one event in tx. It must not commit tx or roll it back.
+// PgxHandler applies one event in tx. It must not commit tx or roll it back. After an SQL error the event fails even if the handler
+// returns nil, unless it has rolled back to a savepoint.
 type PgxHandler = func(ctx context.Context, tx pgx.Tx, e *Event) error
 
 // Pgx returns the Store for an application that uses pgx. The pool needs a connection for each worker, and one more.
@@ -152,7 +156,7 @@ func (t pgxTx) rollback(ctx context.Context) error {
 	return t.tx.Rollback(ctx)
 }
 
-// SQLHandler applies one event in tx. It must not commit tx or roll it back.
+// SQLHandler is [PgxHandler] for database/sql.
 type SQLHandler = func(ctx context.Context, tx *sql.Tx, e *Event) error
 
 // SQL returns the Store for an application that uses database/sql with a PostgreSQL driver. The pool needs a
@@ -183,7 +187,7 @@ func (s *sqlStore) begin(ctx context.Context, dest []any, query string, args ...
 		_ = tx.Rollback() // err is the cause
 		return nil, err
 	}
-	return sqlTx{tx, s.handler}, nil
+	return sqlTx{tx, s.pool.Driver(), s.handler}, nil
 }
 
 func (s *sqlStore) connections() int { return s.pool.Stats().MaxOpenConnections }
@@ -197,7 +201,8 @@ func (s *sqlStore) reserve(ctx context.Context) (Store, func(), error) {
 }
 
 type sqlTx struct {
-	tx *sql.Tx
+	tx     *sql.Tx
+	driver driver.Driver
 	handler[*sql.Tx]
 }
 
@@ -205,8 +210,24 @@ func (t sqlTx) row(ctx context.Context, dest []any, query string, args ...any) e
 	return t.tx.QueryRowContext(ctx, query, args...).Scan(dest...)
 }
 func (t sqlTx) handle(ctx context.Context, events []*Event) error { return t.call(ctx, t.tx, events) }
-func (t sqlTx) commit(context.Context) error                      { return t.tx.Commit() }
 func (t sqlTx) rollback(context.Context) error                    { return t.tx.Rollback() }
+
+func (t sqlTx) commit(ctx context.Context) error {
+	if !reportsRollback(t.driver) {
+		if _, err := t.tx.ExecContext(ctx, "select"); err != nil { // fails in an aborted transaction
+			_ = t.tx.Rollback() // err is the cause
+			return err
+		}
+	}
+	return t.tx.Commit()
+}
+
+// reportsRollback reports whether a driver is known to fail a commit that was rolled back. Some do not, such as Bun's pgdriver.
+// It compares names, because importing a driver would register it.
+func reportsRollback(d driver.Driver) bool {
+	t := reflect.TypeOf(d)
+	return t != nil && t.Kind() == reflect.Pointer && t.Elem().PkgPath() == "github.com/jackc/pgx/v5/stdlib"
+}
 
 // chain needs two round trips: only statements without parameters can be sent together. They are those of pgxTx.chain.
 func (t sqlTx) chain(ctx context.Context, dest []any, query string, args ...any) error {
