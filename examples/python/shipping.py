@@ -19,16 +19,19 @@ class Shipping:
 
     async def once(self, headers: Mapping[str, str]) -> None:
         """Applies an event, unless it was applied before. Its id and its effect are committed together."""
+        key = (NAME, headers["Nats-Msg-Id"])
         if self._db is None or self._db.closed:
             self._db = await connect(self._url)
         try:
             # The limits keep a lock, or an instance that has vanished, from blocking the partition in silence.
             await self._db.execute("SET LOCAL statement_timeout = '30s'; SET LOCAL idle_in_transaction_session_timeout = '30s'")
-            new = await self._db.execute(
-                "INSERT INTO shop.processed (consumer, msg_id) VALUES (%s, %s) ON CONFLICT DO NOTHING", (NAME, headers["Nats-Msg-Id"])
-            )
+            new = await self._db.execute("INSERT INTO shop.processed (consumer, msg_id) VALUES (%s, %s) ON CONFLICT DO NOTHING", key)
             if new.rowcount == 1:
                 await apply(self._db, headers)
+            # If apply has caught an SQL error, commit would roll back without an error. This statement fails instead.
+            kept = await self._db.execute("SELECT 1 FROM shop.processed WHERE consumer = %s AND msg_id = %s", key)
+            if kept.rowcount == 0:
+                raise RuntimeError("apply has rolled back the transaction: use a savepoint")
             await self._db.commit()
         except BaseException:
             await self.close()  # rolls back, and leaves a server that has become read-only
@@ -59,6 +62,7 @@ def skip_statement(msg_id: str) -> str:
 
 
 async def apply(db: AsyncConnection[TupleRow], headers: Mapping[str, str]) -> None:
+    """Must not commit or roll back. To go on after an SQL error, run the statement in "async with db.transaction()", a savepoint."""
     order = int(headers["Tidegate-Aggregate-Id"])
     match headers["Tidegate-Event-Type"]:
         case "OrderPlaced":

@@ -107,6 +107,9 @@ async function once(id: string, message: JsMsg): Promise<void> {
     await db.query("BEGIN; SET LOCAL statement_timeout = '30s'; SET LOCAL idle_in_transaction_session_timeout = '30s'");
     const { rowCount } = await db.query("INSERT INTO shop.processed (consumer, msg_id) VALUES ($1, $2) ON CONFLICT DO NOTHING", [name, id]);
     if (rowCount === 1) await apply(db, message);
+    // If apply has caught an SQL error, COMMIT would roll back without an error. This statement fails instead.
+    const kept = await db.query("SELECT FROM shop.processed WHERE consumer = $1 AND msg_id = $2", [name, id]);
+    if (kept.rowCount === 0) throw new Error("apply has rolled back the transaction: use a savepoint");
     await db.query("COMMIT");
     db.release();
   } catch (error) {
@@ -115,6 +118,7 @@ async function once(id: string, message: JsMsg): Promise<void> {
   }
 }
 
+/** Must not commit or roll back. To go on after an SQL error, set a SAVEPOINT before the statement, and ROLLBACK TO it. */
 async function apply(db: pg.PoolClient, message: JsMsg): Promise<void> {
   const order = message.headers?.get("Tidegate-Aggregate-Id");
   switch (message.headers?.get("Tidegate-Event-Type")) {

@@ -11,7 +11,8 @@ async function transaction<T>(work: () => Promise<T>): Promise<T> {
   await db.query("BEGIN");
   try {
     const result = await work();
-    await db.query("COMMIT");
+    const { command } = await db.query("COMMIT");
+    if (command !== "COMMIT") throw new Error("the transaction was rolled back, because an SQL error was caught in it");
     return result;
   } catch (error) {
     await db.query("ROLLBACK");
