@@ -32,6 +32,8 @@ type outbox struct {
 	// cut is where this round ends, and highest the value of scope.Column there. That is empty if the table has no row.
 	cut     records.Cut
 	highest string
+	// streamCreated is when the stream of the cut was created.
+	streamCreated time.Time
 
 	// record is as it was last read or saved.
 	record records.Verified
@@ -45,20 +47,13 @@ type outbox struct {
 	done bool
 }
 
-// streamEnd is a stream with its last sequence.
-type streamEnd struct {
-	stream *publish.Stream
-	last   uint64
-	err    error
-}
-
 // cut takes a cut of each outbox, and returns those that can be verified.
 func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*outbox) {
 	r.Failed = map[string]error{}
 	ends := map[string]streamEnd{}
 	for _, kept := range r.Source.Kept() {
 		if _, known := ends[kept.StreamName]; !known {
-			ends[kept.StreamName] = r.readEnd(ctx, kept.StreamName)
+			ends[kept.StreamName] = r.openEnd(ctx, kept.StreamName)
 		}
 		o := &outbox{name: kept.Table.Name, source: kept}
 		if err := r.cutOne(ctx, o, ends[kept.StreamName], cp); err != nil {
@@ -70,21 +65,13 @@ func (r *Round) cut(ctx context.Context, cp *publish.Checkpoint) (outboxes []*ou
 	return outboxes
 }
 
-func (r *Round) readEnd(ctx context.Context, name string) streamEnd {
-	stream, err := r.NATS.OpenStream(ctx, name, nil)
-	if err != nil {
-		return streamEnd{err: err}
-	}
-	state, err := stream.Info(ctx)
-	return streamEnd{stream, state.Last, err}
-}
-
 // cutOne takes the cut of an outbox, and makes its record fit.
 func (r *Round) cutOne(ctx context.Context, o *outbox, end streamEnd, cp *publish.Checkpoint) error {
 	if end.err != nil {
 		return end.err
 	}
 	o.stream = end.stream
+	o.streamCreated = end.created
 	o.cut.Seq = end.last
 	o.scope.Stream = end.stream.Name
 	if cp != nil && !cp.AcceptedAt.IsZero() {
@@ -134,6 +121,12 @@ func (o *outbox) resume(v records.Verified) records.Verified {
 	if v.Scope != o.scope || widened || restored {
 		v = records.Verified{Scope: o.scope, After: o.highest, ReadFrom: o.cut.Seq, Last: o.cut, Earlier: o.cut, Since: o.cut.At, Missing: v.Missing}
 	}
+	// The earlier cuts may be those of another stream, and then prove nothing. The rows are still looked for, because the servers of a
+	// cluster can report different times for one stream.
+	if !v.StreamCreated.IsZero() && !v.StreamCreated.Equal(o.streamCreated) {
+		v.Earlier, v.Last = o.cut, o.cut
+	}
+	v.StreamCreated = o.streamCreated
 	v.Only = only
 	return v
 }

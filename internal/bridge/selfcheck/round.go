@@ -7,7 +7,7 @@
 //  1. It takes a cut: each stream's last sequence, each outbox's highest order value, and the next transaction id, in that order.
 //  2. It waits until the transactions before the cut have ended, because they may have rows below that value.
 //  3. It reads the ids of the rows between the last cut and this one, and waits until the slot has confirmed their commits.
-//  4. It looks for them among the parked rows, and then in the stream.
+//  4. It looks for them among the parked rows, and then in the stream. If that is no longer the one that stored them, the round fails.
 //  5. It judges the rows that are left, and saves the result.
 //
 // With many new rows, the last three steps are repeated in passes.
@@ -45,6 +45,8 @@ type Round struct {
 
 	// mostRows limits the rows of a pass. 0 means missing.MostKeys.
 	mostRows int
+	// confirmed is the checkpoint that covers the rows of the present pass.
+	confirmed *publish.Checkpoint
 }
 
 // Begin lets verification begin at the present for each outbox that has no usable record. A start calls it, so that the first rows are
@@ -155,6 +157,7 @@ func (r *Round) awaitConfirmed(ctx context.Context) error {
 		if err != nil {
 			return false, err
 		}
+		r.confirmed = cp
 		// A new slot is confirmed from its beginning, before the rows that are older than it are published.
 		return cp.Phase == "" && cp.Confirmable >= lsn, nil
 	})

@@ -32,6 +32,7 @@ type checked struct {
 	t       *testing.T
 	round   selfcheck.Round
 	parking *env.Parking
+	bridge  *testkit.Process
 }
 
 func start(t *testing.T, setup string, server ...testkit.PGOption) *checked {
@@ -39,7 +40,7 @@ func start(t *testing.T, setup string, server ...testkit.PGOption) *checked {
 	c := &checked{System: env.New(t, env.Options{Config: config, Setup: setup, Postgres: server}), t: t}
 	c.parking = env.NewParking(t, c.URL, c.NATS)
 	c.parking.SetMaxMsgSize(2000)
-	c.Start(t)
+	c.bridge = c.Start(t)
 	src, err := source.New(inprocess.Load(t, c.Config, nil), slog.New(slog.DiscardHandler))
 	c.must(err)
 	c.round = selfcheck.Round{Source: src, Waiting: func(string) error { return nil }}

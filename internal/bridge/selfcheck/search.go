@@ -18,21 +18,21 @@ type search struct {
 }
 
 // search reads the messages after the last cut, until every row is found. If some are not, it also reads those after the cut before, because
-// a message can be stored before its row is visible.
+// a message can be stored before its row is visible. It fails if the stream was replaced.
 func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*outbox) error {
-	state, err := stream.Info(ctx)
+	last, err := outboxes[0].lastSinceCut(ctx)
 	if err != nil {
 		return err
 	}
 	s := search{source: r.Source.Config.Source.Name, stream: stream, byTable: map[string]*rows{}}
-	likely, earliest := state.Last, state.Last
+	likely, earliest := last, last
 	for _, o := range outboxes {
 		s.byTable[o.name] = &o.rows
 		s.left += len(o.rows.unmatched)
 		likely = min(likely, o.record.ReadFrom)
 		earliest = min(earliest, o.record.Earlier.Seq)
 	}
-	if err := s.read(ctx, likely, state.Last); err != nil {
+	if err := s.read(ctx, likely, last); err != nil {
 		return err
 	}
 	if err := s.read(ctx, earliest, likely); err != nil {
@@ -41,7 +41,10 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	for _, o := range outboxes {
 		o.rows.removed = s.removed
 	}
-	return nil
+	if s.left == 0 {
+		return nil
+	}
+	return outboxes[0].checkSameStream(ctx, r.confirmed)
 }
 
 // read matches the messages in (after, last]. It reads those of all subjects, so that each sequence that it does not get was removed.

@@ -26,6 +26,8 @@ type Verified struct {
 	// Last and Earlier are the cuts of the last two complete rounds.
 	Last    Cut `json:"last,omitzero"`
 	Earlier Cut `json:"earlier,omitzero"`
+	// StreamCreated is when the stream of these cuts was created, by the clock of NATS. Release 0.6.0 leaves it out.
+	StreamCreated time.Time `json:"stream_created,omitzero"`
 
 	// Found counts the rows that were found since Since. No row that was compared since then was missing or in doubt.
 	Found int64     `json:"found,omitempty"`

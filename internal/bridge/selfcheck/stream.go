@@ -1,0 +1,59 @@
+package selfcheck
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// streamEnd is a stream with its last sequence, and the time at which it was created.
+type streamEnd struct {
+	stream  *publish.Stream
+	last    uint64
+	created time.Time
+	err     error
+}
+
+func (r *Round) openEnd(ctx context.Context, name string) streamEnd {
+	stream, err := r.NATS.OpenStream(ctx, name, nil)
+	if err != nil {
+		return streamEnd{err: err}
+	}
+	return readEnd(ctx, stream)
+}
+
+func readEnd(ctx context.Context, stream *publish.Stream) streamEnd {
+	v := stream.NewVerifier(publish.Fingerprint{})
+	err := v.QuickCheck(ctx, publish.Mark{})
+	return streamEnd{stream: stream, last: v.State().Last, created: v.Fingerprint().Created, err: err}
+}
+
+// lastSinceCut returns the present last sequence of an outbox's stream. It fails if that is no longer the stream of the cut.
+func (o *outbox) lastSinceCut(ctx context.Context) (uint64, error) {
+	now := readEnd(ctx, o.stream)
+	switch {
+	case now.err != nil:
+		return 0, now.err
+	case !now.created.Equal(o.streamCreated):
+		return 0, fmt.Errorf("read stream %s: it was created again during the comparison", o.stream.Name)
+	case now.last < o.cut.Seq:
+		return 0, fmt.Errorf("read stream %s: it was set back from sequence %d to %d during the comparison", o.stream.Name, o.cut.Seq, now.last)
+	}
+	return now.last, nil
+}
+
+// checkSameStream fails unless the stream that was just searched is the one that has acknowledged the rows. In any other, the lack of
+// a message says nothing about the slot. A restored stream may keep its time of creation, and grow past the cut again. It then lacks
+// the messages that the checkpoint names. A purge needs no check: it keeps the sequences, so the search sees what was removed.
+func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) error {
+	if _, err := o.lastSinceCut(ctx); err != nil {
+		return err
+	}
+	if err := o.stream.VerifyMark(ctx, cp.Streams[o.stream.Name]); err != nil {
+		return err
+	}
+	newest := cp.Fingerprints[o.stream.Name] // the mark may be held back
+	return o.stream.VerifyMark(ctx, publish.Mark{Seq: newest.Seq, MsgID: newest.MsgID})
+}
