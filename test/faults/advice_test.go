@@ -117,12 +117,14 @@ func (tr *testRun) followToPlan(ended *testkit.Process) {
 }
 
 // restoreAsAdvised takes the step that tidegate accept has printed, and starts the bridge. Every row that is still in its table must
-// then be in the stream, and status must say OK.
+// then be in the stream, and status must say OK. If published rows are deleted, nothing can be restored, and starting is the only step.
 func restoreAsAdvised(tr *testRun) {
-	recovered := tr.follow(tr.afterAccept, 0)
-	missing := tr.Compare(tr).Missing
-	if missing > 0 && tr.Mode != env.Delete {
-		tr.Errorf("%d rows are still missing after the advice %q: %s", missing, tr.afterAccept, recovered)
+	if tr.Mode != env.Delete || tr.afterAccept != "start the bridge" {
+		recovered := tr.follow(tr.afterAccept, 0)
+		missing := tr.Compare(tr).Missing
+		if missing > 0 && tr.Mode != env.Delete {
+			tr.Errorf("%d rows are still missing after the advice %q: %s", missing, tr.afterAccept, recovered)
+		}
 	}
 	tr.bridge = tr.Start(tr)
 	testkit.Eventually(tr, patience, func() bool {
