@@ -1,0 +1,108 @@
+//go:build upgrade
+
+package upgrade_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
+)
+
+// since060 are the releases that know the records of these tests.
+var since060 = []release{release060}
+
+func TestVerificationContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	for _, r := range since060 {
+		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			loseRow(t, first).checkVerificationContinues(second)
+		})
+	}
+}
+
+func TestRemovedOutboxContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	for _, r := range since060 {
+		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			removeOutbox(t, first).checkOutboxRejoins(second)
+		})
+	}
+}
+
+func TestLossOfAConsumerContinuesBetweenReleases(t *testing.T) {
+	t.Parallel()
+	for _, r := range since060 {
+		r.bothWays(t, func(t *testing.T, first, second *testkit.Program) {
+			loseEvents(t, first).checkLossIsRemembered(second)
+		})
+	}
+}
+
+// withSmallStream returns an installation with serial_outbox, whose stream holds five messages.
+func withSmallStream(t *testing.T, kind, config string) *installation {
+	t.Helper()
+	s := &installation{system: newSystem(t, kind, config), kind: kind}
+	s.nats.Stream(t, jetstream.StreamConfig{Name: stream, Subjects: []string{"outbox.>"}, MaxMsgs: 5, MaxAge: 24 * time.Hour, Duplicates: duplicateWindow})
+	s.exec(serialTable)
+	return s
+}
+
+// loseRow lets the bridge of a program miss one row and find the next. It also passes a message of another client.
+func loseRow(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := withSmallStream(t, "wal", verifiedConfig)
+	bridge := s.run(p)
+	s.exec(`INSERT INTO serial_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('hidden', '1', 'lost', '{}');
+		UPDATE serial_outbox SET aggregate_type = 'order'`) // the slot sends only the insert
+	s.awaitVerified("lost", `"ids":["1"]`)
+	s.insertSerialRow("found", "0")
+	s.awaitVerified("found", `"found":1`)
+	_, err := s.js.Publish(t.Context(), "outbox.other", nil)
+	must(t, err)
+	testkit.Eventually(t, timeout, func() bool { return strings.Contains(string(s.entry(checkpointRecord).Data), `"passed"`) }, "the message is passed")
+	env.Stop(t, bridge)
+	return s.system
+}
+
+// removeOutbox lets the bridge of a program publish one row of relisted, and then run without that outbox, which gets another row.
+func removeOutbox(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := withSmallStream(t, "wal", relistedConfig)
+	s.exec(relistedTable)
+	bridge := s.run(p)
+	s.exec("INSERT INTO relisted (event_type) VALUES ('sent')")
+	s.awaitEventTypes("relisted", "sent")
+	s.command(p, "verify") // waits for the checkpoint
+	env.Stop(t, bridge)
+
+	s.configure("wal", s.url, fixtureConfig)
+	s.exec("ALTER PUBLICATION tidegate DROP TABLE relisted")
+	env.Stop(t, s.run(p))
+	s.exec("INSERT INTO relisted (event_type) VALUES ('unsent')")
+	return s.system
+}
+
+// loseEvents lets the bridge of a program record that the stream has dropped four messages before a consumer read them.
+func loseEvents(t *testing.T, p *testkit.Program) *system {
+	t.Helper()
+	s := withSmallStream(t, "poll", fixtureConfig)
+	consumer, err := s.stream(stream).CreateConsumer(t.Context(), lateConsumer)
+	must(t, err)
+	for range 5 + 4 {
+		_, err := s.js.Publish(t.Context(), "outbox.other", nil)
+		must(t, err)
+	}
+	bridge := s.run(p)
+	testkit.Eventually(t, timeout, func() bool {
+		_, err := s.stream("KV_"+consumersRecord.bucket).GetLastMsgForSubject(t.Context(), "$KV."+consumersRecord.bucket+"."+consumersRecord.key)
+		return err == nil
+	}, "the bridge records the consumer")
+	env.Stop(t, bridge)
+	s.finishMessages(consumer)
+	return s.system
+}
