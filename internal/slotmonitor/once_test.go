@@ -13,7 +13,7 @@ import (
 
 // PostgreSQL advances a slot's catalog_xmin only about every 15 seconds, so it does not show which rows are published.
 func TestSingleReportCountsOnlyUnpublishedRows(t *testing.T) {
-	s := env.New(t, env.Options{})
+	s := env.New(t, env.Options{Program: testkit.PlainBinary(t)})
 	s.Start(t)
 	testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n::text, 'made' FROM generate_series(1, 100) AS n")
 	s.AwaitAll(t, time.Minute)
