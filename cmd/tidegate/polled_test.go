@@ -45,6 +45,9 @@ func TestCommandsWorkWithAPollingSource(t *testing.T) {
 		"WAL functions are revoked": `EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', f.signature);`,
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "WAL functions are revoked" { // the commands meet an error in both cases
+				testkit.Long(t)
+			}
 			t.Parallel()
 			admin := testkit.SharedPostgres(t).PlainDatabase(t)
 			testkit.Exec(t, admin, fmt.Sprintf(eachWALFunction, refusal))

@@ -49,11 +49,15 @@ func FuzzNoSecretAppearsInAnyOutput(f *testing.F) {
 	const mark = "zq7xk"
 	places := secretPlaces()
 	for i := range places {
-		for _, middle := range []string{"", "@", "/", "#", "&", ",", "'", ";%", "`: "} {
-			f.Add(uint8(i), uint8(0), middle)
+		for n, middle := range []string{"", "@", "/", "#", "&", ",", "'", ";%", "`: "} {
+			if !testing.Short() || n%3 == i%3 {
+				f.Add(uint8(i), uint8(0), middle)
+			}
 		}
 		for first := range uint8(4) {
-			f.Add(uint8(i), first+1, "")
+			if !testing.Short() || int(first) == i%4 {
+				f.Add(uint8(i), first+1, "")
+			}
 		}
 	}
 	f.Fuzz(func(t *testing.T, place, first uint8, middle string) {

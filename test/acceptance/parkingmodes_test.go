@@ -11,6 +11,7 @@ import (
 )
 
 func TestRowsBehindAParkedRowFollowItsRetryOrDiscard(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, mode := range env.Modes() {
 		t.Run(mode.String(), func(t *testing.T) {

@@ -26,7 +26,7 @@ func TestALossStaysRedAndItsAdviceHarmsNoOne(t *testing.T) {
 	first := must(strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64))
 	seeds := uint64(8)
 	if testing.Short() {
-		seeds = 2
+		seeds = 1
 	}
 	for seed := first; seed < first+seeds; seed++ {
 		mode := []env.Mode{env.Mark, env.Slot}[seed%2]

@@ -10,7 +10,7 @@ func natsdFaults() []fault {
 	return []fault{
 		{
 			name: "kill -9 nats-server", description: "the server is killed, and started again after the outage; nothing is confirmed, marked or deleted in the meantime",
-			quick: []env.Mode{env.Slot, env.Delete}, short: 2, manyRounds: true, inject: killNATS, check: checkReady,
+			quick: []env.Mode{env.Delete}, short: 2, manyRounds: true, inject: killNATS, check: checkReady,
 		},
 		{
 			name: "nats-server restarted", description: "the server is shut down, and started at once",

@@ -25,7 +25,7 @@ func poisonFaults() []fault {
 	return []fault{
 		{
 			name: "poison rows of every kind", description: "rows are too large, or have an invalid header, subject or NULL, anywhere in a transaction; the bridge is killed before and during their retry",
-			quick: []env.Mode{env.Slot, env.Mark}, short: 1, parks: true, setUp: withStrictLimits, inject: poisonOfEveryKind,
+			short: 1, parks: true, setUp: withStrictLimits, inject: poisonOfEveryKind,
 		},
 		{
 			name: "storm of poison rows", description: "1,000 to 20,000 rows of 500 aggregates cannot be published; other aggregates continue, and a retry publishes all in order",

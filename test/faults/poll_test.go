@@ -15,7 +15,7 @@ func pollFaults() []fault {
 	return []fault{{
 		name: "four polling bridges, killed and paused", description: "four bridges share a backlog of 20,000 to 100,000 rows, and each publishes at least a tenth; then one after the other is killed or paused",
 		except: map[env.Mode]string{env.Slot: "one bridge reads a slot"},
-		quick:  []env.Mode{env.Mark}, short: 3, manyRounds: true, plain: true, setUp: pollers.setUp, inject: pollers.inject, check: pollers.check,
+		short:  3, manyRounds: true, plain: true, setUp: pollers.setUp, inject: pollers.inject, check: pollers.check,
 	}}
 }
 

@@ -57,7 +57,9 @@ func TestConsumersEndWithTheirAreas(t *testing.T) {
 				w.program = testkit.ProgramAt(t, path)
 			}
 			w.start(kind)
-			for range 3 {
+			w.round()
+			if !testing.Short() {
+				w.round()
 				w.round()
 			}
 		})

@@ -65,6 +65,7 @@ func wantEachRowOnce(t testing.TB, s *env.System) {
 }
 
 func TestRepairUnderLoadPublishesEachMissingRowOnce(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	s := env.New(t, env.Options{})
 	s.Start(t)

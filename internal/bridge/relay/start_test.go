@@ -281,6 +281,7 @@ func TestInstancesKeepNoUnusedConnections(t *testing.T) {
 }
 
 func TestDeniedNATSPermissionStopsTheBridge(t *testing.T) {
+	testkit.Long(t)
 	t.Parallel()
 	for _, denied := range []string{"$JS.API.STREAM.INFO.>", "$JS.API.STREAM.MSG.GET.>", "$KV.>"} {
 		t.Run(denied, func(t *testing.T) {
