@@ -9,6 +9,7 @@ PAGE := internal/operate/console/page
 export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/tools/lint-cache
 
 .DEFAULT_GOAL := help
+.PHONY: long releases test-long-race test-long-sim test-long-slow test-long-quick test-long-faults faults-each faults-commands
 .PHONY: help setup demo examples build page release programs test test-all test-long test-nocgo test-chart test-compose test-console screenshots test-gis test-release test-upgrade test-versions verify-large incidents recoveries retention routine faults chaos lint vulnerabilities fmt cover fuzz bench bench-durable bench-cluster bench-cost bench-spill bench-growth bench-tables bench-stages bench-recover clean
 
 help: ## show this list
@@ -23,9 +24,11 @@ demo: ## watch events go from a throwaway PostgreSQL to JetStream; the console n
 	go build -o bin/tidegate ./cmd/tidegate
 	bin/tidegate demo $(if $(DURATION),--duration $(DURATION)) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
 
-examples: ## run the examples and the recipes, in Go, TypeScript and Python
+EXAMPLES := ./examples ./test/recipes
+
+examples: programs ## run the examples and the recipes, in Go, TypeScript and Python (FLAGS=-short)
 	@scripts/setup.sh examples
-	go test -count=1 -timeout 15m $(FLAGS) ./examples ./test/recipes
+	$(GOTEST) $(FLAGS) $(EXAMPLES)
 
 build: page ## build bin/tidegate, with the page of its console
 	go build -o bin/tidegate ./cmd/tidegate
@@ -48,7 +51,7 @@ release: page ## build archives, packages, an image, the chart and an SBOM into 
 # of each. `make lint` vets.
 GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest $(FORM) -count=1 -vet=off -p 4 -parallel 3 -timeout 15m
 # Packages without tests are not compiled.
-PACKAGES = $(filter-out ./examples,$(patsubst $(shell go list -m)%,.%,$(shell go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)))
+PACKAGES = $(filter-out $(EXAMPLES),$(patsubst $(shell go list -m)%,.%,$(shell go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)))
 # `make test` leaves these packages to `make test-all`: most of their tests start a whole bridge or a cluster of their own. They start in
 # this order. The longest come first, so that none runs alone at the end.
 SLOW := \
@@ -134,9 +137,34 @@ test-all: programs $(PROMTOOL) ## run the tests of all packages, some with the r
 	echo 'The slowest tests:'; sort -rn $(TEST_TIMES) | sed 20q; \
 	exit $$status
 
-test-long: programs $(PROMTOOL) ## run every test in its long form, with 1,000 simulated histories
-	$(GOTEST) -timeout 45m -race -skip 'RandomHistoriesKeepThePromise|$(MUTANTS)' $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
-	$(GOTEST) -timeout 45m $(FLAGS) ./internal/bridge/wal/sim $(filter-out $(CONCURRENT),$(SLOW) $(filter-out $(SLOW),$(PACKAGES)))
+long: ## run the pieces of test/long.txt that have not passed for the present code (LIST=1 AGAIN=1 PIECES='fuzz faults-3'); logs go to bin/long
+	@go build -o bin/test/ ./internal/testkit/long
+	@exec bin/test/long $(if $(LIST),-list) $(if $(AGAIN),-again) $(PIECES)
+
+# With PART=2/8, this selects the tests whose names have 2, 10, 18 or so on characters. Each test is in one part, and none has to be listed.
+BY_NAME = $(if $(PART),-run '^(.{$(notdir $(PART))})*.{$(subst /,,$(dir $(PART)))}$$')
+# A selected test runs whole, so it must not see PART.
+LONG = PART= $(GOTEST) -timeout 45m $(BY_NAME)
+# `make faults` and `make chaos` run more of these than `make test-long` does.
+FAULTS := ./test/faults ./test/chaos
+
+test-long: test-long-race test-long-sim test-long-slow test-long-quick test-long-faults ## run every test in its long form, with 1,000 simulated histories
+
+test-long-race: programs
+	$(LONG) -race -skip RandomHistoriesKeepThePromise $(FLAGS) $(IN_PROCESS) $(CONCURRENT)
+
+test-long-sim: programs
+	$(GOTEST) -timeout 45m $(FLAGS) ./internal/bridge/wal/sim
+
+test-long-slow: programs $(PROMTOOL)
+	$(LONG) $(FLAGS) $(filter-out $(CONCURRENT) $(FAULTS),$(SLOW))
+
+test-long-quick: programs
+	$(LONG) $(FLAGS) $(filter-out $(FAULTS),$(QUICK))
+
+test-long-faults: programs
+	@scripts/setup.sh patroni
+	$(LONG) $(FLAGS) $(FAULTS)
 
 # Without these, each package's tests would link their own.
 programs: setup
@@ -149,16 +177,14 @@ test-nocgo: programs ## build the program without cgo, and test it from end to e
 	$(subst =$(CURDIR)/bin/test,=$(CURDIR)/bin/nocgo,$(GOTEST)) -tags nocgo $(FLAGS) ./test/nocgo
 
 test-chart: ## render the Helm chart, and validate the result as strictly as Kubernetes does
-	go -C test/chart mod tidy -diff
-	go -C test/chart test -count=1 $(FLAGS) .
+	go -C test/chart test -count=1 -vet=off $(FLAGS) .
 
 test-compose: ## start docker-compose.yml from nothing, after down and with a standby, and verify its events (needs Docker)
 	scripts/test-compose.sh
 
-test-console: build ## test the console in Chromium (SOAK=1h RATE=50 SCREENSHOTS=folder)
+test-console: page programs ## test the console in Chromium (FLAGS=-short SOAK=1h RATE=50 SCREENSHOTS=folder)
 	@scripts/setup.sh console
-	go -C test/console mod tidy -diff
-	go -C test/console test -count=1 -timeout 3h $(FLAGS) .
+	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go -C test/console test -count=1 -vet=off -timeout 3h $(FLAGS) .
 
 screenshots: build ## retake the pictures of the console in docs/images, from a running demo
 	@scripts/setup.sh console
@@ -181,8 +207,10 @@ EACH_RELEASE := Format2Or3|GoingBack|RollingUpgrade|ExistingConfigurations|TakeT
 
 test-upgrade: programs $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)) ## upgrade from every release and go back to those of format 3 under load, and count lost events (ONLY=last or a commit, with it TESTS=Format2Or3; needs the git history)
 	TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -parallel 3 -timeout 20m -v -tags upgrade \
-		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)') $(FLAGS) ./test/upgrade
+		$(if $(ONLY),-run '($(or $(TESTS),$(EACH_RELEASE)))/$(ONLY_RELEASE)',$(BY_NAME)) $(FLAGS) ./test/upgrade
 	$(if $(filter bin/released/$(ONLY_RELEASE)%,$(RELEASED)),,$(error ONLY=$(ONLY) is no release))
+
+releases: $(RELEASED)
 
 bin/released/%/tidegate:
 	test/upgrade/build.sh $* ./cmd/tidegate $@
@@ -217,9 +245,13 @@ routine: programs ## make everyday changes beside a writer, and check that they 
 	TMPDIR=$$(scripts/tmpdir.sh) ROUTINE=all SEED=$(SEED) SEEDS=$(SEEDS) STEPS=$(STEPS) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/routine TEST_PROGRAMS=$(CURDIR)/bin/test \
 		go test -count=1 -vet=off -timeout 120m -parallel 8 -v -run 'TestRoutine/$(ONLY)' $(FLAGS) ./test/retention
 
-faults: setup ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
+faults: faults-each faults-commands ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
+
+faults-each: setup
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) FAULTS_DOC=$(CURDIR)/docs/faults.md \
 		go test -count=1 -timeout 4h -parallel 4 -v -run TestFaultsLoseNothing $(FLAGS) ./test/faults
+
+faults-commands: setup
 	ROUNDS=$(or $(ROUNDS),3) SEED=$(SEED) go test -count=1 -timeout 30m -v -run 'KilledAtAnyMoment|ItsCommitIsVisible' $(FLAGS) ./test/repair ./test/acceptance
 
 chaos: setup ## let seeded faults overlap, with a slot and with polling, and run seeded migrations (SEEDS=20 SEED=1 ONLY=own|hosted|mapped|shared|due|tables|migrations|patroni STEPS=swap,lock SYNC=1); logs of failures go to bin/chaos
@@ -227,17 +259,28 @@ chaos: setup ## let seeded faults overlap, with a slot and with polling, and run
 	$(if $(filter own hosted mapped shared due tables patroni%,$(ONLY)),,VERSIONS_DIR=$$(scripts/versions.sh)) \
 		SEEDS=$(or $(SEEDS),20) SEED=$(SEED) STEPS=$(STEPS) SYNC=$(SYNC) LOGS=$(CURDIR)/bin/chaos go test -count=1 -timeout 150m -parallel 4 -v -run '/$(ONLY)' $(FLAGS) ./test/chaos
 
-lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format, the lint rules and go.mod
-	go mod tidy -diff
+MODULES := . examples/application test/chart test/console test/goapi test/producers/watermill test/tools
+# With less garbage collection, the linter and the compilers that it starts are faster.
+RUN_LINT = GOGC=400 GOMEMLIMIT=4GiB $(CURDIR)/$(LINT) run --allow-parallel-runners
+
+define lint_module
+cd $(1) && go mod tidy -diff && $(RUN_LINT) ./...
+
+endef
+
+lint: setup $(LINT) $(PAGE)/node_modules/.package-lock.json ## check the format, the lint rules and go.mod of every module
 	scripts/bundle.sh check
 	@scripts/setup.sh lint
-	shellcheck bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
+	shellcheck .ci/run bench/stages deploy/packages/tidegate-exec scripts/bundle.sh scripts/part.sh scripts/test-compose.sh scripts/tmpdir.sh test/upgrade/build.sh
 	cd examples/typescript && npm ci --no-audit --no-fund && npm run lint
 	cd $(PAGE) && PATH="$(CURDIR)/examples/typescript/node_modules/.bin:$$PATH" && tsc && biome lint --error-on-warnings src/*.ts src/*.tsx
 	cd examples/python && ../../bin/tools/ruff check && ../../bin/tools/ruff format --diff && /usr/bin/python3 -m mypy .
-	$(LINT) fmt --diff test/producers/watermill
-	$(LINT) run --allow-parallel-runners ./...
-	for module in test/goapi test/tools examples/application; do (cd $$module && go mod tidy -diff && $(CURDIR)/$(LINT) run --allow-parallel-runners ./...) || exit 1; done
+	$(foreach module,$(MODULES),$(call lint_module,$(module)))
+	@# These files are hidden by the build tags of the lines above.
+	CGO_ENABLED=0 $(RUN_LINT) --tests=false ./area ./geometry ./outbox
+	GOARCH=arm64 $(RUN_LINT) --tests=false ./internal/process/prefetch
+	$(RUN_LINT) --build-tags released ./bench/consumer
+	$(RUN_LINT) ./internal/testkit/race.go
 
 vulnerabilities: ## look up known vulnerabilities of the code that the program calls
 	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...

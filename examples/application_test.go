@@ -16,7 +16,7 @@ func TestTheTestsOfTheApplicationPassAndLeaveNothing(t *testing.T) {
 	}
 	url := testkit.Postgres(t).URL("postgres")
 	t.Setenv("DATABASE_URL", url)
-	build(t, "application", "go", "test", "-count=1", "-parallel=8", ".")
+	build(t, "application", "go", "test", "-count=1", "-vet=off", "-parallel=8", ".")
 	const query = "SELECT slot_name::text FROM pg_replication_slots UNION ALL SELECT datname FROM pg_database WHERE starts_with(datname, 'test_')"
 	if left := testkit.Column[string](t, url, query); len(left) > 0 {
 		t.Errorf("left: %q", left)

@@ -12,6 +12,7 @@ import (
 
 // A client that may reconnect without limit still closes its connection when its login is refused.
 func TestConsumersFailWhenTheirConnectionIsClosedForGood(t *testing.T) {
+	testkit.Long(t)
 	bin := t.TempDir()
 	build(t, ".", "go", "build", "-o", bin, "./tiles")
 	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")

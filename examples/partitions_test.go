@@ -20,6 +20,7 @@ outboxes: [{table: public.outbox, subject: "outbox.{aggregate_type}.{partition:4
 const rightParcels = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS p ON p.order_id = o.id AND p.sent = (o.state = 'paid')::int"
 
 func TestTypeScriptConsumersSharePartitions(t *testing.T) {
+	testkit.Long(t)
 	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
 	build(t, "typescript", "npm", "run", "build")
 	sharePartitions(t, []string{"node", absolute(t, "typescript/dist/producer.js")}, []string{"node", absolute(t, "typescript/dist/consumer.js")})

@@ -14,6 +14,7 @@ import (
 )
 
 func TestTypeScriptConsumerInProduction(t *testing.T) {
+	testkit.Long(t)
 	build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
 	build(t, "typescript", "npm", "run", "build")
 	copied := copyAsReturns(t, "typescript/dist/consumer.js", "typescript/package.json")

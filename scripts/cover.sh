@@ -6,8 +6,11 @@ set -euo pipefail
 least=${LEAST:-95}
 profile=coverage.out
 
-TMPDIR=$(scripts/tmpdir.sh) TEST_PROGRAMS=$PWD/bin/test go test -short -vet=off -p 4 -parallel 3 -timeout 15m -coverprofile="$profile" $(go list ./... | grep -v '/examples$')
-awk -v least="$least" '
+packages=$(go list ./... | grep -v '/examples$' | scripts/part.sh)
+
+# shellcheck disable=SC2086 # several packages
+PART='' TMPDIR=$(scripts/tmpdir.sh) TEST_PROGRAMS=$PWD/bin/test go test -short -vet=off -p 4 -parallel 3 -timeout 15m -coverprofile="$profile" $packages
+awk -v least="$least" -v part="${PART:-}" '
 	BEGIN {
 		split("decoder event router slot/position.go", want, " ")
 		for (i in want) core[want[i]] = 1
@@ -30,6 +33,7 @@ awk -v least="$least" '
 			printf "%-28s %6.1f %%%s\n", name, 100 * covered[name] / all[name], name in core ? "  (at least " least " %)" : "" | "sort"
 		close("sort")
 		for (name in core) {
+			if (part != "" && !(name in all)) continue
 			percent = all[name] ? 100 * covered[name] / all[name] : 0
 			if (percent < least) {
 				printf "cover: %s has %.1f %%, wants at least %d %%\n", name, percent, least

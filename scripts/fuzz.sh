@@ -3,7 +3,7 @@
 set -euo pipefail
 
 time=${FUZZTIME:-30s}
-targets=$(grep -r --include='*_test.go' -o '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort)
+targets=$(grep -r --include='*_test.go' -o '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort | scripts/part.sh)
 if [ -z "$targets" ]; then
 	echo "fuzz: no targets" >&2
 	exit 1

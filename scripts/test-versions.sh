@@ -18,7 +18,8 @@ chosen() {
 	done < <(grep -v '^#' scripts/versions.txt)
 }
 
-versions=$(chosen)
+versions=$(chosen | scripts/part.sh)
+unset PART # the tests of a version run whole
 if [ -z "$versions" ]; then
 	echo "test-versions: no version is called ${ONLY:-}" >&2
 	exit 2

@@ -6,18 +6,34 @@ on:
 permissions:
   contents: read
 jobs:
-  long:
+  table:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 5
+    outputs:
+      pieces: ${{ steps.read.outputs.pieces }}
+    steps:
+      - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
+      - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
+        with:
+          go-version: "1.26" # go.mod names only the oldest patch that works
+          check-latest: true
+          cache: false
+      - id: read # the pieces of test/long.txt
+        run: |
+          pieces=$(go run ./internal/testkit/long -matrix)
+          echo "pieces=$pieces" >>"$GITHUB_OUTPUT"
+  long:
+    needs: table
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-nocgo, test-console, test-gis, test-upgrade, test-versions, incidents, recoveries, retention, routine, examples, verify-large,
-          faults, chaos, fuzz, cover, vulnerabilities]
+        piece: ${{ fromJSON(needs.table.outputs.pieces) }}
     steps:
       - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
         with:
-          fetch-depth: 0 # test-upgrade builds the released commits
+          fetch-depth: 0 # some pieces build the released commits
       - uses: actions/setup-go@40f1582b2485089dde7abd97c1529aa768e1baff # v5.6.0
         with:
           go-version: "1.26" # go.mod names only the oldest patch that works
@@ -25,6 +41,9 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: echo "$CONDA/condabin" >>"$GITHUB_PATH" # other versions of PostgreSQL come from conda-forge
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 # Chromium's sandbox needs user namespaces
-        if: matrix.target == 'test-console'
-      # One of the faults fills a disk that only root can mount.
-      - run: ${{ matrix.target == 'faults' && 'sudo env "PATH=$PATH"' || '' }} make ${{ matrix.target }}
+        if: startsWith(matrix.piece, 'console')
+      # One of the faults fills a disk that only root can mount, and the release installs its package. Git must trust the checkout then.
+      - run: sudo git config --system --add safe.directory "$PWD"
+      - run: ${{ (startsWith(matrix.piece, 'faults') || matrix.piece == 'release') && 'sudo env "PATH=$PATH"' || '' }} make long PIECES=${{ matrix.piece }}
+      - run: cat bin/long/*.log
+        if: always()

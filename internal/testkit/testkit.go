@@ -26,11 +26,11 @@ const (
 	shownLines = 60
 )
 
-// Long marks a test that only `make test-long` runs, because it takes long and a quicker test checks the same promise.
+// Long marks a test that -short leaves to `make long`, because it takes long and a quicker test checks the same promise.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("part of make test-long")
+		t.Skip("part of make long")
 	}
 }
 

@@ -85,6 +85,7 @@ func (v variant) keepsRows() bool   { return v.kind == "wal" || v.published() ==
 
 func TestOverlappingFaultsLoseNothing(t *testing.T) {
 	testkit.Long(t)
+	part := testkit.PartOf(t)
 	for n := range setting(t, "SEEDS") {
 		for _, v := range []variant{
 			{kind: "wal"},
@@ -98,7 +99,7 @@ func TestOverlappingFaultsLoseNothing(t *testing.T) {
 			{kind: "poll", due: true},
 		} {
 			v.seed = setting(t, "SEED") + n
-			t.Run(v.name(), func(t *testing.T) {
+			part.Run(v.name(), func(t *testing.T) {
 				t.Parallel()
 				run(t, v)
 			})

@@ -50,9 +50,10 @@ type migrations struct {
 
 func TestTablesSurviveMigrations(t *testing.T) {
 	testkit.Long(t)
+	part := testkit.PartOf(t)
 	for n := range setting(t, "SEEDS") {
 		v := variant{kind: "wal", migrations: true, seed: setting(t, "SEED") + n}
-		t.Run(v.name(), func(t *testing.T) {
+		part.Run(v.name(), func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(v.seed, 0))
 			plan := drawPlan(t, random)

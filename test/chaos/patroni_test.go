@@ -2,8 +2,10 @@ package chaos_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,16 +24,18 @@ const patroniSeeds = 2
 
 func TestOneProcessLivesThroughPatroni(t *testing.T) {
 	testkit.Long(t)
+	modes := map[string]string{
+		"async": "synchronous_mode: false", "sync": "synchronous_mode: true", "strict": "synchronous_mode: true, synchronous_mode_strict: true",
+	}
+	part := testkit.PartOf(t)
 	for n := range min(setting(t, "SEEDS"), patroniSeeds) {
 		seed := setting(t, "SEED") + n
 		for _, kind := range []string{"wal", "poll"} {
-			for replication, settings := range map[string]string{
-				"async": "synchronous_mode: false", "sync": "synchronous_mode: true", "strict": "synchronous_mode: true, synchronous_mode_strict: true",
-			} {
-				t.Run(fmt.Sprintf("patroni-%s-%s-%d", replication, kind, seed), func(t *testing.T) {
+			for _, replication := range slices.Sorted(maps.Keys(modes)) {
+				part.Run(fmt.Sprintf("patroni-%s-%s-%d", replication, kind, seed), func(t *testing.T) {
 					t.Parallel()
 					c := &cluster{t: t, polls: kind == "poll", synchronous: replication != "async", seed: seed}
-					c.start(kind, settings)
+					c.start(kind, modes[replication])
 					c.suffer()
 				})
 			}

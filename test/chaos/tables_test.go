@@ -44,9 +44,10 @@ type tables struct {
 
 func TestTheCopyEqualsTheTable(t *testing.T) {
 	testkit.Long(t)
+	part := testkit.PartOf(t)
 	for n := range setting(t, "SEEDS") {
 		v := variant{kind: "wal", tables: true, seed: setting(t, "SEED") + n}
-		t.Run(v.name(), func(t *testing.T) {
+		part.Run(v.name(), func(t *testing.T) {
 			t.Parallel()
 			newTables(t, v).run()
 		})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // byName finds a link, button or box by its accessible name. An open dialog hides all others.
@@ -33,6 +35,7 @@ func shows(text string) string {
 }
 
 func TestEventAppearsWithinASecond(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	b := openBrowser(t, s.address)
 	b.open("Events")
@@ -49,6 +52,7 @@ func TestEventAppearsWithinASecond(t *testing.T) {
 
 // TestConsoleWorksBehindAProxyWithAPrefix passes requests on with their path and Host, as the configuration in docs/operations.md does.
 func TestConsoleWorksBehindAProxyWithAPrefix(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t, "--host", "127.0.0.1", "--prefix", "/tidegate")
 	console, err := url.Parse(s.address)
 	if err != nil {
@@ -76,6 +80,7 @@ func TestParkedRowIsRetriedFromThePage(t *testing.T) {
 }
 
 func TestOverviewTellsParkedRowsFromWaitingOnes(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	s.insertOrder(t, "1001", "OrderPaid", `"`+strings.Repeat("x", maxMessage)+`"`)
 	s.insertOrder(t, "1001", "OrderSent", `{}`)
@@ -84,6 +89,7 @@ func TestOverviewTellsParkedRowsFromWaitingOnes(t *testing.T) {
 }
 
 func TestNoticeOfTheMapCoversNoControl(t *testing.T) {
+	testkit.Long(t)
 	s := newSystemWith(t, regexp.MustCompile(`.*kind: feature.*\n`).ReplaceAllString(config, ""))
 	b := openBrowser(t, s.address)
 	b.open("Map")
@@ -98,6 +104,7 @@ func TestNoticeOfTheMapCoversNoControl(t *testing.T) {
 }
 
 func TestOverviewShowsCauseAndCommandWhenNATSIsDown(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	b := openBrowser(t, s.address)
 	b.await(timeout, shows("Events are being published"))
@@ -108,6 +115,7 @@ func TestOverviewShowsCauseAndCommandWhenNATSIsDown(t *testing.T) {
 }
 
 func TestEventsAreNotLiveDuringAnOutage(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	b := openBrowser(t, s.address)
 	b.open("Events")
@@ -131,6 +139,7 @@ func TestEventsAreNotLiveDuringAnOutage(t *testing.T) {
 const hostile = `<script>alert(1)</script><img src="http://attacker.example/" onerror="alert(2)">`
 
 func TestEventContentIsNeverRenderedAsHTML(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	payload := strings.ReplaceAll(`{"note": "`+strings.ReplaceAll(hostile, `"`, `\"`)+`"}`, "\n", "")
 	s.insertOrder(t, "1001", hostile, payload)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestConsumersAreShownAsText(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	s.updateStream(t, jetstream.StreamConfig{MaxAge: 168 * time.Hour})
 	stream, err := s.nats.JetStream(t).Stream(t.Context(), "OUTBOX")
@@ -41,6 +42,7 @@ func TestConsumersAreShownAsText(t *testing.T) {
 }
 
 func TestConsumersInTroubleAreSeenEverywhere(t *testing.T) {
+	testkit.Long(t)
 	s := newSystem(t)
 	s.updateStream(t, jetstream.StreamConfig{MaxAge: 168 * time.Hour})
 	stream, err := s.nats.JetStream(t).Stream(t.Context(), "OUTBOX")

@@ -57,6 +57,7 @@ const (
 )
 
 func TestDemoFillsTheOverview(t *testing.T) {
+	testkit.Long(t)
 	for source, filled := range map[string]string{
 		"wal":  allOf(showsTraffic, showsLatency, showsConsumer, showsEvidence),
 		"poll": allOf(showsTraffic, showsConsumer, "!"+matches("in flight"), "!document.querySelector('.arrow.moving')"),

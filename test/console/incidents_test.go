@@ -21,6 +21,7 @@ func overview(headline, levels string) string {
 
 // TestOverviewShowsIncidents causes a parked row, a gap and a lost slot. SCREENSHOTS names a folder for a picture of each.
 func TestOverviewShowsIncidents(t *testing.T) {
+	testkit.Long(t)
 	s := &system{url: testkit.Postgres(t).Database(t), nats: testkit.NATS(t)} // a server of its own, because the test changes a setting
 	if _, err := migrations.Up(t.Context(), s.url, migrations.Options{RequirePostGIS: true}); err != nil {
 		t.Fatal(err)

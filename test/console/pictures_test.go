@@ -20,6 +20,7 @@ const (
 
 // TestPicturesOfTheManual takes the pictures of docs/images. It keeps them only if MANUAL_IMAGES names a folder, as make screenshots does.
 func TestPicturesOfTheManual(t *testing.T) {
+	testkit.Long(t)
 	b := openDemo(t, "wal")
 
 	do(b, chromedp.EmulateViewport(pictureWidth, pictureHeight, chromedp.EmulateScale(1.5)))

@@ -32,6 +32,7 @@ const (
 
 // TestPageStaysFastAndSmallUnderLoad runs for the duration in SOAK, or 15 seconds, with RATE events per second, or 5,000.
 func TestPageStaysFastAndSmallUnderLoad(t *testing.T) {
+	testkit.Long(t)
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("SOAK"), "15s"))
 	if err != nil {
 		t.Fatal(err)

@@ -28,6 +28,7 @@ func (b *browser) setColorScheme(scheme string) {
 
 // TestDemoShowsEveryView opens the address that the demo prints. SCREENSHOTS names a folder for pictures of the views.
 func TestDemoShowsEveryView(t *testing.T) {
+	testkit.Long(t)
 	demo := testkit.PlainBinary(t).Start(t, testkit.Call{Args: []string{"demo", "--duration", "0"}})
 	b := openBrowser(t, printedAddress(t, demo))
 	url := regexp.MustCompile(`DATABASE_URL='([^']+)'`).FindStringSubmatch(demo.Log())[1]

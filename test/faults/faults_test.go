@@ -150,10 +150,11 @@ func TestFaultsLoseNothing(t *testing.T) {
 	t.Logf("SEED=%d", f.seed)
 	page := newPage(f)
 	t.Run("fault", func(t *testing.T) {
+		part := testkit.PartOf(t)
 		for _, mode := range env.Modes() {
 			for _, x := range all() {
 				if rounds := f.roundsOf(x, mode); rounds > 0 {
-					t.Run(x.name+"/"+mode.String(), func(t *testing.T) {
+					part.Run(x.name+"/"+mode.String(), func(t *testing.T) {
 						t.Log(x.description)
 						page.set(x, mode, "**did not finish**")
 						if !x.alone || f.rounds < 2 {

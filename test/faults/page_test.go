@@ -1,7 +1,6 @@
 package faults_test
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -60,16 +59,27 @@ func (p *page) write(t *testing.T, x fault, mode env.Mode, o result) {
 	p.recovery[x.name], p.peak = max(p.recovery[x.name], o.recovery), max(p.peak, o.peak)
 }
 
-// finish writes the report to the path in FAULTS_DOC if that is set.
+// finish writes the report to the path in FAULTS_DOC if that is set, and every fault has run.
 func (p *page) finish(t *testing.T) {
 	t.Helper()
 	path := os.Getenv("FAULTS_DOC")
-	if path == "" {
+	if path == "" || !p.isComplete() {
 		return
 	}
 	if err := os.WriteFile(path, []byte(p.text(t)), 0o644); err != nil { //nolint:gosec // a page to be read
 		t.Fatal(err)
 	}
+}
+
+func (p *page) isComplete() bool {
+	for _, x := range all() {
+		for _, mode := range env.Modes() {
+			if x.except[mode] == "" && p.cells[cell{x.name, mode}] == "" {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func (p *page) table() string {
@@ -78,7 +88,7 @@ func (p *page) table() string {
 	for _, x := range all() {
 		fmt.Fprintf(&out, "|%s|", x.name)
 		for _, mode := range env.Modes() {
-			text := cmp.Or(p.cells[cell{x.name, mode}], "not run")
+			text := p.cells[cell{x.name, mode}]
 			if x.except[mode] != "" {
 				text = "-"
 			}

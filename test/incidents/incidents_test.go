@@ -53,19 +53,20 @@ var incidents = []incident{
 const allEnv = "INCIDENTS"
 
 func TestGuideResolvesItsIncident(t *testing.T) {
+	part := testkit.PartOf(t)
 	if os.Getenv(allEnv) != "" {
-		t.Run("dump/both", func(t *testing.T) { followWithTable(t, incident{page: "major-upgrade", cause: dumpAndRestore}, false) })
+		part.Run("dump/both", func(t *testing.T) { followWithTable(t, incident{page: "major-upgrade", cause: dumpAndRestore}, false) })
 	}
 	for _, i := range incidents {
 		if i.tables && os.Getenv(allEnv) != "" {
-			t.Run(i.page+"/table", func(t *testing.T) { followWithTable(t, i, true) })
-			t.Run(i.page+"/both", func(t *testing.T) { followWithTable(t, i, false) })
+			part.Run(i.page+"/table", func(t *testing.T) { followWithTable(t, i, true) })
+			part.Run(i.page+"/both", func(t *testing.T) { followWithTable(t, i, false) })
 		}
 		for _, mode := range env.Modes() {
 			if !i.runsIn(mode) {
 				continue
 			}
-			t.Run(i.page+"/"+mode.String(), func(t *testing.T) {
+			part.Run(i.page+"/"+mode.String(), func(t *testing.T) {
 				t.Parallel()
 				i := i.in(mode)
 				p := readPage(t, i.page)
@@ -85,6 +86,7 @@ func TestGuideResolvesItsIncident(t *testing.T) {
 func TestPrintedAdviceResolvesTheIncident(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
+	part := testkit.PartOf(t)
 	for _, i := range incidents {
 		for _, mode := range env.Modes() {
 			// With polling, the bridge goes on after its database was replaced, as it does after a failover with the slot.
@@ -92,7 +94,7 @@ func TestPrintedAdviceResolvesTheIncident(t *testing.T) {
 			if needsNoStep || !i.runsIn(mode) {
 				continue
 			}
-			t.Run(i.page+"/"+mode.String(), func(t *testing.T) {
+			part.Run(i.page+"/"+mode.String(), func(t *testing.T) {
 				t.Parallel()
 				i := i.in(mode)
 				s := newSystem(t, &i)

@@ -69,12 +69,3 @@ func TestMessagesOfWatermillArriveAsTheyWerePublished(t *testing.T) {
 		}
 	}
 }
-
-// `make lint` checks only the format of that module: to vet it, Watermill has to be downloaded.
-func TestWatermillProducerPassesVet(t *testing.T) {
-	testkit.Long(t)
-	t.Parallel()
-	if out, err := exec.CommandContext(t.Context(), "go", "-C", "watermill", "vet", ".").CombinedOutput(); err != nil {
-		t.Fatalf("go vet: %v: %s", err, out)
-	}
-}

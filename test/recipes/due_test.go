@@ -12,7 +12,7 @@ import (
 
 // The steps of docs/recipes/due-later.md, while rows fall due in the reverse order of their inserts.
 func TestSecondTableHoldsEventsUntilTheyAreDue(t *testing.T) {
-	testkit.Long(t)
+	t.Parallel()
 	page, server, url := readPage(t, "due-later.md"), testkit.NATS(t), testkit.Postgres(t).PlainDatabase(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
 		t.Fatal(err)

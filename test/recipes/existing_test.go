@@ -22,7 +22,7 @@ nats: {url: "{{.NATS}}"}
 
 // The steps of docs/recipes/existing-table.md, while an application writes that does not use the outbox.
 func TestCapturedEventsReproduceTheTable(t *testing.T) {
-	testkit.Long(t)
+	t.Parallel()
 	tidegate, page := testkit.Binary(t), readPage(t, "existing-table.md")
 	pg, server := testkit.Postgres(t), testkit.NATS(t)
 	url := pg.PlainDatabase(t)

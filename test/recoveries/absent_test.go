@@ -23,8 +23,6 @@ const (
 // fewCells are the cells that run without allEnv.
 var fewCells = []string{
 	"wal-own-other-name-without-slot-checkpoint-parked",
-	"wal-foreign-same-name-without-stream-checkpoint",
-	"poll-own-other-name-without-parked",
 	"poll-foreign-same-name-without-stream-parked",
 }
 
@@ -49,8 +47,9 @@ func TestSecondStartWithAnythingAbsent(t *testing.T) {
 			t.Fatalf("only %d of these cells exist: %v", len(chosen), fewCells)
 		}
 	}
+	part := testkit.PartOf(t)
 	for _, c := range chosen {
-		t.Run(c.name, func(t *testing.T) {
+		part.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := newSystem(t, c.history, 1)
 			defer s.close()

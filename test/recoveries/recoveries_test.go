@@ -29,7 +29,6 @@ const (
 // few are the histories that run without allEnv.
 var few = []string{
 	"wal-slot-lost-and-stream-deleted",
-	"wal-stream-expired-and-publication-altered",
 	"poll-nats-wiped-in-own-table",
 }
 
@@ -47,8 +46,9 @@ func TestEveryHistoryIsRecovered(t *testing.T) {
 			t.Fatalf("only %d of these histories exist: %v", len(chosen), few)
 		}
 	}
+	part := testkit.PartOf(t)
 	for _, h := range chosen {
-		t.Run(h.name, func(t *testing.T) {
+		part.Run(h.name, func(t *testing.T) {
 			t.Parallel()
 			s := newSystem(t, h, seed)
 			defer s.close()

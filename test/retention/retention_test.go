@@ -27,10 +27,11 @@ const timeout = time.Minute
 // SEED is the first seed, and SEEDS their number. PROGRAM is another program to test, and UPGRADE_FROM one that runs the first half of
 // each history.
 func TestOnlyRowsWithProofAreDeleted(t *testing.T) {
+	part := testkit.PartOf(t)
 	for n := range setting(t, "SEEDS") {
 		for _, mode := range []env.Mode{env.Slot, env.Mark} {
 			seed := setting(t, "SEED") + n
-			t.Run(fmt.Sprintf("%s-%d", mode, seed), func(t *testing.T) {
+			part.Run(fmt.Sprintf("%s-%d", mode, seed), func(t *testing.T) {
 				t.Parallel()
 				newHistory(t, mode, seed).run()
 			})

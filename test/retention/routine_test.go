@@ -20,8 +20,9 @@ import (
 // A routine change is refused with a fix that works, or it costs nothing. `make routine` sets ROUTINE, and each seed then takes every kind of
 // step with both source kinds. STEPS names the only kinds, which every history takes that can. PROGRAM is another program to test.
 func TestRoutineChangesCostNothing(t *testing.T) {
+	part := testkit.PartOf(t)
 	for _, s := range scenarios(t) {
-		t.Run(fmt.Sprintf("%s-%s-%d", s.mode, s.layout.name, s.seed), func(t *testing.T) {
+		part.Run(fmt.Sprintf("%s-%s-%d", s.mode, s.layout.name, s.seed), func(t *testing.T) {
 			t.Parallel()
 			r := newRoutine(t, s)
 			defer r.app.stop()

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -27,8 +28,9 @@ func TestRandomHistoriesKeepThePromise(t *testing.T) {
 	if testing.Short() {
 		n = cmp.Or(*histories, 8)
 	}
+	part := testkit.PartOf(t)
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+		part.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simulate(t, func(w *world) { (&history{world: w, dice: rand.New(rand.NewPCG(uint64(seed), 0))}).run() })
 		})
 	}
