@@ -3,6 +3,7 @@ package testkit
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -26,6 +27,19 @@ func (p *Process) WaitReady(t testing.TB, timeout time.Duration) {
 		}
 		return p.IsReady()
 	}, "%s is ready", p.name)
+}
+
+// WaitStandby waits until /status says that the bridge stands by. The test fails after timeout, or as soon as the process ends.
+func (p *Process) WaitStandby(t testing.TB, timeout time.Duration) {
+	t.Helper()
+	Eventually(t, timeout, func() bool {
+		if !p.Running() {
+			t.Fatalf("%s ended before it stood by", p.name)
+		}
+		var status struct{ Bridge struct{ Role string } }
+		_, text, err := p.get("/status")
+		return err == nil && json.Unmarshal([]byte(text), &status) == nil && status.Bridge.Role == "standby"
+	}, "%s stands by", p.name)
 }
 
 // IsReady reports whether /readyz returns 200.

@@ -243,7 +243,11 @@ func TestRestartOfPostgresNeedsNoOperator(t *testing.T) {
 		t.Run(mode.String(), func(t *testing.T) {
 			p := newProduction(t, env.Options{Mode: mode})
 			standby := p.Launch(t)
-			standby.WaitLog(t, timeout, map[bool]string{false: "standing by", true: `"msg":"polling"`}[mode.Polls()])
+			if mode.Polls() {
+				standby.WaitLog(t, timeout, `"msg":"polling"`)
+			} else {
+				standby.WaitStandby(t, timeout)
+			}
 			p.bridge.Kill(t)
 			p.PG.Restart(t, testkit.Immediate)
 			p.wantPublishing()

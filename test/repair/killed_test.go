@@ -146,7 +146,7 @@ func TestStandbySurvivesReplayKilledDuringSlotCreation(t *testing.T) {
 		return testkit.Value[int](t, s.URL, "SELECT count(*)::int FROM pg_replication_slots WHERE active") == 1
 	}, "the slot is being created")
 	standby := s.Launch(t)
-	standby.WaitLog(t, time.Minute, "standing by: another instance holds the slot")
+	standby.WaitStandby(t, time.Minute)
 	replay.Kill(t)
 	if _, err := writer.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func TestReplayReplacesALostSlotUnderLoad(t *testing.T) {
 	replay := s.Program.Start(t, testkit.Call{Args: []string{"replay", "--missing", "--follow"}, Config: s.Config})
 	replay.WaitLog(t, time.Minute, `"msg":"streaming"`)
 	standby = s.Launch(t)
-	standby.WaitLog(t, time.Minute, `"msg":"standing by`)
+	standby.WaitStandby(t, time.Minute)
 	replay.WaitLog(t, time.Minute, "initial copy complete")
 	s.AwaitStored(t, 1000)
 	env.Stop(t, replay)

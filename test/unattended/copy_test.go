@@ -46,7 +46,7 @@ func TestStatusClaimsNoEmptyBacklogDuringTheInitialCopy(t *testing.T) {
 			return strings.Contains(text, `"backlog"`) && strings.Contains(text, "older than the slot") == copying
 		}, "the standby reports a copy: %v", copying)
 	}
-	standby.WaitLog(t, time.Minute, "standing by")
+	standby.WaitStandby(t, time.Minute)
 	awaitStandby(true)
 
 	limit(-1)

@@ -84,7 +84,8 @@ func TestBridgeWaitsForSubjectsThatAControllerRemoves(t *testing.T) {
 		bridge = s.Start(t)
 		setSubjects("elsewhere")
 		testkit.Exec(t, s.URL, insert)
-		bridge.WaitLog(t, timeout, "none of its subjects covers")
+		// The first retry follows the session that has noticed it. The next ones follow sessions that could not begin.
+		testkit.Eventually(t, timeout, func() bool { return strings.Count(bridge.Log(), `"retry_in"`) >= 3 }, "the bridge keeps trying")
 		setSubjects("outbox.>")
 		awaitRows(t, s, bridge, "the removal, which it may not undo")
 		wantClean(t, s)

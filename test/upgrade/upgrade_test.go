@@ -52,7 +52,7 @@ func TestStandbyTakesOverFromFormat1(t *testing.T) {
 	s.migrate(s.today, "up")
 	s.grant(s.today)
 	standby := s.start(s.today, "run")
-	standby.WaitLog(t, timeout, "standing by")
+	standby.WaitStandby(t, timeout)
 	s.park(discarded)
 	s.awaitProgress()
 	s.kill(bridge)

@@ -48,21 +48,18 @@ func TestInstanceThatLosesTheSlotRecordsNothing(t *testing.T) {
 	).Replace(onlyOrders)
 	testkit.Exec(t, s.URL, "ALTER PUBLICATION tidegate ADD TABLE second")
 
-	var foundFree, lost atomic.Bool
+	var foundFree atomic.Bool
 	taken := make(chan struct{})
 	loser := inprocess.StartWithLogHook(t, inprocess.Load(t, wider, map[string]string{"PG": s.URL, "NATS": s.Admin}), func(message string) {
-		switch message {
-		case "stream created":
+		if message == "stream created" {
 			foundFree.Store(true)
 			<-taken
-		case "standing by: another instance holds the slot":
-			lost.Store(true)
 		}
 	})
 	testkit.Eventually(t, time.Minute, foundFree.Load, "the new instance has found the slot free")
 	winner := s.Start(t)
 	close(taken)
-	testkit.Eventually(t, time.Minute, lost.Load, "the new instance stands by")
+	testkit.Eventually(t, time.Minute, loser.StandsBy, "the new instance stands by")
 
 	boundary := parking.BoundaryKey("app", "public.outbox")
 	added := []string{parking.BoundaryKey("app", "public.second"), parking.IDsKey("app", "public.second"), parking.TakeoverKey("app", "public.second")}

@@ -19,6 +19,8 @@ import (
 type Bridge struct {
 	Cancel context.CancelFunc
 	Done   chan error // receives the result of Run
+
+	relay *relay.Relay
 }
 
 // Start runs a bridge until the test ends.
@@ -36,7 +38,7 @@ func StartWithLogHook(t *testing.T, cfg *config.Config, onMessage func(message s
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &Bridge{Cancel: cancel, Done: make(chan error, 1)}
+	r := &Bridge{Cancel: cancel, Done: make(chan error, 1), relay: b}
 	go func() { r.Done <- b.Run(ctx) }()
 	t.Cleanup(cancel)
 	return r
@@ -56,6 +58,9 @@ func (a logHook) Handle(ctx context.Context, r slog.Record) error {
 func (a logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return logHook{a.Handler.WithAttrs(attrs), a.onMessage}
 }
+
+// StandsBy reports whether another instance holds the slot.
+func (b *Bridge) StandsBy() bool { return b.relay.Status().Bridge.Role == "standby" }
 
 // End stops the bridge and returns its error.
 func (b *Bridge) End(t *testing.T) error {

@@ -40,17 +40,8 @@ func TestUnreadableTableIsParkedWithoutStoppingOtherTables(t *testing.T) {
 	if d := e.relay.Status().Bridge.Degraded; len(d) != 1 || !strings.Contains(d[0].Why, "public.outbox") {
 		t.Errorf("the status does not name the table: %+v", d)
 	}
-	standingBy := make(chan struct{}, 1)
-	standby := inprocess.StartWithLogHook(t, e.Config, func(message string) {
-		if strings.HasPrefix(message, "standing by") {
-			standingBy <- struct{}{}
-		}
-	})
-	select {
-	case <-standingBy:
-	case err := <-standby.Done:
-		t.Fatalf("another instance ended instead of standing by: %v", err)
-	}
+	standby := inprocess.Start(t, e.Config)
+	testkit.Eventually(t, time.Minute, standby.StandsBy, "another instance stands by")
 	if err := standby.End(t); err != nil {
 		t.Fatal(err)
 	}
