@@ -115,6 +115,22 @@ func (s *setup) wantTableUnaltered(all []doctor.Finding) {
 	}
 }
 
+func TestPollingInADoubtfulOrderHasItsOwnExplanation(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	s := newSetup(t, pg, testkit.NATS(t), "doubt", pg.PlainDatabase(t))
+	s.set("source.kind", "poll")
+	s.set("outboxes[0].order_by", "event_type")
+	var reasons []string
+	for _, f := range s.runDoctor() {
+		if f.Check == "polling" && f.Level == doctor.Warn {
+			reasons = append(reasons, f.Why)
+		}
+	}
+	if len(reasons) != 1 || !strings.Contains(reasons[0], "order of commits") {
+		t.Errorf("the order is explained by %q", reasons)
+	}
+}
+
 func TestProposedFixesResolveMappingProblems(t *testing.T) {
 	polled := func(s *setup) {
 		s.useFrameworkTable(`"order_by": "n"`)

@@ -5,6 +5,9 @@
 CREATE TABLE rails_outboxes (id bigserial PRIMARY KEY, identifier uuid NOT NULL UNIQUE, event varchar NOT NULL, payload jsonb,
   aggregate varchar NOT NULL, aggregate_identifier varchar NOT NULL, created_at timestamp NOT NULL, updated_at timestamp NOT NULL);
 
+-- event_store_marked: event store | !published
+CREATE TABLE event_store_marked (id bigserial PRIMARY KEY, event_type text NOT NULL, data jsonb NOT NULL, created_at timestamptz NOT NULL, sent_at timestamptz);
+
 -- event_store_events: columns.id: event_id | order_by: id | event store | !published.
 CREATE TABLE event_store_events (id bigserial PRIMARY KEY, event_id uuid NOT NULL UNIQUE, event_type varchar NOT NULL, metadata bytea,
   data bytea NOT NULL, created_at timestamp NOT NULL, valid_at timestamp);
