@@ -40,9 +40,10 @@ func TestOnlyTheAggregateOfAParkedRowWaits(t *testing.T) {
 	e.Insert("a", 2, 2000) // too large
 	e.Insert("a", 3, 10)
 	e.Insert("b", 4, 10)
-	testkit.Exec(t, e.URL, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '5')")
 	e.start(config)
 	e.WantEvents("b", "4")
+	e.WantEvents("a", "1")
+	testkit.Exec(t, e.URL, "INSERT INTO other (aggregate_type, aggregate_id, event_type) VALUES ('order', 'a', '5')")
 	e.WantEvents("a", "1 5")
 	e.WantStates("parked 2")
 	e.Insert("b", 6, 10)

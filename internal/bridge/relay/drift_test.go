@@ -171,9 +171,13 @@ func TestChangesThatHideRowsStopTheBridge(t *testing.T) {
 // The drift is remembered, although the catalog keeps no trace of it.
 func TestRowsOnAnotherServerStopTheBridge(t *testing.T) {
 	t.Parallel()
+	// Citus also adds a trigger. That changes the table's row in pg_class, by which a check notices a commit that is not visible yet.
+	const distribute = `INSERT INTO pg_dist_partition VALUES ('outbox');
+		CREATE FUNCTION truncated() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+		CREATE TRIGGER truncated AFTER TRUNCATE ON outbox EXECUTE FUNCTION truncated()`
 	for seen, tc := range map[string]struct{ do, undo string }{
 		"outbox_far is a foreign table": {testkit.ForeignServer + "CREATE FOREIGN TABLE outbox_far PARTITION OF outbox DEFAULT SERVER far", "DROP FOREIGN TABLE outbox_far"},
-		"Citus keeps its rows":          {testkit.CitusCatalog + "INSERT INTO pg_dist_partition VALUES ('outbox')", "DELETE FROM pg_dist_partition"},
+		"Citus keeps its rows":          {testkit.CitusCatalog + distribute, "DELETE FROM pg_dist_partition"},
 	} {
 		t.Run(seen, func(t *testing.T) {
 			t.Parallel()
