@@ -35,6 +35,9 @@ func TestQuickStartWorksByItsOwnOutput(t *testing.T) {
 		"owner alone":                  {first: "app", databaseOwner: "app", flags: " --source-kind poll"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "administrator first" { // TestQuickStartPublishesAnEvent has the superuser, and polling
+				testkit.Long(t)
+			}
 			t.Parallel()
 			s.follow(t)
 		})

@@ -147,7 +147,7 @@ func TestEveryStateHasAWayOutAndNoCircle(t *testing.T) {
 	const runs = 4 // the steps by hand, a first start, a slot that turns out to be stuck, and the rest
 	states := 0
 	for start := range worlds() {
-		if testing.Short() && len(start.observe().Divergences) > 2 {
+		if testing.Short() && len(start.observe().Divergences) > 1 {
 			continue
 		}
 		states++

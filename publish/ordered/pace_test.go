@@ -86,6 +86,9 @@ func TestABacklogTakesAboutTheTimeOfTheFasterWay(t *testing.T) {
 	const µs, rows = time.Microsecond, 60_000
 	for _, sync := range []time.Duration{0, 20 * µs, 50 * µs, 130 * µs, 1000 * µs, 10_000 * µs} {
 		for seed, slowness := range []time.Duration{1, 1, 4} { // of the processor
+			if testing.Short() && seed != 1 {
+				continue
+			}
 			aggregates := []int{10_000, 100, 10_000}[seed]
 			t.Run(fmt.Sprint(sync, "/", seed), func(t *testing.T) {
 				s := newPacedServer(t, 13*µs*slowness, 20*µs*slowness)
