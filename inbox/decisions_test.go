@@ -1,8 +1,11 @@
 package inbox
 
 import (
+	"context"
 	"io"
+	"log/slog"
 	"testing"
+	"time"
 )
 
 func TestWhenAnAttemptIsRepeated(t *testing.T) {
@@ -60,6 +63,29 @@ func TestWhenAPartitionHasReachedAMarker(t *testing.T) {
 	} {
 		if got := c.at.hasReached("s", streamPlace{seq: 5, stored: 50}); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
+// countingStore counts the statements, and runs none.
+type countingStore struct {
+	Store
+	statements int
+}
+
+func (s *countingStore) begin(context.Context, []any, string, ...any) (transaction, error) {
+	s.statements++
+	return nil, io.EOF
+}
+
+// A former instance may have applied the events up to the stream's end without saving the position, so their ids are still needed.
+func TestWhenOldIDsAreRemoved(t *testing.T) {
+	for position, want := range map[uint64]int{4: 0, 5: 1} {
+		store := &countingStore{}
+		c := &Consumer{store: store, log: slog.New(slog.DiscardHandler)}
+		s := &session{Consumer: c.UseShortIntervals(), keepIDs: time.Hour, until: 5, queue: newQueue(streamPlace{seq: position}, 1)}
+		if err := s.removeIDs(t.Context()); err != nil || store.statements != want {
+			t.Errorf("at sequence %d of 5: %d statements, want %d: %v", position, store.statements, want, err)
 		}
 	}
 }

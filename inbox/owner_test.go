@@ -42,6 +42,7 @@ func refusal(t testing.TB, c *inbox.Consumer) func() string {
 }
 
 func TestInstanceOfAnotherStreamIsRefusedThroughAPoolerAndAcrossARestart(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		pooled := *e
 		pooled.url = testkit.PgBouncer(t, e.url, "default_pool_size = 4") + "&default_query_exec_mode=exec"
@@ -71,6 +72,7 @@ func TestInstanceOfAnotherStreamIsRefusedThroughAPoolerAndAcrossARestart(t *test
 
 // The test itself gives the owner's signs of life, so any other change is the newcomer's. They are old, so the lease is free all along.
 func TestRefusedInstanceChangesNoRow(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		stop := start(t, e.consumer(t, cfg, record))
 		e.publish(t, message("a", 1))
@@ -106,6 +108,7 @@ func TestRefusedInstanceChangesNoRow(t *testing.T) {
 }
 
 func TestInstanceOfACopyOfTheStreamIsRefused(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		e.publish(t, message("a", 1))
 		server, backup := natstest.Start(t, nil), t.TempDir()
@@ -133,6 +136,7 @@ func TestInstanceOfACopyOfTheStreamIsRefused(t *testing.T) {
 }
 
 func TestConsumerMovesToAnotherStreamOnceItsInstancesHaveStopped(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		other := e.elsewhere(t)
 		stop := start(t, e.consumer(t, cfg, record))
@@ -151,6 +155,7 @@ func TestConsumerMovesToAnotherStreamOnceItsInstancesHaveStopped(t *testing.T) {
 }
 
 func TestInstanceThatStartsBeforeTheOwnerNoticesARecreatedStreamIsAdmitted(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		owner := e.consumer(t, cfg, record)
 		stop := start(t, owner)

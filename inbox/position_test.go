@@ -16,10 +16,12 @@ import (
 )
 
 func withAndWithoutPartitions(t *testing.T, test func(t *testing.T, e *env, cfg inbox.Config)) {
-	testkit.Long(t)
 	t.Parallel()
 	for _, n := range []int{0, 2} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			if n > 0 {
+				testkit.Long(t)
+			}
 			test(t, newEnv(t, jetstream.StreamConfig{}), inbox.Config{Partitions: n, Subjects: []string{"outbox.order.*"}, Timeout: time.Hour})
 		})
 	}
@@ -53,6 +55,7 @@ func (e *env) purgeBefore(t *testing.T, seq uint64) {
 }
 
 func TestPurgedEventsThatWereOnlyInMemoryAreReported(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		e.publish(t, versions(3, "a")...)
 		ctx, stop := context.WithCancel(t.Context())
@@ -80,6 +83,7 @@ func TestPurgedEventsThatWereOnlyInMemoryAreReported(t *testing.T) {
 }
 
 func TestBacklogThatIsPurgedWhileReadingIsCounted(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		for i, left := range []int{0, 5} {
 			e.publish(t, versions(250*(i+1), "a")[250*i:]...)
@@ -136,6 +140,7 @@ func TestTablesRestoredInPlaceLoseNothing(t *testing.T) {
 
 // Partitions notice a restore one by one, so a position can be looked up by its time twice.
 func TestPositionInARestoredStreamHasATime(t *testing.T) {
+	testkit.Long(t)
 	withAndWithoutPartitions(t, func(t *testing.T, e *env, cfg inbox.Config) {
 		e.publish(t, message("a", 1))
 		e.publish(t, message("a", 2))

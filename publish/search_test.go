@@ -70,5 +70,9 @@ func TestADuplicateOfAPurgedMessageIsNotStored(t *testing.T) {
 		if same, err := s.VerifyDuplicate(ctx, seq, r); same != (want == nil) || !errors.Is(err, want) {
 			t.Errorf("with %d messages a subject: %v, %v", perSubject, same, err)
 		}
+		s.SetLostUpTo(seq)
+		if _, err := s.VerifyDuplicate(ctx, seq, r); !errors.Is(err, ErrForgotten) {
+			t.Errorf("with %d messages a subject, and an accepted loss: %v", perSubject, err)
+		}
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// The old relay has abandoned rows 2 and 3. An operator makes row 2 pending again, and polling publishes it.
+// The old relay has abandoned rows 2 and 3. An operator makes row 2 pending again. Polling publishes it, and row 4, which was pending.
 func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	testkit.Exec(t, url, `CREATE TABLE outbox (id int, payload text, status text);
-		INSERT INTO outbox VALUES (1, '', 'sent'), (2, '', 'failed'), (3, '', 'failed'), (4, '', 'sent')`)
+		INSERT INTO outbox VALUES (1, '', 'sent'), (2, '', 'failed'), (3, '', 'failed'), (4, '', 'new'), (5, '', 'sent')`)
 	conn := testkit.Connect(t, url)
 	opened, err := outboxsql.Open(t.Context(), conn, outboxsql.Spec{
 		Table:     &event.Table{Name: "public.outbox", Kind: event.KindEvent, Columns: event.Columns{ID: "id", Payload: "payload"}, Sparse: true},
@@ -30,8 +30,8 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testkit.Exec(t, url, "UPDATE outbox SET status = 'sent' WHERE id = 2")
-	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 3 4" {
+	testkit.Exec(t, url, "UPDATE outbox SET status = 'sent' WHERE id IN (2, 4)")
+	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 3 5" {
 		t.Errorf("rows %s count as done before", ids)
 	}
 }

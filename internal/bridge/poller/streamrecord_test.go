@@ -33,7 +33,7 @@ func TestStreamRecordIsSavedOnceMoreAfterItsMessageWasRemoved(t *testing.T) {
 	}
 }
 
-func TestAPurgeDuringTheFirstBatchIsNoticed(t *testing.T) {
+func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	check := func(err error) {
@@ -68,5 +68,15 @@ func TestAPurgeDuringTheFirstBatchIsNoticed(t *testing.T) {
 	w.acknowledged(store("second"))
 	if err := w.check(ctx, stream, false); !publish.IsLoss(err) {
 		t.Errorf("got %v, want a loss", err)
+	}
+
+	// A killed poller saves nothing more, so each check has to.
+	w = &watched{conn: conn, key: "record"}
+	mark := store("third")
+	w.acknowledged(mark)
+	check(w.check(ctx, stream, false))
+	next := &watched{conn: conn, key: "record"}
+	if check(next.read(ctx)); next.stored.Mark != mark {
+		t.Errorf("the stream record has %+v, want %+v", next.stored.Mark, mark)
 	}
 }

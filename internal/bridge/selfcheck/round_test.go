@@ -153,6 +153,14 @@ func TestExactlyTheLostRowsAreReported(t *testing.T) {
 	}
 }
 
+func TestEveryPassOfARoundIsCompared(t *testing.T) {
+	t.Parallel()
+	c := start(t, "")
+	c.round.LimitRows(2)
+	c.exec(loseSQL(3) + insertSQL("order", "a", 2) + loseSQL(2))
+	c.wantMissing(c.verify(), c.lost())
+}
+
 func TestRemovedMessagesAndForgottenRowsAreNotMissing(t *testing.T) {
 	t.Parallel()
 	c := start(t, "")

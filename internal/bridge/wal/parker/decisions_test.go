@@ -3,6 +3,9 @@ package parker
 import (
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
@@ -23,6 +26,20 @@ func TestWhenARowMovesToTheQueueOfItsAggregate(t *testing.T) {
 		kept := parkedRow{Row: &parking.Row{Marker: c.marker}, queue: c.in}
 		if got := kept.mustRegroup(c.own, c.unpublishable); got != c.want {
 			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+// After a failover or a restore, another row may have the position of a parked one.
+func TestOnlyTheSameRowCountsAsParked(t *testing.T) {
+	at := event.Position{Timeline: 1, Commit: 100}
+	s := &Parker{rows: map[string]*parkedRow{at.String(): {Row: &parking.Row{Key: "7"}}}, resentUpTo: at}
+	for key, want := range map[string]bool{"7": true, "8": false} {
+		r := &inflight.Row{Outbox: &source.Outbox{Table: &event.Table{Name: "public.outbox"}}}
+		r.Pub.Position = at
+		r.Event.Key = []byte(key)
+		if got := s.IsParked(r); got != want {
+			t.Errorf("row %s counts as parked: %v", key, got)
 		}
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -252,10 +252,10 @@ func (c copier) Reached(lsn decoder.LSN, pending []inflight.Item) []inflight.Ite
 }
 
 // catalog implements pipeline.Drift and pipeline.TableWatcher for a catalog that never changes.
-type catalog struct{}
+type catalog struct{ checked *atomic.Uint64 }
 
 func (catalog) Verified() *drift.Catalog                              { return nil }
-func (catalog) SafeLSN() decoder.LSN                                  { return math.MaxUint64 }
+func (c catalog) SafeLSN() decoder.LSN                                { return decoder.LSN(c.checked.Load()) }
 func (catalog) Check(context.Context) error                           { return nil }
 func (catalog) Explain(err error, _ decoder.LSN, _ drift.Point) error { return err }
 func (catalog) Position(context.Context) (decoder.LSN, error)         { return 0, nil }

@@ -11,8 +11,10 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +75,10 @@ type world struct {
 	delay    time.Duration // of the next bridge's link
 	rows     int
 	seen     observer
+	// checked is the LSN up to which drift checks have passed.
+	checked atomic.Uint64
+	// exits takes the error with which a bridge ends. If it is nil, that fails the test.
+	exits chan error
 
 	began   time.Time
 	journal []string
@@ -92,6 +98,7 @@ func simulate(t *testing.T, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, config: cfg, began: time.Now(), delay: time.Millisecond}
 		w.wal = &wal{confirmed: endOf(-1), onConfirm: w.checkConfirmed}
+		w.checked.Store(math.MaxUint64)
 		defer w.end()
 		w.startNATS(dir)
 		test(w)
@@ -230,7 +237,11 @@ func (w *world) start(fuse func(subject string) bool) {
 		for ctx.Err() == nil {
 			err := w.session(ctx, r)
 			if ctx.Err() == nil && !errors.Is(err, errDisconnected) && !errors.Is(err, instance.ErrStreamChanged) && errorpolicy.Fatal(err) != nil {
-				w.t.Errorf("the bridge exits: %v", err)
+				select {
+				case w.exits <- err:
+				default:
+					w.t.Errorf("the bridge exits: %v", err)
+				}
 				return
 			}
 			_ = retry.Sleep(ctx, 100*time.Millisecond)
@@ -254,7 +265,7 @@ func (w *world) session(ctx context.Context, r *instance.Resources) error {
 		Mode: pipeline.ModeAdopt, DatabaseOID: 1, Streams: []*publish.Stream{stream, r.Bucket}, Parker: parker.New,
 		Tables: pipeline.TablePlan{Reading: tableReading(), Ledger: changes.NewLedger(tableReading(), func(string) string { return "" })},
 		Postgres: pipeline.Postgres{
-			Connect: w.wal.connect, Drift: catalog{}, Tables: catalog{},
+			Connect: w.wal.connect, Drift: catalog{&w.checked}, Tables: catalog{},
 			WatchShutdown: func(context.Context, slot.Config, func()) error { return nil },
 		},
 	}

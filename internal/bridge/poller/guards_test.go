@@ -1,0 +1,73 @@
+package poller
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/publish/ordered"
+)
+
+// silentServer answers no message.
+type silentServer struct{}
+
+func (silentServer) PublishMsg(*nats.Msg) error { return nil }
+
+// Either guard would end the batch in the end, so each is tested without the other.
+func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
+	const ackTimeout = time.Minute
+	for name, c := range map[string]struct {
+		drops  bool
+		within time.Duration
+	}{
+		"the link was dropped, and is back": {true, time.Second},
+		"an acknowledgement is overdue":     {false, 2 * ackTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := &Poller{
+					res:  &instance.Resources{Link: liveness.NewLink(), Health: health.NewHealth(0)},
+					acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}},
+				}
+				p.publisher = ordered.New(p.sender, "inbox", ordered.Options{AckTimeout: ackTimeout})
+				var r ordered.Row
+				r.Stream = &publish.Stream{Name: "S"}
+				p.publisher.Add(&r, time.Now())
+				if c.drops {
+					p.res.Link.Lost(nil)
+				}
+				p.res.Link.Back()
+				ctx, cancel := context.WithTimeout(t.Context(), c.within)
+				defer cancel()
+				if err := p.send(ctx); !errors.Is(err, errUnknownOutcome) {
+					t.Errorf("the batch ends with %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestTheStreamIsReadFromTheFirstOfSeveralInterruptedBatches(t *testing.T) {
+	var rows unpublished
+	rows.add(&row{orderValue: 41, id: 1})
+	rows.full = true
+	var record batchRecord
+	for i, step := range []struct {
+		end         uint64
+		interrupted bool
+		want        uint64
+	}{{900, false, noneSent}, {950, true, 900}, {980, true, 900}} {
+		var after uint64
+		if record, after = record.follow(&rows, step.end, step.interrupted, time.Now()); after != step.want {
+			t.Errorf("batch %d reads the stream after %d, want %d", i+1, after, step.want)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// These guards stand behind others, which hide them from a test of the whole bridge.
+
+// confirmations is a replication connection that records the highest confirmed LSN.
+type confirmations struct {
+	Replication
+	highest decoder.LSN
+}
+
+func (c *confirmations) Confirm(lsn decoder.LSN) { c.highest = lsn }
+
+func (noDrift) Verified() *drift.Catalog { return nil }
+
+// linkedSession returns a session that has finished everything up to LSN 7, and whose background jobs never run.
+func linkedSession() *Session {
+	s := unconnectedSession()
+	s.Resources.Link = liveness.NewLink()
+	s.Resources.Link.Back()
+	s.o.Postgres.Drift = noDrift{}
+	s.Spawn = func(func(context.Context)) {}
+	s.tracker.confirmable = 7
+	return s
+}
+
+func TestNothingIsConfirmedOrSavedWhileALossIsSuspected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, postgres := linkedSession(), &confirmations{}
+		s.replication = postgres
+		s.saved.Confirmable = 5
+		step := func(wantConfirmed decoder.LSN, wantSaving bool) {
+			t.Helper()
+			s.confirm()
+			s.startCheckpoint(time.Now())
+			if postgres.highest != wantConfirmed || s.saving != wantSaving {
+				t.Errorf("confirmed %v, saving %v; want %v, %v", postgres.highest, s.saving, wantConfirmed, wantSaving)
+			}
+		}
+		err := s.streamChecker.ConfirmTwice(t.Context(), func(context.Context) error {
+			if !s.streamChecker.Suspected() {
+				return &publish.LostError{Stream: "S"}
+			}
+			step(0, false)
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		step(5, true)
+	})
+}
+
+func TestACheckpointEndsACopyOnlyWhenItsRowsAreStored(t *testing.T) {
+	for copiedUpTo, want := range map[decoder.LSN]string{7: "", 8: PhaseReplay} {
+		s := linkedSession()
+		s.saved.Phase = PhaseReplay
+		s.snapshot = &slot.Created{ConsistentPoint: copiedUpTo}
+		if got := s.nextCheckpoint(time.Now()).checkpoint.Phase; got != want {
+			t.Errorf("with a copy up to %v, the phase is %q, want %q", copiedUpTo, got, want)
+		}
+	}
+}
+
+func TestALookUpIsVoidIfTheLinkHasDroppedAgain(t *testing.T) {
+	s := linkedSession()
+	s.Publisher.Disconnected(time.Now())
+	s.Resources.Link.Lost(nil)
+	for dropsBefore, want := range []bool{true, false} {
+		if err := s.reconciled(publish.ReasonDisconnected, uint64(dropsBefore), nil, nil, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		if _, uncertain := s.Publisher.Uncertain(); uncertain != want {
+			t.Errorf("after a look-up that began after %d of 1 drops, outcomes are unknown: %v", dropsBefore, uncertain)
+		}
+	}
+}
+
+func TestNoRowIsSkippedAfterARestoreBeforeAGapIsRecorded(t *testing.T) {
+	f := newTestReceiver(t)
+	f.storedUpTo = event.Position{Timeline: 1, Commit: 100}
+	unrecorded := errors.New("the gap cannot be written")
+	f.recordSkipped = func(time.Time) error { return unrecorded }
+	begin := func(commit decoder.LSN, after time.Duration) error {
+		return f.Handle(&decoder.Message{Kind: decoder.KindBegin, Begin: decoder.Begin{FinalLSN: commit, CommitTime: f.storedBefore.Add(after)}}, 0)
+	}
+	if err := errors.Join(begin(50, -time.Second), begin(101, time.Second)); err != nil {
+		t.Errorf("a transaction that is sent again, or a new one, opens a gap: %v", err)
+	}
+	if err := begin(50, time.Second); !errors.Is(err, unrecorded) {
+		t.Errorf("a new transaction at a published position ends with %v", err)
+	}
+}

@@ -1,0 +1,38 @@
+package outboxsql_test
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+)
+
+func TestASettlementDropsOnlyWhatWasExamined(t *testing.T) {
+	examined := outboxsql.Boundary{
+		Of: outboxsql.Identity{Table: 1}, Joined: outboxsql.RowSet{IDs: []string{"joined"}}, Unknown: outboxsql.RowSet{IDs: []string{"unproven"}},
+		Missing: outboxsql.MissingRows{IDs: []string{"missing"}},
+	}
+	s := outboxsql.Settlement{Examined: examined, Unsent: true, Unknown: true}
+	if b := s.Apply(examined); !b.Joined.IsZero() || !b.Unknown.IsZero() || s.NoLongerMissing().IsZero() {
+		t.Errorf("examined rows stay: %+v", b)
+	}
+	for name, change := range map[string]func(*outboxsql.Boundary){
+		"the table was replaced":      func(b *outboxsql.Boundary) { b.Of.Table++ },
+		"the outbox was listed again": func(b *outboxsql.Boundary) { b.Joined.IDs = []string{"other"} },
+		"other rows are withheld":     func(b *outboxsql.Boundary) { b.Withheld.XID++ },
+	} {
+		since := examined
+		change(&since)
+		if b := s.Apply(since); !reflect.DeepEqual(b, since) {
+			t.Errorf("%s, and the boundary becomes %+v", name, b)
+		}
+	}
+	if b := (outboxsql.Settlement{Examined: examined}).Apply(examined); !reflect.DeepEqual(b, examined) {
+		t.Errorf("rows are still unsent, and the boundary becomes %+v", b)
+	}
+	s.Examined.Missing.SeenAt = time.Now()
+	if rows := s.NoLongerMissing(); !rows.IsZero() {
+		t.Errorf("the examination began before these rows were seen: %+v", rows)
+	}
+}

@@ -1,0 +1,216 @@
+package proof_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/operate/verify"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
+// flags are those of tidegate recover.
+type flags struct{ dismiss bool }
+
+func (s *scene) plan(f flags) *recovery.Recovery {
+	s.Helper()
+	r, err := recovery.Read(s.Context(), s.config(), s.log(), recovery.Options{
+		Dismiss: f.dismiss, Timeout: testkit.Patience(timeout),
+		Progress: func(missing.Progress) {}, OnDone: func(incident.Step, *recovery.Result) {}, OnPlan: func() {},
+	})
+	s.must(err)
+	s.Cleanup(r.Close)
+	return r
+}
+
+// recover makes a plan, and carries it out.
+func (s *scene) recover(f flags) {
+	s.Helper()
+	done, err := s.plan(f).Apply(s.Context())
+	if err != nil || !done.Done {
+		s.Fatalf("recover: %+v, %v", done, err)
+	}
+	s.awaitFreeSlot()
+}
+
+// wantPlan checks the incidents of a plan, and its numbers of rows.
+func (s *scene) wantPlan(want incident.Kind, missingRows, doubtfulRows int64) {
+	s.Helper()
+	r := s.plan(flags{})
+	o := r.State.Outboxes[0]
+	if len(r.Happened) == 0 || r.Happened[0].Kind != want || o.Missing != missingRows || o.Doubtful != doubtfulRows {
+		s.Fatalf("the plan has %v, %d missing and %d doubtful rows; want %v, %d and %d", r.Happened, o.Missing, o.Doubtful, want, missingRows, doubtfulRows)
+	}
+}
+
+func (s *scene) wantGap(open bool) {
+	s.Helper()
+	gap, err := s.records().ReadGap(s.Context())
+	s.must(err)
+	if (gap != nil) != open {
+		s.Fatalf("the gap is %v, want one that is open: %v", gap, open)
+	}
+}
+
+// expiredScene has published two rows, whose messages have expired.
+func expiredScene(t *testing.T) *scene {
+	t.Helper()
+	s := newScene(t, withSlot, plainTable+insertSQL("expired1 expired2", old))
+	s.runBridge()
+	s.wantStored("expired1 expired2")
+	s.expire()
+	return s
+}
+
+// Each of these incidents hides two rows from the bridge. The backdated one is doubtful, because it looks like an old row that was updated.
+func TestRecoverPublishesWhatTheSlotHasMissedAndNoMore(t *testing.T) {
+	t.Parallel()
+	for kind, around := range map[incident.Kind]func(s *scene, write func()){
+		incident.SlotMissing: func(s *scene, write func()) {
+			write()
+			testkit.DropSlots(s, s.url)
+		},
+		incident.SlotAhead: func(s *scene, write func()) {
+			write()
+			s.advanceSlot()
+		},
+		incident.PublicationAltered: func(s *scene, write func()) {
+			s.exec("ALTER PUBLICATION tidegate SET (publish = 'truncate')")
+			write()
+			s.exec("ALTER PUBLICATION tidegate SET (publish = 'insert')")
+		},
+	} {
+		for dismiss, want := range map[bool]string{false: "new backdated", true: "new"} {
+			t.Run(fmt.Sprint(kind, " dismiss=", dismiss), func(t *testing.T) {
+				t.Parallel()
+				s := expiredScene(t)
+				around(s, func() { s.exec(insertSQL("new", young) + insertSQL("backdated", old)) })
+				s.wantPlan(kind, 1, 1)
+				s.recover(flags{dismiss: dismiss})
+				s.wantStored(want)
+				s.wantGap(false)
+			})
+		}
+	}
+}
+
+func TestAGapStaysOpenWhileRowsAreInDoubt(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.insert("backdated", old)
+	s.advanceSlot()
+	inprocess.AcceptAll(t, s.config(), "")
+	s.wantGap(true)
+
+	v, err := verify.New(s.config(), s.log())
+	s.must(err)
+	defer v.Close()
+	repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: verify.Options{Timeout: testkit.Patience(timeout)}})
+	s.must(err)
+	s.must(repaired.Close())
+	s.awaitFreeSlot()
+	s.wantStored("")
+	s.wantPlan(incident.GapOpen, 0, 1)
+}
+
+func TestRecoverPublishesTheRowsOfADeletedStream(t *testing.T) {
+	t.Parallel()
+	forBothKinds(t, func(t *testing.T, kind string) {
+		s := newScene(t, kind, plainTable)
+		for _, id := range []string{"a", "b"} { // a is older than the stream's first message, so it may have expired before
+			s.insert(id, young)
+			s.runBridge()
+		}
+		s.wantStored("a b")
+		s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
+		s.readUpTo = 0
+		s.wantPlan(incident.StreamLost, 1, 1)
+		s.recover(flags{})
+		s.wantStored("a b")
+		s.wantGap(false)
+	})
+}
+
+func TestRecoverPublishesOnlyTheRowWhoseMessageWasDeleted(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, polling, plainTable+insertSQL("expired", old))
+	s.runBridge()
+	s.expire()
+	s.insert("a deleted b", young)
+	s.runBridge()
+	s.wantStored("expired a deleted b")
+	s.must(s.stream().DeleteMsg(t.Context(), s.readUpTo-1))
+	s.wantPlan(incident.RowsMissing, 1, 0)
+	s.recover(flags{})
+	s.wantStored("deleted")
+}
+
+// After the settings have selected more rows, nothing shows whether a row without a message was ever sent.
+func TestUnprovenRowsStayUntilAnOperatorDecides(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.outboxes = "{table: public.outbox, stream: OUTBOX}"
+	s.runBridge()
+	s.countUnsent()
+	s.recover(flags{})
+	s.wantMaintained("expired1 expired2")
+	s.recover(flags{dismiss: true})
+	s.wantStored("")
+	s.wantMaintained("")
+}
+
+func TestAReplayThatLeavesRowsOutRecordsAGap(t *testing.T) {
+	t.Parallel()
+	s := expiredScene(t)
+	s.exec(insertSQL("new", young) + insertSQL("backdated", old))
+	testkit.DropSlots(t, s.url)
+	bridge, err := relay.New(s.config(), s.log())
+	s.must(err)
+	bridge.SetReplay(&oldrows.ReplayOptions{})
+	s.must(bridge.RunSessions(t.Context()))
+	s.wantStored("new")
+	s.wantGap(true)
+}
+
+func TestAGapStaysOpenIfARowWasRefused(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, polling, plainTable+"INSERT INTO outbox (id, payload) VALUES ('large', repeat('x', 1000))")
+	s.runBridge()
+	s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
+	s.nats.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxMsgSize: 1000})
+	done, err := s.plan(flags{}).Apply(t.Context())
+	if err != nil || len(done.Refused) != 1 {
+		t.Fatalf("recover: %+v, %v", done, err)
+	}
+	s.wantGap(true)
+}
+
+// The new rows have transaction ids below the checkpoint's horizon, and are older than its time, so no gap finds them.
+func TestRowsStayIfARestoreHasUsedTransactionIDsAgain(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.pg.Backup(t)
+	for range 30 {
+		s.exec("SELECT pg_current_xact_id()")
+	}
+	s.insert("undone", old)
+	s.runBridge()
+	s.expire()
+	s.pg.Restore(t)
+	s.insert("unsent", old)
+	for range 3 { // the WAL then shows no restore
+		s.exec("SELECT pg_logical_emit_message(false, 'x', 'x'), pg_switch_wal()")
+	}
+	s.recover(flags{})
+	s.editCheckpoint(func(cp *publish.Checkpoint) { cp.AcceptedAt = time.Time{} }) // as after retention.keep
+	s.wantMaintained("unsent")
+}

@@ -1,0 +1,149 @@
+package proof_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/selfcheck"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/records"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
+)
+
+// round runs a round of verification, which calls waiting whenever it has to wait.
+func (s *scene) round(waiting func() error) (records.Verified, error) {
+	s.Helper()
+	round := selfcheck.Round{Source: s.source(), NATS: s.conn, Waiting: func(string) error { return waiting() }}
+	var err error
+	round.SQL, err = slot.ConnectSQL(s.Context(), round.Source.Slot, "selfcheck")
+	s.must(err)
+	defer source.CloseSQL(s.Context(), round.SQL)
+	failed := errors.Join(round.Run(s.Context()), round.Failed["public.outbox"])
+	record, err := s.records().ReadVerified(s.Context(), "public.outbox")
+	s.must(err)
+	return record, failed
+}
+
+// verify runs a round, for which the slot passes over all rows that it has not sent yet.
+func (s *scene) verify() records.Verified {
+	s.Helper()
+	record, err := s.round(func() error {
+		s.passOver()
+		return nil
+	})
+	s.must(err)
+	return record
+}
+
+func (s *scene) wantMissing(record records.Verified, want string) {
+	s.Helper()
+	if !slices.Equal(slices.Sorted(slices.Values(record.Missing.IDs)), slices.Sorted(strings.FieldsSeq(want))) || len(record.Missing.Ranges) > 0 {
+		s.Fatalf("verification calls %+v missing, want %q", record.Missing, want)
+	}
+}
+
+// countUnsent does what a running bridge does now and then: it removes the rows from the records that it finds in the stream.
+func (s *scene) countUnsent() {
+	s.Helper()
+	counter := unsent.Counter{Source: s.source(), Timeout: testkit.Patience(timeout), MayRecord: true}
+	sql, err := slot.ConnectSQL(s.Context(), counter.Source.Slot, "unsent")
+	s.must(err)
+	defer source.CloseSQL(s.Context(), sql)
+	_, err = counter.Count(s.Context(), sql, s.conn)
+	s.must(err)
+}
+
+// store stores a message without a bridge.
+func (s *scene) store(msgID string) {
+	s.Helper()
+	_, err := s.js.Publish(s.Context(), "outbox.order.a", nil, jetstream.WithMsgID(msgID))
+	s.must(err)
+}
+
+func TestVerificationWaitsForRowsThatMayStillArrive(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	wantWait := func(because string) {
+		t.Helper()
+		waits := errors.New("the round waits")
+		record, err := s.round(func() error { return waits })
+		if !errors.Is(err, waits) {
+			t.Fatalf("the round does not wait although %s: %v", because, err)
+		}
+		s.wantMissing(record, "")
+	}
+
+	s.insert("first", young)
+	wantWait("the bridge is behind")
+	s.advanceSlot()
+	wantWait("the checkpoint is behind")
+
+	undo := s.editCheckpoint(func(cp *publish.Checkpoint) { cp.Phase = pipeline.PhaseReplay })
+	waited := 0
+	_, err := s.round(func() error {
+		if waited++; waited > 2 {
+			return errors.New("the round goes on waiting")
+		}
+		s.passOver()
+		return nil
+	})
+	if err == nil {
+		t.Fatal("the round does not wait for a replay")
+	}
+	undo()
+
+	// The row of the open transaction has a lower order value than a committed one, so no later round would look at it.
+	open := testkit.Connect(t, s.url)
+	_, err = open.Exec(t.Context(), "BEGIN;"+insertSQL("open", young))
+	s.must(err)
+	s.insert("last", young)
+	record, err := s.round(func() error {
+		_, err := open.Exec(t.Context(), "COMMIT")
+		s.passOver()
+		return err
+	})
+	s.must(err)
+	s.wantMissing(record, "first open last")
+}
+
+func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.exec(insertSQL("sent", young) + "INSERT INTO outbox (id, aggregate_type, payload) VALUES ('parked', 'order', repeat('x', 3000)), ('foreign', 'cart', '')")
+	s.runBridge()
+	s.store("app/public.outbox/early") // with a synchronous standby, a message is stored before its row is visible
+	if record := s.verify(); record.Found != 1 || record.Lapse != "" || !record.Missing.IsZero() {
+		t.Fatalf("the record is %+v, want one row that was found", record)
+	}
+
+	s.store("other/public.outbox/lost")
+	s.store("app/public.other/lost")
+	s.insert("early lost", young)
+	s.wantMissing(s.verify(), "lost")
+
+	s.insert("expired", young)
+	s.store("app/public.outbox/expired")
+	s.expire()
+	s.wantMissing(s.verify(), "lost")
+
+	s.insert("dismissed", young)
+	s.must(s.records().RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
+	s.wantMissing(s.verify(), "lost")
+
+	// The slot has never sent the rows that a wider filter selects, so verification begins anew.
+	s.verify()
+	s.exec("INSERT INTO outbox (id, aggregate_type) VALUES ('cart', 'cart')")
+	s.outboxes = strings.Replace(s.outboxes, "[order]", "[order, cart]", 1)
+	s.wantMissing(s.verify(), "lost")
+}
